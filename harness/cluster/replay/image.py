@@ -262,7 +262,18 @@ def _remove_old(folder: Path, kept: str) -> None:
     images = [path for path in images if path.name not in (kept, "kernel")]
     newest = sorted(images, key=lambda path: -(path / _COMPLETE).stat().st_mtime)
     for path in newest[KEPT - 1 :]:
-        shutil.rmtree(path, ignore_errors=True)  # running machines keep the files they use
+        # A running machine keeps its files, but one that is to be saved needs the directory.
+        if not any(map(_is_locked, path.glob(".*.lock"))):
+            shutil.rmtree(path, ignore_errors=True)
+
+
+def _is_locked(lock: Path) -> bool:
+    with lock.open() as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+        return False
 
 
 @contextmanager

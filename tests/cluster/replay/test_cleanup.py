@@ -10,7 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.cluster.replay.image import Image, images_folder, remove_leftovers, saved_state
+from splitbrain.cluster.replay.image import (
+    KEPT,
+    Image,
+    _remove_old,
+    images_folder,
+    remove_leftovers,
+    saved_state,
+)
 
 
 @pytest.fixture(autouse=True)
@@ -47,6 +54,20 @@ def test_folders_of_ended_machines_are_removed(tmp_path: Path) -> None:
             os.utime(folder, (0, 0))
         assert remove_leftovers() == [f"removed the files of an ended machine, {ended}"]
     assert (running.exists(), ended.exists(), new.exists()) == (True, False, True)
+
+
+def test_image_is_kept_while_a_system_is_set_up_in_it() -> None:
+    busy, idle = _image("busy", is_complete=True), _image("idle", is_complete=True)
+    image = Image(busy, memory_mb=1)
+    for file in (image.saved.memory, image.saved.devices):
+        file.touch()
+    for path in (busy, idle):
+        os.utime(path / "complete", (0, 0))
+    for number in range(KEPT):
+        _image(f"new-{number}", is_complete=True)
+    with saved_state(image, "set up").creating(image.saved):
+        _remove_old(images_folder(), kept="new-0")
+    assert (busy.exists(), idle.exists()) == (True, False)
 
 
 def test_a_state_that_was_not_reached_leaves_no_files() -> None:
