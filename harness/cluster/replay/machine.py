@@ -20,7 +20,7 @@ from typing import Any, Literal, Self, TypeAlias
 
 from splitbrain.cluster.agent.tool import start_detached
 from splitbrain.cluster.clock_libraries import emulator_clock
-from splitbrain.cluster.replay.message import MESSAGE_LIMIT, write_message
+from splitbrain.cluster.replay.message import write_message
 from splitbrain.core.errors import SetupError
 
 State: TypeAlias = Literal["running", "stopped", "ended"]
@@ -115,10 +115,6 @@ class Machine:
     def _start(
         self, kernel: Path, message: bytes, memory: Path, *more: str, is_shared: bool
     ) -> None:
-        if len(message) > MESSAGE_LIMIT:
-            size_kb = MESSAGE_LIMIT >> 10
-            text = f"the Python files beside yours exceed the {size_kb} kB that the machine takes"
-            raise SetupError(text, advice="run it in a directory of its own")
         note, monitor = self._folder / "message", self._folder / _MONITOR
         write_message(note, message)
         size = f"{self._memory_mb}M"
