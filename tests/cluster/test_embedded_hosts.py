@@ -143,3 +143,13 @@ def test_down_works_while_a_host_is_powered_off():
             assert cluster.expired() == {}
         finally:
             cluster.down()
+
+
+def test_data_of_databases_is_on_no_overlay_and_survives_a_reboot(started):
+    """Before Linux 6.6, MySQL cannot read its files on an overlay in memory."""
+    host = started.host("n1")
+    host.put(b"kept", "/var/lib/splitbrain/some-database")
+    started.hosts.reboot("n1")
+    assert host.get("/var/lib/splitbrain/some-database") == b"kept"
+    found = host.run(["stat", "--file-system", "--format=%T", "/var/lib/splitbrain"]).stdout
+    assert not found.startswith(b"overlay")
