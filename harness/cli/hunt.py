@@ -14,6 +14,8 @@ import click
 
 from splitbrain.cli import completion, settings
 from splitbrain.cli.options import (
+    DISK,
+    PROGRAMS,
     STORE,
     TRUST,
     catalog_option,
@@ -24,7 +26,7 @@ from splitbrain.cli.options import (
     values_option,
 )
 from splitbrain.cli.output import console, ignoring_closed_pipe
-from splitbrain.cli.run import enter_network
+from splitbrain.cli.run import enter_network, fetch_releases, prepare_machine
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import listed_names
 
@@ -58,6 +60,8 @@ if TYPE_CHECKING:
     "cluster",
     "Where nodes run.  [default: sim if the system can be simulated, otherwise embedded]",
 )
+@DISK
+@PROGRAMS
 @click.option(
     "--for",
     "limit_s",
@@ -143,6 +147,8 @@ def hunt(
     if branches and cluster != "replay":
         message = "--branches continues runs in emulated machines: it needs --cluster replay"
         raise UsageError(message)
+    options = plan_options(cluster, {"system": system, **planned})
+    prepare_machine(options)
     enter_network(cluster, dask)
     from splitbrain.coverage.coverage import Coverage  # noqa: PLC0415
     from splitbrain.executors import open_executor  # noqa: PLC0415
@@ -151,10 +157,11 @@ def hunt(
     from splitbrain.hunt.host_executor import HostExecutor  # noqa: PLC0415
     from splitbrain.hunt.hunt import Hunt  # noqa: PLC0415
     from splitbrain.hunt.plans import folder_of, known_failures  # noqa: PLC0415
+    from splitbrain.runs.plan import make_plan  # noqa: PLC0415
 
-    options = plan_options(cluster, {"system": system, **planned})
     if options.seed is None:
         options = replace(options, seed=int.from_bytes(os.urandom(4), "big"))
+    fetch_releases(make_plan(options))
     plans = plans_of(options, listed_names(workload, "--workload") if workload else ())
     earlier = known_failures(store, system) if known else ()
     if not trust:
@@ -187,11 +194,13 @@ def hunt(
 
 
 def _require_trust(folder: Path, before: Sequence[Plan], plans: Sequence[Plan]) -> None:
-    """Ask about code that only the known failures name."""
+    """Ask about code and programs that only the known failures name."""
     from splitbrain.cli.trust import require_trust  # noqa: PLC0415
 
-    known_names = {name for plan in plans for name in plan.names()}
-    require_trust(folder, [name for plan in before for name in plan.names()], known_names)
+    def used(found: Sequence[Plan]) -> Sequence[str]:
+        return [name for plan in found for name in (*plan.names(), *plan.files())]
+
+    require_trust(folder, used(before), used(plans))
 
 
 def _goals(plan: Plan, requested: Sequence[str]) -> Sequence[Goal]:

@@ -59,6 +59,35 @@ STORE = click.option(
     show_default=True,
     help="Directory in which runs are stored.",
 )
+DISK = click.option(
+    "--disk",
+    type=click.Choice(["memory", "ext4"]),
+    help="File system of embedded hosts; ext4 can lose unsynced data in a power cut.  "
+    "[default: memory]",
+)
+PROGRAMS = adding(
+    click.option(
+        "--home",
+        type=click.Path(path_type=Path, exists=True),
+        metavar="PATH",
+        help="Test the database that is there instead of the installed one: a program, or a "
+        "directory with bin (docs/databases.md).",
+    ),
+    click.option(
+        "--release",
+        metavar="VERSION",
+        help="Fetch this release of the database, and test it (`splitbrain list releases`).",
+    ),
+    click.option(
+        "--mount",
+        "mounts",
+        type=click.Path(path_type=Path, exists=True),
+        multiple=True,
+        metavar="PATH",
+        help="Let hosts read a file or directory of this machine, at the same path.",
+    ),
+)
+"""Which programs the hosts run: the arguments home, release and mounts."""
 TRUST = click.option(
     "--trust",
     is_flag=True,

@@ -16,6 +16,8 @@ import click
 from splitbrain.cli import completion, settings
 from splitbrain.cli.options import (
     CI_FILES,
+    DISK,
+    PROGRAMS,
     STORE,
     TRUST,
     catalog_option,
@@ -65,37 +67,13 @@ if TYPE_CHECKING:
     "Where nodes run: embedded, sim, replay, vagrant, HOSTS.toml or ssh:HOST,HOST.  "
     "[default: embedded]",
 )
-@click.option(
-    "--disk",
-    type=click.Choice(["memory", "ext4"]),
-    help="File system of embedded hosts; ext4 can lose unsynced data in a power cut.  "
-    "[default: memory]",
-)
+@DISK
 @click.option(
     "--attach",
     is_flag=True,
     help="Test a system that already runs on the hosts of --cluster; install and start nothing.",
 )
-@click.option(
-    "--home",
-    type=click.Path(path_type=Path, exists=True),
-    metavar="PATH",
-    help="Test the database that is there instead of the installed one: a program, or a directory "
-    "with bin (docs/databases.md).",
-)
-@click.option(
-    "--release",
-    metavar="VERSION",
-    help="Fetch this release of the database, and test it (`splitbrain list releases`).",
-)
-@click.option(
-    "--mount",
-    "mounts",
-    type=click.Path(path_type=Path, exists=True),
-    multiple=True,
-    metavar="PATH",
-    help="Let hosts read a file or directory of this machine, at the same path.",
-)
+@PROGRAMS
 @plan_option("nodes", "node_count", "Number of nodes, 1 to 50.  [default: 5]")
 @plan_option(
     "time-limit", "time_limit_s", "Duration of the load.  [default: 30]", metavar="SECONDS"
@@ -226,8 +204,7 @@ def run(
         message = f"--workers and --dask distribute simulated runs: add {' and '.join(missing)}"
         raise UsageError(message)
     base, options = _base_plan(repeated, finding), plan_options(cluster, planned)
-    if cluster == "embedded" and os.geteuid() != 0:
-        _prepare_machine(options, base)
+    prepare_machine(options, base)
     enter_network(cluster, dask)
     from splitbrain.runs.plan import make_plan  # noqa: PLC0415
 
@@ -237,7 +214,7 @@ def run(
         from splitbrain.cluster.replay.preflight import require_programs  # noqa: PLC0415
 
         require_programs()
-    _fetch_release(plan)
+    fetch_releases(plan)
     with _naming_file(options.schedule or options.resolved):
         results = Results(as_json=as_json, summary=summary, junit=junit, required=require)
         if cluster == "sim" and test_count > 1:
@@ -249,12 +226,14 @@ def run(
         return _run_in_turn(plans, store, repeated, results, repetitions=repetitions)
 
 
-def _prepare_machine(options: PlanOptions, base: Plan | None) -> None:
+def prepare_machine(options: PlanOptions, base: Plan | None = None) -> None:
     """Install and fetch what a system needs before an ordinary user enters a private network.
 
     Root does so during the run. For the packages of user-defined systems, the run reports what is
     missing.
     """
+    if options.cluster != "embedded" or os.geteuid() == 0:
+        return
     from splitbrain import catalog  # noqa: PLC0415
     from splitbrain.cluster.packages import install_here, missing_here  # noqa: PLC0415
     from splitbrain.core.run import Plan  # noqa: PLC0415
@@ -279,7 +258,7 @@ def _prepare_machine(options: PlanOptions, base: Plan | None) -> None:
         install_here(missing, _say)
 
 
-def _fetch_release(plan: Plan) -> None:
+def fetch_releases(plan: Plan) -> None:
     """Fetch the releases of a plan now, so that messages are shown before the run begins."""
     from splitbrain import catalog  # noqa: PLC0415
     from splitbrain.runs.local_files import with_release  # noqa: PLC0415
