@@ -67,6 +67,8 @@ class KnownFinding(_KnownFailure):
     consequences: tuple[str, ...] = ()
     """What the same cause leads to in other workloads and under other faults, each as "checker:
     anomaly"; a hunt reports these failures as known."""
+    repaired_in: str | None = None
+    """The first release without the defect; from that one on, a hunt reports it as new."""
     is_certain: bool = True
     """Whether this version certainly has the defect. Otherwise either result is accepted."""
     nemeses: tuple[str, ...] = ()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 
 from splitbrain import catalog
@@ -9,26 +10,42 @@ from splitbrain.core.bug import KnownFinding
 from splitbrain.core.run import Plan
 from splitbrain.runs.failures import Failure
 
+_VERSION = re.compile(r"\d+(?:\.\d+)+")
 
-def finding_of(failure: Failure, plan: Plan, faults: Collection[str]) -> str | None:
+
+def finding_of(
+    failure: Failure, plan: Plan, faults: Collection[str], version: str = ""
+) -> str | None:
     """Return the name of the known finding that explains a failure, or None.
 
-    faults: the kinds of fault that were active in its run.
+    faults: the kinds of fault that were active in its run. version: as the database reports it.
     """
     if not catalog.is_builtin("system", plan.system):
         return None
     found = [
         finding
         for finding in catalog.findings()
-        if finding.system == plan.system and _explains(finding, failure, plan, faults)
+        if finding.system == plan.system
+        and not _is_repaired(finding, version)
+        and _explains(finding, failure, plan, faults)
     ]
     found.sort(key=lambda finding: finding.workload != plan.workload)
     return found[0].name if found else None
 
 
+def _is_repaired(finding: KnownFinding, version: str) -> bool:
+    """Return whether a release no longer has the defect of a finding."""
+    tested = _VERSION.search(version)
+    if finding.repaired_in is None or tested is None:
+        return False
+    return [*map(int, tested[0].split("."))] >= [*map(int, finding.repaired_in.split("."))]
+
+
 def _explains(finding: KnownFinding, failure: Failure, plan: Plan, faults: Collection[str]) -> bool:
     """Return whether a run with the options and faults of a finding failed in the same way."""
     if any(plan.options.get(name) != value for name, value in finding.options.items()):
+        return False
+    if plan.node_count == 1 < finding.node_count:  # no replication and no failover
         return False
     kinds = {*finding.nemeses, *(finding.schedule.kinds if finding.schedule else ())}
     if kinds and not faults:

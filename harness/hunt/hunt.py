@@ -109,6 +109,12 @@ class Hunt:
     known: Sequence[KnownFailure] = ()
     failures: list[FoundFailure] = field(default_factory=list)
     counts: Counter[Status] = field(default_factory=Counter)
+    version: str | None = None
+    """As the system reports it."""
+    operations: int = 0
+    """In runs with a verdict."""
+    faults: Counter[str] = field(default_factory=Counter)
+    """The number of faults that took effect in these runs, by kind."""
     unknown_reasons: dict[UnknownReason, list[int]] = field(default_factory=dict)
     not_reproduced: list[KnownFailure] = field(default_factory=list)
     ended: str | None = None
@@ -188,15 +194,22 @@ class Hunt:
                 self.ended = "the harness fails in every run"
         return self.ended is not None
 
-    def take(self, result: TrialResult) -> FoundFailure | None:
-        """Count a run; return its failure if it is of a new kind."""
+    def _count(self, result: TrialResult) -> None:
         self.counts[result.status] += 1
         self.branched += result.branched
+        self.version = self.version or result.version
+        if result.status is not Status.UNKNOWN:
+            self.operations += result.operations
+            self.faults.update(result.faults)
         self.learn(result, len(self.coverage.add(result.plan.seed, result.coverage)))
         if result.interrupted:
             self.interrupted, self.ended = True, "interrupted"
         if result.unknown_reason is not None:
             self.unknown_reasons.setdefault(result.unknown_reason, []).append(result.plan.seed)
+
+    def take(self, result: TrialResult) -> FoundFailure | None:
+        """Count a run; return its failure if it is of a new kind."""
+        self._count(result)
         known = next((known for known in self.known if known.plan == result.plan), None)
         if known is not None and known.failure not in result.failures:
             self.not_reproduced.append(known)
@@ -242,6 +255,9 @@ class Hunt:
             "runs": self.runs,
             "branched": self.branched,
             "counts": {status.value: self.counts[status] for status in Status},
+            "version": self.version,
+            "operations": self.operations,
+            "faults": dict(self.faults.most_common()),
             "failures": [found.to_value() for found in self.failures],
             "known_and_gone": [str(known.file) for known in self.not_reproduced],
             "unknown_reasons": reasons_to_value(self.unknown_reasons),

@@ -9,8 +9,11 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.core.errors import UsageError
+from splitbrain.core.fault import DrawContext
 from splitbrain.core.run import DRAWINGS, Plan
+from splitbrain.core.system import has_default_recovery_bound, recovery_bound_s
 from splitbrain.core.value import Value
+from splitbrain.runs.checked_level import NotPromisedError
 from splitbrain.runs.failures import Failure
 from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare
@@ -21,7 +24,7 @@ from splitbrain.store.run_directory import RunDirectory, plan_from_value, plan_t
 
 _USUAL: Mapping[str, tuple[float, float]] = {
     "sim": (15.0, 60.0),
-    "embedded": (12.0, 400.0),
+    "embedded": (12.0, 1000.0),
     "replay": (10.0, 100.0),
 }
 """The default duration and rate of the load by cluster: many short runs find more than few long."""
@@ -36,6 +39,8 @@ RUNS_ON_HOSTS = 5
 """So many consecutive runs have the same number of nodes and options on embedded hosts."""
 HOSTS, CLIENTS = 3, 25
 """The default numbers of embedded hosts and of clients, both of which vary."""
+QUICK_RECOVERY_S = 15.0
+"""The default times on embedded hosts are for a system with this recovery bound."""
 _EVERYTHING, _WITHOUT_DAMAGE = ("all",), ("transient",)
 """Of the runs on the same hosts the last has faults of all kinds, which may leave damage behind."""
 
@@ -50,10 +55,11 @@ def usual_cluster(system: str) -> str:
 
 
 def plans_of(options: PlanOptions, workloads: Sequence[str] = ()) -> Sequence[Plan]:
-    """Return a plan for each of these workloads, or for all that the system supports.
+    """Return a plan for each of these workloads, or for all whose guarantee the system promises.
 
     Raises: UsageError for invalid options, and if the system supports no workload.
     """
+    given = options
     if options.cluster in _USUAL:
         time_limit_s, rate_hz = _USUAL[options.cluster]
         options = replace(
@@ -70,19 +76,35 @@ def plans_of(options: PlanOptions, workloads: Sequence[str] = ()) -> Sequence[Pl
         raise UsageError(message, advice="name one of your own by --workload file.py:Name")
     plans = [make_plan(replace(options, workload=name)) for name in names]
     if options.cluster == "embedded":
-        plans = [_for_this_machine(plan, options) for plan in plans]
+        plans = [_for_this_machine(plan, given) for plan in plans]
+    promised = []
     for plan in plans:
-        prepare(plan)  # reports errors before anything is started
-    return plans
+        try:
+            prepare(plan)  # reports errors before anything is started
+        except NotPromisedError:
+            if workloads or (plan is plans[-1] and not promised):
+                raise
+        else:
+            promised.append(plan)
+    return promised
 
 
 def _for_this_machine(plan: Plan, options: PlanOptions) -> Plan:
     """Return a plan for hosts that share a machine: with few nodes, and more clients.
 
     Each further node costs time that the others lack, and clients of a node that is cut off wait.
+    A system that recovers slowly gets longer runs and faults, since it would not notice short ones.
     """
-    nodes = min(plan.node_count, HOSTS) if options.node_count is None else plan.node_count
-    return replace(plan, node_count=nodes, concurrency=CLIENTS)
+    facts = catalog.system(plan.system, plan.options, seed=plan.seed).facts
+    bound_s = QUICK_RECOVERY_S if has_default_recovery_bound(facts) else recovery_bound_s(facts)
+    slowness = max(1.0, bound_s / QUICK_RECOVERY_S)
+    return replace(
+        plan,
+        node_count=options.node_count or min(plan.node_count, HOSTS),
+        concurrency=CLIENTS,
+        time_limit_s=options.time_limit_s or plan.time_limit_s * slowness,
+        interval_s=DrawContext(nodes=(), time_limit_s=0).interval_s * slowness,
+    )
 
 
 def plan_in_turn(plans: Sequence[Plan], seed: int, fixed: Collection[str] = ()) -> Plan:

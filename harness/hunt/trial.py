@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import TypeAlias
 import msgspec
 
 from splitbrain.core.errors import HarnessError, UsageError
+from splitbrain.core.evidence import VERSION
 from splitbrain.core.fault import BRANCH
 from splitbrain.core.journal import FaultState
 from splitbrain.core.operation import Operation, Outcome
@@ -57,6 +59,11 @@ class TrialResult:
     """The known finding that explains a failure, for those that have one."""
     unknown_reason: UnknownReason | None = None
     coverage: RunCoverage = field(default_factory=RunCoverage)
+    version: str | None = None
+    """As the system reports it."""
+    operations: int = 0
+    faults: Mapping[str, int] = field(default_factory=dict)
+    """The number of faults that took effect, by kind."""
     path: Path | None = None
     """Of the stored run, if any."""
     interrupted: bool = False
@@ -120,8 +127,10 @@ def not_started(plan: Plan, error: HarnessError) -> TrialResult:
 def _trial_result(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> TrialResult:
     failures = tuple(sorted(failures_of(result), key=lambda failure: failure.rank))
     events = [event for _, event in result.evidence.faults or ()]
-    faults = {event.kind for event in events if event.state == FaultState.ACTIVE}
-    found = {failure: finding_of(failure, plan, faults) for failure in failures}
+    active = {event.fault: event.kind for event in events if event.state == FaultState.ACTIVE}
+    faults = Counter(active.values())
+    version = str(result.evidence.facts.get(VERSION, ""))
+    found = {failure: finding_of(failure, plan, faults, version) for failure in failures}
     return TrialResult(
         plan=plan,
         status=result.status,
@@ -130,6 +139,9 @@ def _trial_result(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> Trial
         reasons=reasons_of(result),
         unknown_reason=unknown_reason_of(result),
         coverage=_coverage_of(result, goals),
+        version=version or None,
+        operations=len(result.evidence.history or ()),
+        faults=faults,
         path=None if plan.cluster == "sim" else result.path,
         interrupted=result.interrupted,
         branched=BRANCH in faults,

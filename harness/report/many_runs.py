@@ -172,6 +172,10 @@ class HuntReport(ProgressLine):
         branched = f"{summary['branched']} of them from branches; " * bool(summary["branched"])
         line = f"{runs}{': ' * bool(counts)}{counts}; {branched}{summary['ended']}"
         with _summary(console, line, path):
+            if summary.get("operations"):  # summaries of earlier releases lack it
+                console.print(
+                    Indented(Text(glyphs_for(console).text(_tested(summary), TEXT_LIMIT)))
+                )
             for failure in summary["failures"]:
                 _show_failure(console, failure, _failure_details(failure))
                 _show_seeds(console, {**failure, "stored": {}}, most=REASONS_SHOWN_HUNT)
@@ -196,6 +200,14 @@ def show_summary_file(console: Console, file: Path) -> None:
     except (KeyError, TypeError, ValueError) as error:
         message = f"{file} is no summary of many runs"
         raise UsageError(message) from error
+
+
+def _tested(summary: Mapping[str, Any]) -> str:
+    """Return what the runs of a hunt that have a verdict tested."""
+    version = f" of {summary['version']}" * bool(summary["version"])
+    faults = ", ".join(f"{number:,} {kind}" for kind, number in summary["faults"].items())
+    operations = count_text(summary["operations"], "operation")
+    return f"judged {operations}{version}; faults: {faults or 'none'}"
 
 
 def _counts_text(counts: Mapping[str, int]) -> str:
@@ -241,6 +253,8 @@ def _failure_details(failure: Mapping[str, Any]) -> Iterator[str]:
         yield f"shrunk to {', '.join(left)}"
     elif failure["why_not_shrunk"]:
         yield f"not shrunk: {failure['why_not_shrunk']}"
+    if failure.get("claim"):
+        yield f"for the maintainers: {failure['claim']}"
     for path in failure["stored"].values():
         yield f"again: splitbrain run --replay {shlex.quote(str(path))}"
 

@@ -32,13 +32,17 @@ _OF_REGISTERS: Mapping[str, Recipe] = {
 }
 
 
+class NotPromisedError(UsageError):
+    """The system does not guarantee what a workload checks."""
+
+
 def with_level(
     system: System, workload: Workload, load: Load, topology: Topology
 ) -> tuple[Load, CheckedLevel | None]:
     """Return the load with the level to check for among its parameters, and why it was chosen.
 
-    Raises: UsageError if the system does not guarantee what the workload checks, ContractError if
-    it guarantees a level that the workload does not know.
+    Raises: NotPromisedError, or ContractError if the system guarantees a level that the workload
+    does not know.
     """
     parameter = workload.level_parameter if isinstance(workload, ChecksLevels) else None
     named = None if parameter is None else load.params.get(parameter)
@@ -85,14 +89,14 @@ def _level(workload: Workload, load: Load) -> str | None:
 
 def _not_promised(
     system: System, workload: Workload, load: Load, setting: str | None
-) -> UsageError:
+) -> NotPromisedError:
     under = "" if setting is None else f" with {setting}"
     message = f"{system.name}{under} does not promise what the workload {workload.name!r} checks"
     level = _level(workload, load)
     if level is None or not isinstance(workload, ChecksLevels):
-        return UsageError(message)
+        return NotPromisedError(message)
     advice = f"to check it all the same, add --parameter {workload.level_parameter}={level}"
-    return UsageError(message, advice=advice)
+    return NotPromisedError(message, advice=advice)
 
 
 def _unknown_level(system: System, workload: Workload, level: str, why: str) -> ContractError:

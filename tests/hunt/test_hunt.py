@@ -242,6 +242,35 @@ def test_findings_explain_failures_with_their_faults(workload, failure, options,
     assert finding_of(failure, plan, faults) == name
 
 
+@pytest.mark.parametrize(
+    ("version", "name"),
+    [
+        ("etcd 3.4.23", "etcd-pauses"),
+        ("", "etcd-pauses"),
+        ("etcd 3.4.42", None),
+        ("etcd 3.10.0", None),
+    ],
+)
+def test_findings_do_not_explain_failures_of_repaired_releases(version, name):
+    plan = Plan(system="etcd", workload="register")
+    assert finding_of(STALE, plan, {"pause"}, version) == name
+
+
+def test_findings_on_clusters_do_not_explain_failures_of_a_single_node():
+    plan = Plan(system="redis", workload="set", node_count=1)
+    assert finding_of(Failure("set", "lost-element"), plan, {"kill"}) is None
+
+
+def test_hunt_counts_operations_and_faults_of_runs_with_a_verdict(tmp_path):
+    found = begun(tmp_path)
+    found.take(tried(1, operations=10, faults={"kill": 2}, version="etcd 3.7.5"))
+    found.take(tried(2, STALE, operations=5, faults={"kill": 1, "pause": 1}))
+    found.take(tried(3, status=Status.UNKNOWN, operations=100, faults={"disk": 1}))
+    summary = found.to_value()
+    assert (summary["version"], summary["operations"]) == ("etcd 3.7.5", 15)
+    assert summary["faults"] == {"kill": 3, "pause": 1}
+
+
 def test_findings_explain_only_failures_with_their_options():
     plan = Plan(system="etcd", workload="register")
     assert finding_of(STALE, plan, {"partition"}) is None

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+import re
 from itertools import product
 
 import pytest
 
 from splitbrain.cli.main import run_command
+from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import BAD_USAGE, INVALID, VALID
 from splitbrain.core.run import DRAWINGS, Plan
-from splitbrain.hunt.plans import plan_in_turn
+from splitbrain.hunt.plans import folder_of, plan_in_turn, plans_of, remember
+from splitbrain.runs.failures import Failure
+from splitbrain.runs.plan import PlanOptions
 from splitbrain.runs.supported_workloads import supported_workloads
 
 SMALL = ("--cluster", "sim", "--nodes", "3", "--time-limit", "4", "--rate", "40")
@@ -67,11 +71,40 @@ def test_hunt_finds_a_planted_bug_and_its_run_can_be_replayed(carry_out):
     assert all(one["known"] for one in repeated)
 
 
+def test_systems_that_recover_slowly_get_longer_runs_and_faults():
+    def times(system, **given):
+        (plan,) = plans_of(PlanOptions(cluster="embedded", system=system, **given), ["queue"])
+        return plan.time_limit_s, plan.interval_s
+
+    assert times("rabbitmq") == (72.0, 60.0)
+    assert times("rabbitmq", time_limit_s=5.0)[0] == 5.0
+    assert times("redis") < times("rabbitmq")
+
+
+def test_workloads_that_check_what_is_not_promised_are_left_out_unless_named():
+    options = PlanOptions(cluster="embedded", system="nats")
+    workloads = {plan.workload for plan in plans_of(options)}
+    assert "set" in workloads
+    assert "sessions" not in workloads
+    with pytest.raises(UsageError, match="does not promise"):
+        plans_of(options, ["set", "sessions"])
+
+
+def test_known_failure_with_programs_of_its_own_needs_trust(carry_out, tmp_path):
+    plan = Plan(system="raft", workload="register", cluster="sim", home="/opt/other")
+    remember(tmp_path, Failure("linearizable", "stale-read"), plan)
+    code, _, printed = carry_out("hunt", *SMALL, "--known", "--for", "1s")
+    assert code == BAD_USAGE
+    assert str(folder_of(tmp_path)) in printed
+    assert "uses /opt/other" in printed
+
+
 def test_unreached_goals_are_printed(carry_out):
     requested = ("--system", "raft", "--workload", "register", "--nemesis", "none", "--for", "1s")
     code, reported, _ = carry_out("hunt", *SMALL, *requested, "--goal", '{"event": "never-traced"}')
     assert code == VALID, reported
     assert "time is up" in reported
+    assert re.search(r"judged [0-9,]+ operations; faults: none", reported)
     assert "never-traced" in reported
 
 
@@ -85,6 +118,8 @@ def test_unreached_goals_are_printed(carry_out):
         (("--system", "nowhere.py"), "there is no file nowhere.py"),
         (("--system", "redis"), "cannot run in the simulator"),
         (("--goal", "{"), "goal"),
+        (("--release", "1.0"), "there are no releases of raft"),
+        (("--disk", "ext4"), "--disk is for --cluster embedded"),
         (("--branches", "2"), "needs --cluster replay"),
         (("--workload", "pubsub"), "pubsub"),
     ],

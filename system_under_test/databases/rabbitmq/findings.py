@@ -34,6 +34,7 @@ FINDINGS = (
         "client when it loses the connection to the holder",
         "mutex",
         "mutex: mutual-exclusion-violation",
+        consequences=("mutex: mutual-exclusion-violation",),
         schedule=APART,
         parameters={"held_ms": 20_000, "concurrent_keys": 10, "ops_per_key": 10_000},
         time_limit_s=50.0,
