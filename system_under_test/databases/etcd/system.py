@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Any, ClassVar
+from typing import Annotated, Any, ClassVar
+
+from msgspec import Meta
 
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.system import DaemonSpec, LogLines
+from splitbrain.core.value import Value
 from splitbrain.releases.go_module import GoModule
 from splitbrain.system_under_test.client.every_node import (
     LEADER_LIMIT_S,
@@ -48,6 +51,10 @@ class Etcd(Database):
     """How long a lock lasts after the last renewal by its holder."""
     heartbeat_ms: int = 100
     election_ms: int = 1000
+    snapshot_count: Annotated[int, Meta(ge=0)] = 0
+    """After how many entries a member takes a snapshot; 0: etcd's default."""
+    compaction_s: Annotated[int, Meta(ge=0)] = 0
+    """How long old revisions are kept; 0: they are never compacted."""
 
     name = "etcd"
     clients = DATA_TYPES
@@ -60,8 +67,14 @@ class Etcd(Database):
         "leader lost": "lost leader",
         "leader without a quorum stepped down": "stepped down to follower since quorum is not",
         "node restarted with its data": "restarting ",
+        "snapshot taken": "saved snapshot",
+        "revisions compacted": "finished scheduled compaction",
         "snapshot installed": "received and saved database snapshot",
     }
+
+    def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:  # noqa: ARG002
+        """Return settings with which elections, snapshots and compactions are frequent."""
+        return {"election_ms": (500,), "snapshot_count": (20, 500), "compaction_s": (1, 3)}
 
     def install(self, host: Host, topology: Topology) -> None:  # noqa: ARG002
         self.install_script(host, __package__, "start.sh")
@@ -79,6 +92,10 @@ class Etcd(Database):
             "heartbeat-interval": round(self.heartbeat_ms * topology.pace),
             "election-timeout": round(self.election_ms * topology.pace),
         }
+        if self.snapshot_count:
+            options["snapshot-count"] = self.snapshot_count
+        if self.compaction_s:
+            options["auto-compaction-retention"] = f"{self.compaction_s}s"
         etcd = program(self.home, ("etcd",), "/usr/bin/etcd")
         arguments = (f"--{name}={value}" for name, value in options.items())
         return [
