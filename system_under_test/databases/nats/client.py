@@ -157,12 +157,28 @@ class Queues(JetStreamClient):
         try:
             while (message := await self._next(js, key, unacknowledged=len(messages))) is not None:
                 messages.append(message)
+                await self._take_pending(key, messages)
         except BaseException:
             for message in messages:
                 await message.nak()
             raise
         await self._acknowledge(messages)
         return Ok([json.loads(message.data) for message in messages])
+
+    async def _take_pending(self, key: Value, messages: list[Msg]) -> None:
+        """Add what the last message left in its queue: much faster than one request for each."""
+        count = messages[-1].metadata.num_pending
+        if not count:
+            return
+        inbox = await self.server.subscribe(self.server.new_inbox())
+        request = _encoded({"batch": count, "no_wait": True})
+        await self.server.publish(_next_subject(key), request, reply=inbox.subject)
+        for _ in range(count):
+            message = await inbox.next_msg(timeout=WAIT_S)
+            if Header.STATUS.value in (message.headers or {}):
+                break
+            messages.append(message)
+        await inbox.unsubscribe()
 
     async def _acknowledge(self, messages: Sequence[Msg]) -> None:
         answers = (message.ack_sync(timeout=WAIT_S) for message in messages)
@@ -178,9 +194,8 @@ class Queues(JetStreamClient):
         if name not in self._consumers:
             await js.add_consumer(STREAM, _consumer(key))
             self._consumers.add(name)
-        subject = f"$JS.API.CONSUMER.MSG.NEXT.{STREAM}.{name}"
         message = await self.server.request(
-            subject, b'{"batch":1,"no_wait":true}', timeout=WAIT_S, old_style=True
+            _next_subject(key), b'{"batch":1,"no_wait":true}', timeout=WAIT_S, old_style=True
         )  # the new style matches answers by subject, and these keep their own
         status = (message.headers or {}).get(Header.STATUS.value)
         if status is None:
@@ -196,6 +211,10 @@ class Queues(JetStreamClient):
 
 
 DATA_TYPES = (Registers, Sets, Logs, Queues)
+
+
+def _next_subject(key: Value) -> str:
+    return f"$JS.API.CONSUMER.MSG.NEXT.{STREAM}.{name_of(key)}"
 
 
 def _consumer(key: Value) -> ConsumerConfig:

@@ -53,6 +53,8 @@ class Nats(Database):
 
     replicas: int = 0
     """Replicas of the stream; 0: one on each node, and at most five."""
+    sync_always: bool = False
+    """`sync_interval: always`: messages are on disk when they are acknowledged; from NATS 2.10."""
 
     name = "nats"
     clients = DATA_TYPES
@@ -61,14 +63,16 @@ class Nats(Database):
     releases = GoModule("nats-server", "github.com/nats-io/nats-server/v2")
     facts: ClassVar = {"recovery_bound_s": 40.0}
     log_lines = LogLines(alarming=(r"Detected orphaned stream", r"\[FTL\]"))
+    goals: ClassVar = {"stream leader changed": {"match": "new stream leader", "count": 2}}
 
     def install(self, host: Host, topology: Topology) -> None:
         address = topology.addresses[host.node]
+        sync = ", sync_interval: always" if self.sync_always else ""
         lines = [
             f"server_name: {host.node}",
             f'listen: "{address}:{PORT}"',
             f'http: "{address}:{MONITORING}"',
-            f'jetstream {{ store_dir: "{self.data}", max_mem: 64MB, max_file: 1GB }}',
+            f'jetstream {{ store_dir: "{self.data}", max_mem: 64MB, max_file: 1GB{sync} }}',
         ]
         if len(topology.nodes) > 1:
             others = [item for item in topology.addresses.values() if item != address]
@@ -128,8 +132,13 @@ class Nats(Database):
         return f"{', '.join(lagging)} lack some messages of the stream" if lagging else None
 
     def to_restart(self, topology: Topology, node: str) -> Sequence[str]:
-        """Return the server if it has disabled JetStream, as it does when its disk fails."""
-        return ("nats",) if _ask(topology.addresses[node]).get("disabled") else ()
+        """Return the server if it stays out of service after its disk failed.
+
+        Earlier releases disable JetStream then; later ones stop the streams that had a write error.
+        """
+        address = topology.addresses[node]
+        health = _ask(address, "/healthz?details=true")
+        return ("nats",) if "write error" in str(health) or _ask(address).get("disabled") else ()
 
     @staticmethod
     def _no_common_leader(topology: Topology, views: Mapping[str, Any]) -> str | None:
