@@ -8,6 +8,7 @@ import re
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, ClassVar, Literal
 
 from splitbrain.core.errors import SetupError
@@ -66,14 +67,14 @@ class Patroni(Postgres):
         Raises: SetupError if the installed version does not allow this `ttl_s`.
         """
         Etcd().install(host, topology)
-        version = host.run([PROGRAM, "--version"]).stdout.decode(errors="replace")
+        version = host.run([self._patroni(), "--version"]).stdout.decode(errors="replace")
         times = timing(version, self.ttl_s, topology.pace)
         config = json.dumps(self._configuration(host.node, topology, times), indent=1)
         self.write_config(host, "patroni.yml", [config])
         self._install_programs(host)
 
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
-        command = (PROGRAM, f"{self.config}/patroni.yml")
+        command = (self._patroni(), f"{self.config}/patroni.yml")
         patroni = self.postgres_daemon(node, topology, *command, ports=(PORT, REST_PORT))
         return [*Etcd().daemons(node, topology), patroni]
 
@@ -95,6 +96,11 @@ class Patroni(Postgres):
     def unsettled(self, topology: Topology) -> str | None:
         leading = self.primaries(topology)
         return f"{len(leading)} lead" if len(leading) != 1 else super().unsettled(topology)
+
+    def _patroni(self) -> str:
+        """Return the program of Patroni: that in the home if there is one, otherwise Debian's."""
+        own = Path(self.home or "/usr", "bin/patroni")
+        return str(own) if own.is_file() else PROGRAM
 
     def _connect(self, topology: Topology, node: str, timeout_s: float) -> Connections:
         """Connect to the primary, looking for it from the client's own node on."""
