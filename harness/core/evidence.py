@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -75,9 +75,20 @@ class Log:
     node: str
     daemon: str
     text: str
-    """The content of the log, unchanged."""
+    """The content of the log, unchanged; of a log over 16 MiB only a part."""
     truncated: bool = False
-    """Whether it was cut at the size limit."""
+    """Whether `text` is only a part of the log."""
+    whole: Iterable[str] | None = None
+    """The whole of a long log, in pieces that are read on each use; then `text` is its end."""
+
+    @property
+    def is_cut(self) -> bool:
+        """Whether the end of the log was not collected."""
+        return self.truncated and self.whole is None
+
+    def pieces(self) -> Iterable[str]:
+        """Return all that was collected, in pieces; only very long lines span several."""
+        return (self.text,) if self.whole is None else self.whole
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,15 +146,19 @@ def from_history(history: History, **facts: Value) -> Evidence:
     return Evidence(history=history, facts=facts)
 
 
-def from_journal(records: Iterable[Record]) -> Evidence:
+def from_journal(
+    records: Iterable[Record], join: Callable[[Iterable[History]], History] | None = None
+) -> Evidence:
     """Build evidence from a journal; operations that never completed become INFO.
 
+    join: replaces `joined_history`.
     Raises: MalformedHistoryError when the records break a rule of histories.
     """
-    from splitbrain.core.history import History  # noqa: PLC0415 - numpy, which commands do without
+    from splitbrain.core.history import history_parts, joined_history  # noqa: PLC0415 - numpy, which commands do without
 
     others: list[tuple[int, Record]] = []
-    return from_columns(History.of(_operations(records, others)), others)
+    parts = history_parts(_operations(records, others))
+    return from_columns((join or joined_history)(parts), others)
 
 
 def _operations(records: Iterable[Record], others: list[tuple[int, Record]]) -> Iterator[Operation]:

@@ -79,20 +79,7 @@ class History:
 
         Raises: MalformedHistoryError when they break a rule of histories (see `validate`).
         """
-        rest, parts = iter(operations), list[History]()
-        try:
-            while not parts or len(parts[-1]) == _OPERATIONS_AT_ONCE:
-                rows = sorted(islice(rest, _OPERATIONS_AT_ONCE), key=_INVOKE_INDEX)
-                parts.append(cls._columns(rows))
-            history = parts[0]
-            if len(parts) > 1:
-                history = joined(parts)
-                history = taken(history, np.argsort(history.invoke_index, kind="stable"))
-        except OverflowError as error:
-            message = "a number of an operation (process, session, version or time) is over 64 bits"
-            raise MalformedHistoryError(message) from error
-        history.validate()
-        return history
+        return joined_history(history_parts(operations))
 
     @classmethod
     def from_frame(cls, frame: pd.DataFrame) -> History:
@@ -237,12 +224,16 @@ class History:
         """
         self._validate_order()
         order = order_by((self.invoke_index, self.process))
-        same = self.process[order][1:] == self.process[order][:-1]
-        ended = self.complete_index[order][:-1]
-        began = self.invoke_index[order][1:]
-        self._refuse(order[1:][same & (ended > began)], "its process has another operation open")
-        retired = self.outcome[order][:-1] == INFO_CODE
-        self._refuse(order[1:][same & retired], "its process was retired by an unknown outcome")
+        overlapping, retired = [order[:0]], [order[:0]]
+        for begin in range(0, len(order), _OPERATIONS_AT_ONCE):
+            rows = order[begin : begin + _OPERATIONS_AT_ONCE + 1]
+            earlier, later = rows[:-1], rows[1:]
+            same = self.process[earlier] == self.process[later]
+            is_open = self.complete_index[earlier] > self.invoke_index[later]
+            overlapping.append(later[same & is_open])
+            retired.append(later[same & (self.outcome[earlier] == INFO_CODE)])
+        self._refuse(np.concatenate(overlapping), "its process has another operation open")
+        self._refuse(np.concatenate(retired), "its process was retired by an unknown outcome")
 
     def _validate_order(self) -> None:
         self._refuse(
@@ -251,8 +242,9 @@ class History:
         )
         never = (self.complete_index == OPEN) & (self.outcome != INFO_CODE)
         self._refuse(np.flatnonzero(never), "it has an outcome but no completion")
-        completed = self.complete_index[self.complete_index != OPEN]
-        indexes = np.sort(np.concatenate([self.invoke_index, completed]))
+        indexes = np.concatenate([self.invoke_index, self.complete_index])
+        indexes.sort()
+        indexes = indexes[: np.searchsorted(indexes, OPEN)]
         twice = indexes[1:][indexes[1:] == indexes[:-1]]
         if not len(twice):
             return
@@ -264,6 +256,36 @@ class History:
             row = int(np.min(rows))
             what = f"process {self.process[row]} {quoted(str(self.f.value(row)))}: {message}"
             raise MalformedHistoryError(what, operation=int(self.invoke_index[row]))
+
+
+def history_parts(operations: Iterable[Operation]) -> Iterator[History]:
+    """Yield the columns of some operations at a time, at least once; they are not validated.
+
+    Raises: MalformedHistoryError for a number that does not fit.
+    """
+    rest, count = iter(operations), _OPERATIONS_AT_ONCE
+    while count == _OPERATIONS_AT_ONCE:
+        try:
+            part = History._columns(sorted(islice(rest, count), key=_INVOKE_INDEX))  # noqa: SLF001
+        except OverflowError as error:
+            message = "a number of an operation (process, session, version or time) is over 64 bits"
+            raise MalformedHistoryError(message) from error
+        count = len(part)
+        yield part
+
+
+def joined_history(parts: Iterable[History]) -> History:
+    """Return the history of the operations of one or more parts, each of which is sorted.
+
+    Raises: MalformedHistoryError when they break a rule of histories.
+    """
+    history, *others = parts
+    if others:
+        history = joined([history, *others])
+        del others
+        history = taken(history, np.argsort(history.invoke_index, kind="stable"))
+    history.validate()
+    return history
 
 
 def _text(value: Value) -> str | None:

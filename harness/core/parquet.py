@@ -6,11 +6,14 @@ decompressed once, however many rows hold it: 8 KB can expand to gigabytes.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
+import numpy as np
 
 from splitbrain.core.errors import MalformedHistoryError, StoreError, UsageError
 from splitbrain.core.history import History
@@ -31,6 +34,7 @@ DEPTH_LIMIT = 32
 
 _FACTS = b"splitbrain.facts"
 _ROWS_IN_GROUP = 1_000_000
+_ROWS_IN_PART = 250_000
 
 
 def write_parquet(history: History, path: Path, facts: Mapping[str, Value]) -> None:
@@ -38,14 +42,31 @@ def write_parquet(history: History, path: Path, facts: Mapping[str, Value]) -> N
 
     Raises: StoreError when the file cannot be written.
     """
+    _write([history], path, facts)
+
+
+def write_parquet_parts(history: History, path: Path, facts: Mapping[str, Value]) -> None:
+    """Write a history as `write_parquet` does, converting only some rows at a time."""
+    count = len(history)
+    parts = (
+        history.take(np.arange(begin, min(count, begin + _ROWS_IN_PART)))
+        for begin in range(0, count, _ROWS_IN_PART)
+    )
+    _write(parts if count > _ROWS_IN_PART else [history], path, facts)
+
+
+def _write(parts: Iterable[History], path: Path, facts: Mapping[str, Value]) -> None:
     import pyarrow.parquet as pq  # noqa: PLC0415 - heavy, and only columns on disk need it
 
     from splitbrain.core.arrow import to_arrow  # noqa: PLC0415
 
-    table = to_arrow(history).replace_schema_metadata({_FACTS: msgspec.json.encode(facts)})
+    tables = map(to_arrow, parts)
+    first = next(tables)
+    schema = first.schema.with_metadata({_FACTS: msgspec.json.encode(facts)})
     try:
-        with path.open("wb") as file:
-            pq.write_table(table, file, compression="zstd", row_group_size=_ROWS_IN_GROUP)
+        with path.open("wb") as file, pq.ParquetWriter(file, schema, compression="zstd") as writer:
+            for table in chain([first], tables):
+                writer.write_table(table, row_group_size=_ROWS_IN_GROUP)
     except OSError as error:
         message = f"cannot write {path}: {error.strerror or error}"
         raise StoreError(message) from error
@@ -59,13 +80,26 @@ def read_parquet(path: Path) -> tuple[History, Mapping[str, Value]]:
     Raises: UsageError if the file does not exist, MalformedHistoryError naming the column, and the
     row or operation, if it is not a history.
     """
+    file, facts = _open(path)
+    (history,) = _read(file, path, [range(file.metadata.num_row_groups)])
+    return history, facts
+
+
+def read_parquet_parts(path: Path) -> tuple[Mapping[str, Value], int, Iterator[History]]:
+    """Return the facts of a file, the number of its rows, and the history of each row group.
+
+    Raises: as `read_parquet` does, also while the parts are read.
+    """
+    file, facts = _open(path)
+    groups = [range(number, number + 1) for number in range(file.metadata.num_row_groups)]
+    return facts, file.metadata.num_rows, _read(file, path, groups or [range(0)])
+
+
+def _open(path: Path) -> tuple[Any, Mapping[str, Value]]:
     import pyarrow as pa  # noqa: PLC0415
     import pyarrow.parquet as pq  # noqa: PLC0415
 
-    from splitbrain.core.arrow import from_arrow  # noqa: PLC0415
-    from splitbrain.core.unfolded import require_unfoldable  # noqa: PLC0415
-
-    try:
+    with _read_errors(path):
         # Read from memory: to read a file, Arrow starts a thread of its own, and a command that
         # ended soon afterwards was once aborted because that thread was still running.
         packed = pa.BufferReader(require_file(path, FILE_LIMIT_BYTES).read_bytes())
@@ -73,13 +107,41 @@ def read_parquet(path: Path) -> tuple[History, Mapping[str, Value]]:
         _require_small(file, path)
         schema = file.schema_arrow
         _require_once(schema.names, path)
-        names = [name for name in History.__slots__ if name in schema.names]
         columns = [file.schema.column(number) for number in range(len(file.schema))]
         texts = [column.path for column in columns if column.physical_type == "BYTE_ARRAY"]
-        table = pq.ParquetFile(packed, read_dictionary=texts).read(names, use_threads=False)
-        table.validate(full=True)  # in a damaged file codes may be outside their dictionary
-        require_unfoldable(table, path)
-        facts = _facts(schema.metadata or {}, path)
+        return pq.ParquetFile(packed, read_dictionary=texts), _facts(schema.metadata or {}, path)
+
+
+def _read(file: Any, path: Path, parts: Iterable[range]) -> Iterator[History]:  # noqa: ANN401
+    """Yield a history for each range of row groups."""
+    import pyarrow as pa  # noqa: PLC0415
+
+    from splitbrain.core.arrow import from_arrow  # noqa: PLC0415
+    from splitbrain.core.unfolded import require_unfoldable  # noqa: PLC0415
+
+    text_bytes = 0
+    for groups in parts:
+        with _read_errors(path):
+            _require_memory(sum(file.metadata.row_group(at).num_rows for at in groups), path)
+            names = [name for name in History.__slots__ if name in file.schema_arrow.names]
+            table = file.read_row_groups(groups, names, use_threads=False)
+            table.validate(full=True)  # in a damaged file codes may be outside their dictionary
+            text_bytes = require_unfoldable(table, path, text_bytes)
+        # Arrow keeps unused memory, before and after conversion: each time as much as the history
+        # needs.
+        pa.default_memory_pool().release_unused()
+        history = from_arrow(table, str(path))
+        del table
+        pa.default_memory_pool().release_unused()
+        yield history
+
+
+@contextmanager
+def _read_errors(path: Path) -> Iterator[None]:
+    import pyarrow as pa  # noqa: PLC0415
+
+    try:
+        yield
     except MemoryError:  # also an Arrow error, but not necessarily the file's fault
         raise
     except OSError as error:
@@ -89,13 +151,6 @@ def read_parquet(path: Path) -> tuple[History, Mapping[str, Value]]:
         # Arrow also raises other errors for bad files, for instance for names that are not text.
         message = f"invalid Parquet file: {quoted(str(error), 120)}"
         raise MalformedHistoryError(message, path=path) from error
-    # Arrow keeps unused memory, before and after conversion: each time as much as the history
-    # needs.
-    pa.default_memory_pool().release_unused()
-    history = from_arrow(table, str(path))
-    del table, packed, file
-    pa.default_memory_pool().release_unused()
-    return history, facts
 
 
 def require_file(path: Path, limit_bytes: int) -> Path:
@@ -119,9 +174,10 @@ def _require_small(file: Any, path: Path) -> None:  # noqa: ANN401
     """Check the sizes that a file declares before anything is decompressed."""
     meta = file.metadata
     # Not per column: Arrow aborts the process if their figures contradict each other.
-    unpacked = sum(meta.row_group(number).total_byte_size for number in range(meta.num_row_groups))
+    groups = [meta.row_group(number) for number in range(meta.num_row_groups)]
+    unpacked = sum(group.total_byte_size for group in groups)
     limits = (
-        (meta.num_rows, ROWS_LIMIT, "rows"),
+        (max(meta.num_rows, sum(group.num_rows for group in groups)), ROWS_LIMIT, "rows"),
         (unpacked, UNPACKED_LIMIT_BYTES, "bytes when unpacked"),
         (meta.num_columns, COLUMNS_LIMIT, "columns"),
         (
@@ -134,7 +190,10 @@ def _require_small(file: Any, path: Path) -> None:  # noqa: ANN401
         if number > limit:
             message = f"it has {number} {what}, over the limit of {limit}"
             raise MalformedHistoryError(message, path=path)
-    unfolded, left = ROW_BYTES * meta.num_rows, memory_left()
+
+
+def _require_memory(rows: int, path: Path) -> None:
+    unfolded, left = ROW_BYTES * rows, memory_left()
     if unfolded > left:
         message = f"{path}: it unfolds to {unfolded >> 20} MB, and the limit leaves {left >> 20} MB"
         raise LimitError(message, advice="raise it with --memory-limit")

@@ -22,12 +22,12 @@ TEXTS_LIMIT_BYTES = 2 * 1024**3
 """The limits for a line and for a whole file of a history in text format."""
 
 
-def require_unfoldable(table: pa.Table, path: Path) -> None:
-    """Refuse a table whose strings are too long, individually or in total.
+def require_unfoldable(table: pa.Table, path: Path, total: int = 0) -> int:
+    """Refuse a table whose strings are too long, individually or in total; return the total.
 
+    total: of the tables before it in the same file.
     Raises: MalformedHistoryError naming the column.
     """
-    total = 0
     for name in table.column_names:
         for chunk in table.column(name).chunks:
             for lengths in _lengths(chunk):
@@ -37,6 +37,7 @@ def require_unfoldable(table: pa.Table, path: Path) -> None:
                     _refuse(f"a string of {longest} bytes", TEXT_LIMIT_BYTES, name, path)
                 if total > TEXTS_LIMIT_BYTES:
                     _refuse(f"{total} bytes of text when unfolded", TEXTS_LIMIT_BYTES, name, path)
+    return total
 
 
 def _refuse(what: str, limit: int, column: str, path: Path) -> None:

@@ -15,9 +15,10 @@ from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.evidence import Evidence, from_columns
 from splitbrain.core.history import OPEN, History
 from splitbrain.core.journal import decode_but_operations
-from splitbrain.core.parquet import read_parquet, write_parquet
+from splitbrain.core.parquet import read_parquet_parts, write_parquet_parts
 from splitbrain.core.value import Value
 from splitbrain.store.journal_file import mapped_journal
+from splitbrain.store.long_history import history_of
 
 NAME = "history.parquet"
 _PIECE_BYTES = 1 << 20
@@ -35,7 +36,7 @@ def write_columns(run: Path, history: History) -> None:
         return  # readers of the journal will report what is wrong with it
     temporary = run / f".{NAME}.{secrets.token_hex(4)}"
     try:
-        write_parquet(history, temporary, named)
+        write_parquet_parts(history, temporary, named)
         temporary.replace(run / NAME)
     except OSError as error:
         message = f"cannot write {run / NAME}: {error.strerror}"
@@ -49,12 +50,15 @@ def read_columns(run: Path) -> Evidence | None:
     if not (run / NAME).is_file():
         return None
     try:
-        history, facts = read_parquet(run / NAME)
+        facts, count, parts = read_parquet_parts(run / NAME)
         with mapped_journal(run / "journal") as (data, size):
             rest = decode_but_operations(data) if facts == _name_of(data, size) else None
+        if rest is None or rest.invokes != count:
+            return None
+        history = history_of(parts, run)
     except (StoreError, UsageError):
         return None
-    if rest is None or rest.invokes != len(history):
+    if len(history) != count:
         return None
     if rest.completes != int((history.complete_index != OPEN).sum()):
         return None
@@ -65,4 +69,6 @@ def _name_of(journal: bytes | mmap.mmap, size: int) -> dict[str, Value]:
     crc = 0
     for begin in range(0, len(journal), _PIECE_BYTES):
         crc = zlib.crc32(journal[begin : begin + _PIECE_BYTES], crc)
+        if isinstance(journal, mmap.mmap):  # or all of it would count as memory in use
+            journal.madvise(mmap.MADV_DONTNEED, begin, _PIECE_BYTES)
     return {"journal_bytes": size, "journal_crc32": crc}

@@ -315,13 +315,14 @@ def read_journal(path: Path) -> Decoded:
 def read_evidence(path: Path) -> tuple[Evidence, int]:
     """Build the evidence in a journal, and return the length of the end that is ignored.
 
-    It needs little more memory than the history. Of a longer journal than may be written today, the
-    part within the limit is read.
+    Of a longer journal than may be written today, the part within the limit is read.
     Raises: StoreError, JournalError, as `read_journal` does; MalformedHistoryError.
     """
+    from splitbrain.store.long_history import history_of  # noqa: PLC0415 - numpy, which commands do without
+
     with mapped_journal(path) as (data, size):
         stream = RecordStream(data, str(path))
-        evidence = from_journal(stream)
+        evidence = from_journal(stream, lambda parts: history_of(parts, path.parent))
         return evidence, stream.dropped_bytes + size - len(data)
 
 

@@ -1,0 +1,86 @@
+"""Keeps objects in a temporary file until they are needed again, for runs that exceed memory."""
+
+from __future__ import annotations
+
+import mmap
+import os
+import pickle
+import tempfile
+import weakref
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, TypeVar
+
+T = TypeVar("T")
+
+_ALIGNMENT = 64
+
+
+class Shelf:
+    """A file without a name, which ends with the last object that needs it.
+
+    What cannot be written, as on a full disk, stays in memory.
+    folder: where the file is; the system's temporary directory if it is None or not writable.
+    """
+
+    def __init__(self, folder: Path | None = None) -> None:
+        self._file: IO[bytes] | None = None
+        self._size = 0
+        for where in (folder, None):
+            with suppress(OSError):
+                self._file = tempfile.TemporaryFile(dir=where, buffering=0)  # noqa: SIM115
+                weakref.finalize(self, self._file.close)
+                break
+
+    def put(self, item: T) -> Callable[[], T]:
+        """Write an object, and return a function that reads a copy of it."""
+        data = pickle.dumps(item, pickle.HIGHEST_PROTOCOL)
+        offset, length = self._write(memoryview(data)), len(data)
+        if offset is None:
+            return lambda: item
+
+        def get() -> T:
+            assert self._file is not None
+            found: T = pickle.loads(os.pread(self._file.fileno(), length, offset))
+            return found
+
+        return get
+
+    def mapped(self, item: T) -> T:
+        """Return a copy of an object whose arrays are read-only views of the file.
+
+        The kernel reads their pages when they are used, and drops them when it needs the memory.
+        """
+        buffers: list[pickle.PickleBuffer] = []
+        rest = pickle.dumps(item, pickle.HIGHEST_PROTOCOL, buffer_callback=buffers.append)
+        begin = self._size = self._size + -self._size % mmap.ALLOCATIONGRANULARITY
+        spans = []
+        for buffer in buffers:
+            offset = self._write(buffer.raw())
+            if offset is None:
+                return item
+            spans.append(slice(offset - begin, self._size - begin))
+        if self._file is None or not any(span.stop > span.start for span in spans):
+            return item
+        length = max(span.stop for span in spans if span.stop > span.start)
+        view = memoryview(
+            mmap.mmap(self._file.fileno(), length, access=mmap.ACCESS_READ, offset=begin)
+        )
+        found: T = pickle.loads(rest, buffers=[view[span] for span in spans])
+        return found
+
+    def _write(self, data: memoryview) -> int | None:
+        """Append data and return their offset; None if that fails."""
+        if self._file is None:
+            return None
+        offset, done = self._size + -self._size % _ALIGNMENT, 0
+        try:
+            while done < len(data):
+                done += os.pwrite(self._file.fileno(), data[done:], offset + done)
+        except OSError:
+            with suppress(OSError):
+                self._file.truncate(self._size)  # others need the space, too
+            return None
+        self._size = offset + done
+        return offset

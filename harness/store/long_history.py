@@ -1,0 +1,58 @@
+"""Joins the parts of a history; the columns of a long one are mapped from a temporary file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from splitbrain.core.columns import stacked
+from splitbrain.core.history import History, joined_history
+from splitbrain.core.resource_limits import give_back_memory
+from splitbrain.core.shelf import Shelf
+
+IN_MEMORY = 500_000
+"""Histories of up to so many operations stay in memory."""
+
+
+def history_of(parts: Iterable[History], folder: Path) -> History:
+    """Return what `joined_history` does, with one column of a long history in memory at a time.
+
+    folder: for the temporary files.
+    Raises: MalformedHistoryError.
+    """
+    rest, first, count = iter(parts), list[History](), 0
+    for part in rest:
+        first.append(part)
+        count += len(part)
+        if count > IN_MEMORY:
+            break
+    else:
+        return joined_history(first)
+    history = _mapped(chain((first.pop(0) for _ in range(len(first))), rest), folder)
+    history.validate()
+    return history
+
+
+def _mapped(parts: Iterable[History], folder: Path) -> History:
+    waiting, finished = Shelf(folder), Shelf(folder)
+    pieces: dict[str, list[Callable[[], Any]]] = {name: [] for name in History.__slots__}
+    for part in parts:
+        for name, own in pieces.items():
+            own.append(waiting.put(getattr(part, name)))
+
+    def column(name: str) -> Any:  # noqa: ANN401 - an array or a column
+        own = [get() for get in pieces[name]]
+        return np.concatenate(own) if isinstance(own[0], np.ndarray) else stacked(own)
+
+    order = np.argsort(column("invoke_index"), kind="stable")
+    columns = {}
+    for name in pieces:
+        whole = column(name)
+        give_back_memory()
+        columns[name] = finished.mapped(whole.take(order))
+        del whole
+    return History(**columns)
