@@ -8,7 +8,7 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import groupby, islice
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -29,6 +29,9 @@ _DIGITS = str.maketrans("", "", "0123456789")
 RATE = 0.03
 """Two accurate clocks differ at most by this share of the elapsed time."""
 SLACK_NS = 1_000_000
+
+AT_ONCE = 1 << 12
+"""So many records or operations are held as objects at a time."""
 
 MARK = "#"
 READ_LIMIT = 2_000
@@ -88,23 +91,26 @@ def _traced(
     records = trace.records
     wall_ns = records[0].get("wall_ns") if records else None
     first_ns = time.of(node, wall_ns) if isinstance(wall_ns, int) else None
-    times = None if first_ns is None else trace_times(records, first_ns)
-    at = faults.seen_by(node).at
-    whens = [UNDATED] * len(records) if times is None else map(at, times.tolist())
-    words = _Words()
-    fields_of_records = (
-        tuple(
-            [
-                (name, value)
-                for name, value in record.items()
-                if (value.__class__ is str and words[value]) or value.__class__ is bool
-            ]
+    at, is_dated = faults.seen_by(node).at, True
+    seen: set[tuple[str, tuple[tuple[str, Value], ...]]] = set()
+    for piece, times in timed_pieces(records, first_ns):
+        is_dated = times is not None
+        whens = [UNDATED] * len(piece) if times is None else map(at, times.tolist())
+        words = _Words()
+        fields_of_records = (
+            tuple(
+                [
+                    (name, value)
+                    for name, value in record.items()
+                    if (value.__class__ is str and words[value]) or value.__class__ is bool
+                ]
+            )
+            for record in piece
         )
-        for record in records
-    )
-    for when, fields in set(zip(whens, fields_of_records, strict=True)):
+        seen.update(zip(whens, fields_of_records, strict=True))
+    for when, fields in seen:
         texts = [_field_text(name, value) for name, value in fields if value not in nodes]
-        yield Behaviour(" ".join(["trace", *texts]), when)
+        yield Behaviour(" ".join(["trace", *texts]), when if is_dated else UNDATED)
 
 
 def _field_text(name: str, value: Value) -> str:
@@ -128,23 +134,25 @@ def _logged(log: Log, faults: ActiveFaults, time: NodeTime) -> Iterator[Behaviou
 def _answered(history: History, faults: ActiveFaults) -> Iterator[Behaviour]:
     """Yield the results of operations, each with the faults active at the node that was asked."""
     nodes, errors = history.node, history.error
-    seen_by = {code: faults.seen_by(_text(nodes, code)).at for code in set(nodes.items.tolist())}
-    ended = (
-        start_ns if end_ns is None else end_ns
-        for start_ns, end_ns in zip(history.start_ns.tolist(), history.end_ns, strict=True)
-    )
-    seen = {
-        (f, outcome, applied, error, seen_by[node](time_ns))
-        for f, outcome, applied, error, node, time_ns in zip(
-            history.f.items.tolist(),
-            history.outcome.tolist(),
-            history.applied.tolist(),
-            errors.items.tolist(),
-            nodes.items.tolist(),
-            ended,
-            strict=True,
-        )
-    }
+    asked = np.unique(nodes.items, return_counts=True)[0]  # without counts it loads numpy.ma
+    seen_by = {code: faults.seen_by(_text(nodes, code)).at for code in asked.tolist()}
+    seen: set[tuple[int, int, bool, int, str]] = set()
+    for begin in range(0, len(history), AT_ONCE):
+        rows = slice(begin, begin + AT_ONCE)
+        ends = history.end_ns
+        ended = np.where(ends.present[rows], ends.items[rows], history.start_ns[rows])
+        seen |= {
+            (f, outcome, applied, error, seen_by[node](time_ns))
+            for f, outcome, applied, error, node, time_ns in zip(
+                history.f.items[rows].tolist(),
+                history.outcome[rows].tolist(),
+                history.applied[rows].tolist(),
+                errors.items[rows].tolist(),
+                nodes.items[rows].tolist(),
+                ended.tolist(),
+                strict=True,
+            )
+        }
     for f, outcome, applied, error, name in seen:
         words = [_text(history.f, f), OUTCOMES[outcome].value, "" if applied else "refused"]
         words.append(masked(_text(errors, error) or ""))
@@ -158,6 +166,17 @@ def _text(column: CodedColumn, code: int) -> str | None:
 def _sent(message: Message, faults: ActiveFaults) -> Behaviour:
     found = faults.seen_by(message.sender).at(message.sent_ns)
     return Behaviour(f"message {message.kind} {message.fate}", found)
+
+
+def timed_pieces(
+    records: Iterable[Mapping[str, Value]], first_ns: int | None
+) -> Iterator[tuple[Sequence[Mapping[str, Value]], Integers | None]]:
+    """Yield `AT_ONCE` records at a time with their `trace_times`; once None, these stay None."""
+    rest, before = iter(records), list[Mapping[str, Value]]()
+    while piece := list(islice(rest, AT_ONCE)):
+        times = None if first_ns is None else trace_times([*before, *piece], first_ns)
+        yield piece, None if times is None else times[len(before) :]
+        before, first_ns = piece[-1:], None if times is None else int(times[-1])
 
 
 def trace_times(records: Sequence[Mapping[str, Value]], first_ns: int) -> Integers | None:

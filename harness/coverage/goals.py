@@ -2,49 +2,57 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from itertools import islice
 
 import msgspec
 
 from splitbrain.core.errors import UsageError
-from splitbrain.core.evidence import Evidence
+from splitbrain.core.evidence import Evidence, Trace
 from splitbrain.core.fault import Condition
 from splitbrain.core.options import options_of
 from splitbrain.core.system import DeclaresGoals
+from splitbrain.core.trace_events import Record, records_with
 from splitbrain.core.value import Value
-
-Records = Iterable[Mapping[str, Value]]
 
 
 def reached(goals: Sequence[Goal], evidence: Evidence) -> tuple[str, ...]:
     """Return the names of the goals that a run reached."""
-    by_event: dict[tuple[str, str], list[Mapping[str, Value]]] = {}
-    if any(goal.condition.source == "trace" for goal in goals):
-        for node, trace in (evidence.traces or {}).items():
-            for record in trace.records:
-                by_event.setdefault((node, str(record.get("event"))), []).append(record)
-    return tuple(goal.name for goal in goals if _is_reached(goal.condition, evidence, by_event))
+    conditions = [goal.condition for goal in goals]
+    counts = [_logged(wanted, evidence) for wanted in conditions]
+    for node, trace in (evidence.traces or {}).items():
+        pending = {
+            number: wanted
+            for number, wanted in enumerate(conditions)
+            if wanted.source == "trace" and wanted.node in (None, node)
+            if counts[number] < wanted.count and not isinstance(wanted.match, str)
+        }
+        for record in _candidates(trace, pending.values()):
+            for number, wanted in [*pending.items()]:
+                counts[number] += wanted.holds_for(record)
+                if counts[number] >= wanted.count:
+                    del pending[number]
+            if not pending:
+                break
+    found = zip(goals, conditions, counts, strict=True)
+    return tuple(goal.name for goal, wanted, count in found if count >= wanted.count)
 
 
-def _is_reached(
-    wanted: Condition,
-    evidence: Evidence,
-    by_event: Mapping[tuple[str, str], Records],
-) -> bool:
-    if isinstance(wanted.match, str):
-        logs = (log for log in evidence.logs or () if wanted.node in (None, log.node))
-        return sum(log.text.count(wanted.match) for log in logs) >= wanted.count
-    event = wanted.match.get("event")
-    matching = (
-        record
-        for (node, name), records in by_event.items()
-        if wanted.node in (None, node) and (not isinstance(event, str) or name == event)
-        for record in records
-        if wanted.holds_for(record)
-    )
-    return len(list(islice(matching, wanted.count))) == wanted.count
+def _logged(wanted: Condition, evidence: Evidence) -> int:
+    """Return how often the logs have the text of a condition; 0 if it has none."""
+    if not isinstance(wanted.match, str):
+        return 0
+    logs = (log for log in evidence.logs or () if wanted.node in (None, log.node))
+    return sum(piece.count(wanted.match) for log in logs for piece in log.pieces())
+
+
+def _candidates(trace: Trace, conditions: Iterable[Condition]) -> Iterable[Record]:
+    """Return the records that may match one of some conditions."""
+    events = [one.match.get("event") for one in conditions if not isinstance(one.match, str)]
+    names = {event for event in events if isinstance(event, str)}
+    if not all(isinstance(event, str) for event in events):
+        return trace.records
+    return records_with(trace, names) if names else ()
 
 
 _HOW = (

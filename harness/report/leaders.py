@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from splitbrain.core.evidence import Evidence, Log, Trace
+from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.node_time import NodeTime, dated_lines
 from splitbrain.core.value import Value
@@ -35,13 +35,31 @@ class Election:
     """The index of the last entry in its log at that time; None if unknown."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Piece:
+    """Consecutive records of a trace."""
+
+    rows: slice
+    first_ns: int
+    """The time of the first."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Timed:
+    """What is kept of a trace whose times are certain; a long one has too many to keep them all."""
+
+    elections: list[Election] = field(default_factory=list)
+    pieces: dict[str, list[tuple[range, _Piece]]] = field(default_factory=dict)
+    """By boot, the pieces with its records, each with the range of their numbers."""
+
+
 class NodeRecords:
     """The trace records of nodes, with their times by the run's clock."""
 
     def __init__(self, evidence: Evidence, faults: Iterable[FaultLife]) -> None:
         self._traces = evidence.traces or {}
         self._epoch_ns = evidence.epoch_ns
-        self._times: dict[str, Sequence[int]] = {}
+        self._timed: dict[str, _Timed] = {}
         self._offsets: dict[str, int] = {}
         """By node, how wrong its clock was before any fault."""
         for _, sample in evidence.clocks or ():
@@ -52,57 +70,67 @@ class NodeRecords:
         """Nodes whose wall clocks were wrong at some time."""
         self._rebooted = frozenset(node for kind, node in hits if kind in ("reboot", "power"))
 
-    def times(self, node: str) -> Sequence[int]:
-        """Return the time of each record of a node; empty if the times are not certain."""
-        if node not in self._times:
-            self._times[node] = self._found_times(node)
-        return self._times[node]
+    def elections(self, node: str) -> Sequence[Election]:
+        """Return when a node became leader; nothing if the times of its records are not certain."""
+        return self._of(node).elections
 
     def time_of(self, record: Value) -> int | None:
         """Return the time of a trace record that proves an anomaly; None if it is not certain."""
-        match record:
-            case {"node": str(node), "seq": int(seq), "boot": str(boot)} if node in self._traces:
-                for item, time_ns in zip(
-                    self._traces[node].records, self.times(node), strict=False
-                ):
-                    if item.get("seq") == seq and item.get("boot") == boot:
-                        return time_ns
-        return None
-
-    def _found_times(self, node: str) -> Sequence[int]:
         from splitbrain.coverage.behaviour import trace_times  # noqa: PLC0415 - only for traces
 
-        records = self._traces[node].records
+        match record:
+            case {"node": str(node), "seq": int(seq), "boot": str(boot)} if node in self._traces:
+                for numbers, piece in self._of(node).pieces.get(boot, ()):
+                    items = self._traces[node].records[piece.rows] if seq in numbers else ()
+                    for at, item in enumerate(items):
+                        if item.get("seq") == seq and item.get("boot") == boot:
+                            times = trace_times(items, piece.first_ns)
+                            return None if times is None else int(times[at])
+        return None
+
+    def _of(self, node: str) -> _Timed:
+        if node not in self._timed:
+            self._timed[node] = self._read(node)
+        return self._timed[node]
+
+    def _read(self, node: str) -> _Timed:
+        from splitbrain.coverage.behaviour import timed_pieces  # noqa: PLC0415 - only for traces
+
+        records, found, begin = self._traces[node].records, _Timed(), 0
         wall_ns = records[0].get("wall_ns") if records else None
         if self._epoch_ns is None or not isinstance(wall_ns, int):
-            return ()
+            return found
         if node in self.skewed & self._rebooted:  # only the wall clock says how long a reboot took
-            return ()
-        times = trace_times(records, wall_ns - self._epoch_ns - self._offsets.get(node, 0))
-        return () if times is None else times.tolist()
+            return found
+        first_ns = wall_ns - self._epoch_ns - self._offsets.get(node, 0)
+        for items, times in timed_pieces(records, first_ns):
+            if times is None:
+                return _Timed()
+            numbers: dict[str, list[int]] = {}
+            for at, item in enumerate(items):
+                boot, seq = item.get("boot"), item.get("seq")
+                if isinstance(boot, str) and isinstance(seq, int):
+                    numbers.setdefault(boot, []).append(seq)
+                if item.get("event") == "lead" and isinstance(item.get("term"), int):
+                    last = item.get("last_index")
+                    last = last if isinstance(last, int) else None
+                    election = Election(time_ns=int(times[at]), node=node, last_index=last)
+                    found.elections.append(election)
+            piece = _Piece(slice(begin, begin + len(items)), int(times[0]))
+            for boot, own in numbers.items():
+                found.pieces.setdefault(boot, []).append((range(min(own), max(own) + 1), piece))
+            begin += len(items)
+        return found
 
 
 def elections(evidence: Evidence, records: NodeRecords) -> Sequence[Election]:
     """Return when nodes became leader, in order; nothing where the evidence does not show it."""
-    found = [
-        election
-        for trace in (evidence.traces or {}).values()
-        for election in _traced(trace, records)
-    ]
+    found = [election for node in evidence.traces or () for election in records.elections(node)]
     time = NodeTime(evidence)
     for log in evidence.logs or ():
         if log.node not in records.skewed:
             found += _logged(log, time)
     return sorted(found, key=lambda election: election.time_ns)
-
-
-def _traced(trace: Trace, records: NodeRecords) -> Iterator[Election]:
-    for record, time_ns in zip(trace.records, records.times(trace.node), strict=False):
-        if record.get("event") == "lead" and isinstance(record.get("term"), int):
-            last = record.get("last_index")
-            yield Election(
-                time_ns=time_ns, node=trace.node, last_index=last if isinstance(last, int) else None
-            )
 
 
 def _logged(log: Log, time: NodeTime) -> Iterator[Election]:

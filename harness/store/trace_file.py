@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import shutil
 import tempfile
+from array import array
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import islice
 from pathlib import Path
 from typing import Any, BinaryIO, overload
@@ -17,6 +19,7 @@ import msgspec
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Trace
+from splitbrain.core.trace_events import IndexedRecords, Record, event_of
 from splitbrain.core.value import DEPTH_LIMIT, Value
 from splitbrain.store.reading import decode_json, open_regular, readable
 
@@ -24,25 +27,42 @@ BLOCK_BYTES = 256 * 1024
 """About so much of a file is decoded at once."""
 
 _WRITTEN_AT_ONCE = 1000
+_NOT_OPENING = bytes(set(range(256)) - set(b"[{\n"))
 
-Record = Mapping[str, Value]
 _decode_lines = msgspec.json.Decoder().decode_lines
 _encode_lines = msgspec.json.Encoder().encode_lines
 
 
-class StoredRecords(Sequence[Record]):
+class StoredRecords(IndexedRecords):
     """The records of a trace file, decoded whenever they are used.
 
     The records of a file of one block are kept.
     """
 
-    def __init__(self, path: Path, blocks: Sequence[tuple[int, int]], length: int) -> None:
+    def __init__(self, path: Path) -> None:
         self.path = path
-        self._blocks = blocks
+        self.counts: Counter[str] = Counter()
+        self._blocks: list[tuple[int, int]] = []
         """For each block, the number of its first record, and where it begins in the file."""
-        self._length = length
+        self._blocks_with: dict[str, array[int]] = defaultdict(lambda: array("I"))
+        """The numbers of the blocks that have an event."""
+        self._length = 0
         self._decoded: tuple[int, Sequence[Record]] = -1, ()
         """The last block that was decoded for a single record, with its number."""
+
+    def add_block(self, begin: int, records: Sequence[Record]) -> None:
+        """Add the next block of the file."""
+        counts = Counter(map(event_of, records))
+        self.counts.update(counts)
+        for event in counts:
+            self._blocks_with[event].append(len(self._blocks))
+        self._blocks.append((self._length, begin))
+        self._length += len(records)
+
+    def around(self, events: Collection[str]) -> Iterator[Record]:
+        """Yield the records of the blocks that have one of these events."""
+        for number in sorted({at for event in events for at in self._blocks_with.get(event, ())}):
+            yield from self._block(number)
 
     def __len__(self) -> int:
         return self._length
@@ -123,26 +143,29 @@ def read_trace(path: Path) -> Trace:
             what = 'the first line must be an object with "trace" and "gaps"'
             message = f"{path}:1: this is not a trace: {what}"
             raise UsageError(message)
-        blocks, length, begin = [], 0, len(first)
-        while lines := file.readlines(BLOCK_BYTES):
-            _check(lines, path, length + 2)
-            blocks.append((length, begin))
-            length += len(lines)
-            begin += sum(map(len, lines))
-    return Trace(node=node, records=StoredRecords(path, blocks, length), gaps=tuple(map(str, gaps)))
+        records, begin = StoredRecords(path), len(first)
+        while data := file.read(BLOCK_BYTES):
+            data += b"" if data.endswith(b"\n") else file.readline()
+            records.add_block(begin, _checked(data, path, len(records) + 2))
+            begin += len(data)
+    return Trace(node=node, records=records, gaps=tuple(map(str, gaps)))
 
 
-def _check(lines: Sequence[bytes], path: Path, number: int) -> None:
-    """Check that each line is a JSON object of limited depth. number: of the first line."""
+def _checked(data: bytes, path: Path, number: int) -> Sequence[Record]:
+    """Decode lines, each of which must be a JSON object of limited depth. number: of the first."""
+    lines = data.removesuffix(b"\n").split(b"\n")
     try:
-        records = _decode_lines(b"".join(lines))
+        records: list[Record] = _decode_lines(data)
     except (ValueError, RecursionError):  # includes the errors of msgspec and of Unicode
         records = []
-    is_plain = len(records) == len(lines) and set(map(type, records)) == {dict}
-    for line in lines:
-        if not is_plain or line.count(b"[") + line.count(b"{") > DEPTH_LIMIT:
-            _decoded(line, path, number)
-        number += 1
+    if len(records) != len(lines) or set(map(type, records)) != {dict}:
+        return [_decoded(line, path, at) for at, line in enumerate(lines, number)]
+    openings = data.translate(None, _NOT_OPENING).split(b"\n")
+    if max(map(len, openings)) > DEPTH_LIMIT:
+        for at, line in enumerate(lines):
+            if len(openings[at]) > DEPTH_LIMIT:
+                _decoded(line, path, number + at)
+    return records
 
 
 def _decoded(line: bytes, path: Path, number: int) -> Record:

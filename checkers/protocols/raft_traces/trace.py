@@ -199,7 +199,7 @@ class Reading:
 
     def steps(self) -> Iterator[Step]:
         """Yield the usable records in order, and the gaps between them."""
-        return _steps_of(self.trace)
+        return iter(self.trace.records) if self.is_whole else _steps_of(self.trace)
 
     @classmethod
     def of(cls, trace: Trace) -> Reading:

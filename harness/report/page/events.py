@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from splitbrain.core.evidence import Evidence, Log, Trace
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.node_time import NodeTime, dated_lines
+from splitbrain.core.trace_events import event_counts, event_of, records_with
 from splitbrain.core.value import Value
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.proof import record_text
@@ -61,11 +61,11 @@ def _of_faults(faults: Sequence[FaultLife]) -> Iterator[Event]:
 
 
 def _of_trace(node: str, trace: Trace, time: NodeTime) -> Iterator[Event]:
-    counts = Counter(str(record.get("event")) for record in trace.records)
+    rare = {kind for kind, count in event_counts(trace).items() if count <= RARE}
     remaining = LANDMARKS_LIMIT
-    for record in trace.records:
-        kind, wall_ns = str(record.get("event")), record.get("wall_ns")
-        if counts[kind] <= RARE and isinstance(wall_ns, int) and remaining:
+    for record in records_with(trace, rare):
+        kind, wall_ns = event_of(record), record.get("wall_ns")
+        if isinstance(wall_ns, int) and remaining:
             remaining -= 1
             time_ns = time.of(node, wall_ns)
             filled: dict[str, Value] = {
