@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.columns import Booleans
 from splitbrain.core.controller_pause import paused_load_s
 from splitbrain.core.crash import is_programming_error
 from splitbrain.core.evidence import Evidence
@@ -125,9 +125,13 @@ def latencies_ms(history: History) -> dict[str, Value]:
     An `f` is left out if no times were recorded, as in imported histories.
     """
     timed = (history.outcome == OK_CODE) & history.end_ns.present
-    durations = (history.end_ns.items - history.start_ns) / 1e6
-    own = {f: durations[timed & history.is_f(f)] for f in sorted(history.functions)}
-    return {f: percentiles(found) for f, found in own.items() if found.any()}
+    latencies: dict[str, Value] = {}
+    for f in sorted(history.functions):
+        own = timed & history.is_f(f)
+        durations = (history.end_ns.items[own] - history.start_ns[own]) / 1e6
+        if durations.any():
+            latencies[f] = percentiles(durations)
+    return latencies
 
 
 def percentiles(durations: NDArray[np.float64]) -> dict[str, Value]:
@@ -150,14 +154,10 @@ def _within(history: History, spans: Sequence[Span]) -> Booleans:
 
     Operations with an unknown outcome count where they were invoked, since their end is unknown.
     """
-    if not spans:
-        return np.zeros(len(history), np.bool_)
-    starts = np.array([start for start, _ in spans], np.int64)
-    ends = np.array([end for _, end in spans], np.int64)
-    span: Integers = np.searchsorted(starts, history.invoke_index, side="right") - 1
-    limits = ends[np.maximum(span, 0)]
-    inside: Booleans = (span >= 0) & (history.invoke_index < limits)
-    inside &= (history.complete_index <= limits) | (history.outcome == INFO_CODE)
+    inside = np.zeros(len(history), np.bool_)
+    for start, end in spans:
+        rows = slice(*np.searchsorted(history.invoke_index, (start, end)))
+        inside[rows] = (history.complete_index[rows] <= end) | (history.outcome[rows] == INFO_CODE)
     return inside
 
 
@@ -212,16 +212,17 @@ def _availability(ok: Booleans, during: Booleans) -> float | None:
 def _main(history: History, main: Span | None) -> Value:
     """Return the duration of the main phase, its rate of successes, and its longest outage."""
     span = main or (0, int(END))
-    rows = (history.invoke_index >= span[0]) & (history.invoke_index < span[1])
-    ends = history.end_ns.items[rows & history.end_ns.present]
-    if not len(ends):
+    rows = slice(*np.searchsorted(history.invoke_index, span))
+    ends, has_ended = history.end_ns.items[rows], history.end_ns.present[rows]
+    if not has_ended.any():
         return None
-    first, last = int(history.start_ns[rows].min()), int(ends.max())
+    first, last = int(history.start_ns[rows].min()), int(ends[has_ended].max())
     if last <= first:
         return None
-    done = rows & (history.outcome == OK_CODE) & history.end_ns.present
-    ends = np.sort(history.end_ns.items[done])
-    quiet = np.diff(np.concatenate([[first], ends, [last]]))
+    done = has_ended & (history.outcome[rows] == OK_CODE)
+    moments = np.concatenate([[first], ends[done], [last]])
+    moments[1:-1].sort()
+    quiet = np.diff(moments)
     return {
         "duration_s": round((last - first) / NS, 3),
         "ok_per_s": round(int(done.sum()) * NS / (last - first), 1),

@@ -22,7 +22,7 @@ from typing import Any
 import numpy as np
 
 from splitbrain.checkers.registers.linearizability.encoding import Encoded, Encoder
-from splitbrain.checkers.registers.linearizability.findings import Results, Searched
+from splitbrain.checkers.registers.linearizability.findings import Results, Searched, Totals
 from splitbrain.checkers.registers.linearizability.register_route import Judgement, judge
 from splitbrain.checkers.registers.models import (
     MODELS,
@@ -42,6 +42,7 @@ from splitbrain.checkers.registers.register_keys import (
     too_few_operations,
 )
 from splitbrain.checkers.registers.version_order import confirmed_by_versions
+from splitbrain.checkers.shared.key_batches import key_batches
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.evidence import Evidence, Need
@@ -142,6 +143,31 @@ class Linearizable:
         model = model_for(history, initial) if self._model is None else None
         model = model or model_named(self._model or largest, history, initial)
 
+        phrases = Phrases(int(history.start_ns.min()) if len(history) else 0)
+        totals, reasons, left_s = Totals(), [*registers.reasons], self._time_limit_s
+        for batch in key_batches(history):
+            results = self._judge(batch, model, initial, phrases, left_s)
+            left_s -= results.searched.seconds
+            reasons += self._undecided(results)
+            totals.add(results)
+        emptiness = totals.emptiness or ()
+        if not reasons and required:
+            reasons = [*emptiness]
+        anomalies = registers.with_deletes(totals.anomalies(), phrases)
+        more = len(reasons) - _REASONS_SHOWN
+        if more > 0:
+            reasons[_REASONS_SHOWN:] = [f"and {more} keys more"]
+        return Verdict(
+            status=Status.INVALID if anomalies else Status.UNKNOWN if reasons else Status.VALID,
+            anomalies=anomalies,
+            reasons=tuple(reasons) or emptiness,
+            stats={"model": model.name, **totals.stats()},
+        )
+
+    def _judge(
+        self, history: History, model: Model, initial: Value, phrases: Phrases, left_s: float
+    ) -> Results:
+        """Check some keys. left_s: what is left of the time for searching."""
         judged = judge(history, model, initial)
         confirmed = confirmed_by_versions(history, judged, model, initial)
         undecided = np.isin(judged.judgement, (Judgement.OTHERS, Judgement.REFUSALS))
@@ -156,33 +182,19 @@ class Linearizable:
             model,
             initial,
             frozenset(history.invoke_index[unseen].tolist()),
+            left_s,
         )
-        results = Results(history, initial, judged, confirmed, searched)
-
-        reasons = [*registers.reasons, *self._undecided(results)]
-        emptiness = results.emptiness()
-        if not reasons and required:
-            reasons = [*emptiness]
-        anomalies = registers.with_deletes(results.anomalies(), results.phrases())
-        more = len(reasons) - _REASONS_SHOWN
-        if more > 0:
-            reasons[_REASONS_SHOWN:] = [f"and {more} keys more"]
-        return Verdict(
-            status=Status.INVALID if anomalies else Status.UNKNOWN if reasons else Status.VALID,
-            anomalies=anomalies,
-            reasons=tuple(reasons) or emptiness,
-            stats={"model": model.name, **results.stats()},
-        )
+        return Results(history, initial, phrases, judged, confirmed, searched)
 
     def _search(
-        self, history: History, model: Model, initial: Value, unseen: Container[int]
+        self, history: History, model: Model, initial: Value, unseen: Container[int], left_s: float
     ) -> Searched:
         """Check every key of a history with Porcupine. unseen: as in `Encoder.encode`."""
         encoder = Encoder(model)
         keys = [encoder.encode(key, part, initial, unseen) for key, part in history.by_key()]
         valid = [item for item in keys if item.problem is None]
         request = Request(
-            time_limit_ms=max(1, int(self._time_limit_s * 1000)),
+            time_limit_ms=max(1, int(left_s * 1000)),
             memory_limit_bytes=self._memory_mb * 1024 * 1024,
             partitions=[item.partition for item in valid],
             tokens=encoder.tokens,

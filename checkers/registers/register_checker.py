@@ -22,6 +22,7 @@ from splitbrain.checkers.registers.register_keys import (
 )
 from splitbrain.checkers.shared.checker import DataclassChecker
 from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings, anomaly
+from splitbrain.checkers.shared.key_batches import summed
 from splitbrain.checkers.shared.other_form import hint
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.evidence import Evidence, Need
@@ -42,24 +43,47 @@ class RegisterChecker(DataclassChecker):
     needs = frozenset({Need.HISTORY})
 
     def check(self, evidence: Evidence) -> Verdict:
-        case = _select(evidence)
-        return case if isinstance(case, Verdict) else self._check(case)
+        registers = _select(evidence)
+        if isinstance(registers, Verdict):
+            return registers
+        initial = evidence.facts.get("initial")
+        phrases = Phrases(int(registers.original.start_ns.min()))
+        return self._check(
+            RegisterHistory(
+                accesses=accesses(part, initial),
+                initial=initial,
+                phrases=phrases,
+                registers=registers,
+            )
+            for part in self._parts(registers.history)
+        )
 
-    def _check(self, case: RegisterHistory) -> Verdict:
-        findings = Findings(reasons=[*case.registers.reasons, *_ambiguous_reads(case)])
-        _add_unwritten_values(case, findings)
-        try:
-            self._judge(case, findings)
-        except ClocksTooLarge as limit:
-            findings.reasons.append(str(limit))
-        require_reads(int(case.accesses.reads.sum()), findings)
-        if case.accesses.split:
+    def _parts(self, history: History) -> Iterable[History]:
+        """Return the parts to judge one by one; only a checker of single keys has several."""
+        return (history,)
+
+    def _check(self, cases: Iterable[RegisterHistory]) -> Verdict:
+        findings, stats = Findings(), dict[str, Value]()
+        reads, sessions, is_split = 0, 0, False
+        for case in cases:
+            findings.reasons += [*case.registers.reasons, *_ambiguous_reads(case)]
+            _add_unwritten_values(case, findings)
+            try:
+                self._judge(case, findings)
+            except ClocksTooLarge as limit:
+                findings.reasons.append(str(limit))
+            reads += int(case.accesses.reads.sum())
+            is_split |= case.accesses.split
+            sessions = max(sessions, case.accesses.session_count)
+            stats = {**summed(stats, case.stats()), "sessions": sessions}
+        require_reads(reads, findings)
+        if is_split:
             findings.notes.append(
                 "operations of one session overlap: there each process counts as a session"
             )
         anomalies = case.registers.with_deletes(findings.anomalies, case.phrases)
         findings.anomalies = [*anomalies]
-        findings.stats |= case.stats()
+        findings.stats |= stats
         return findings.verdict()
 
     def _judge(self, case: RegisterHistory, findings: Findings) -> None:
@@ -138,7 +162,7 @@ def require_reads(count: int, findings: Findings) -> None:
         findings.reasons.append("no read and no compare-and-set was seen that could be wrong")
 
 
-def _select(evidence: Evidence) -> RegisterHistory | Verdict:
+def _select(evidence: Evidence) -> RegisterKeys | Verdict:
     """Return the registers of a history, or a verdict that says why there are none."""
     history, initial = evidence.history, evidence.facts.get("initial")
     if history is None:
@@ -150,12 +174,7 @@ def _select(evidence: Evidence) -> RegisterHistory | Verdict:
     registers = select_registers(history, {*FUNCTIONS, DELETE}, initial, needs_pairs=True, why=why)
     if not len(registers.history):
         return unknown(*registers.reasons, operations=len(history))
-    return RegisterHistory(
-        accesses=accesses(registers.history, initial),
-        initial=initial,
-        phrases=Phrases(int(history.start_ns.min())),
-        registers=registers,
-    )
+    return registers
 
 
 def _value_read(operation: Operation) -> Value:

@@ -8,6 +8,8 @@ more: of two reads concurrent with one write, the first may see it and the secon
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import numpy as np
 
 from splitbrain.checkers.registers.linearizability.clusters import parts_of
@@ -22,6 +24,8 @@ from splitbrain.checkers.registers.real_time import (
 )
 from splitbrain.checkers.registers.register_checker import RegisterChecker, RegisterHistory
 from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings
+from splitbrain.checkers.shared.key_batches import key_batches, summed
+from splitbrain.core.history import History
 
 
 class Regular(RegisterChecker):
@@ -31,6 +35,9 @@ class Regular(RegisterChecker):
     """
 
     name = "regular"
+
+    def _parts(self, history: History) -> Iterable[History]:
+        return key_batches(history)
 
     def _judge(self, case: RegisterHistory, findings: Findings) -> None:
         spans = by_index(case.accesses)
@@ -45,4 +52,4 @@ class Regular(RegisterChecker):
             read, write = read[others], write[others]
         add_stale_reads(case, read, write, findings)
         add_future_reads(case, spans, findings)
-        findings.stats["new_old_inversions"] = new_old_inversions(spans)
+        findings.stats = summed(findings.stats, {"new_old_inversions": new_old_inversions(spans)})

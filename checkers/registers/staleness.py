@@ -13,6 +13,7 @@ Without a bound the checker only reports figures.
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import numpy as np
@@ -58,12 +59,13 @@ class Staleness(RegisterChecker):
             message = "staleness needs a delta_ms of 0 or more and a whole k of 1 or more"
             raise UsageError(message)
 
-    def _check(self, case: RegisterHistory) -> Verdict:
+    def _check(self, cases: Iterable[RegisterHistory]) -> Verdict:
         if self.delta_ms is None and self.k is None:
+            (case,) = cases
             spans = by_index(case.accesses)
             measured = _figures(spans, _Lag.of(spans), Zones.of(case.accesses))
             return figures(**case.stats(), **measured)
-        return super()._check(case)
+        return super()._check(cases)
 
     def _judge(self, case: RegisterHistory, findings: Findings) -> None:
         spans, zones = by_index(case.accesses), Zones.of(case.accesses)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from typing import Any
 
 import numpy as np
 
@@ -12,6 +13,7 @@ from splitbrain.checkers.registers.linearizability.encoding import UNSEEN, Encod
 from splitbrain.checkers.registers.linearizability.register_route import Judged, Judgement
 from splitbrain.checkers.registers.porcupine.process import PENDING, REFUSED, Answer
 from splitbrain.checkers.registers.version_order import stale_by_version
+from splitbrain.checkers.shared.key_batches import summed
 from splitbrain.checkers.shared.observations import observation
 from splitbrain.checkers.shared.other_form import hint
 from splitbrain.checkers.shared.phrases import Phrases
@@ -21,6 +23,8 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 
 _ANOMALY_LIMIT = 10
+_NO_SUCCESS = "no operation succeeded, so that none can contradict another"
+_ROUTES = ("clusters", "versions", "porcupine")
 _REFUSED = "refused compare-and-sets"
 
 
@@ -40,6 +44,7 @@ class Results:
 
     history: History
     initial: Value
+    phrases: Phrases
     judged: Judged
     confirmed: Integers
     """Numbers of keys that their versions explain, so that no other method needs to."""
@@ -56,7 +61,7 @@ class Results:
             if answer.answer == "illegal"
         }
         illegal = [*self._broken(), *searched]
-        phrases = self.phrases()
+        phrases = self.phrases
         if not illegal:
             return tuple(stale_by_version(self.history, self.initial, phrases))
         # Only histories that are not linearizable need these, and they take time to import.
@@ -99,7 +104,7 @@ class Results:
             return (
                 "no read and no compare-and-set succeeded: nothing was seen that could be wrong",
             )
-        return ("no operation succeeded, so that none can contradict another",)
+        return (_NO_SUCCESS,)
 
     def progress(self, encoded: Encoded, answer: Answer) -> str:
         """Return what is known of a key that Porcupine did not decide."""
@@ -110,20 +115,18 @@ class Results:
         return f"the first {answer.checked} of {ended} completed operations are linearizable"
 
     def stats(self) -> dict[str, Value]:
+        """Return the figures that `Totals` adds up."""
         verdicts = Counter(answer.answer for _, answer in self.searched.answers)
         illegal = len(self._broken()) + verdicts["illegal"]
-        routes = self._routes()
         return {
-            "route": ", ".join(routes) or "none",
-            "routes": routes,
+            "routes": self._routes(),
             "keys": int((self.judged.judgement != Judgement.UNUSED).sum()),
             "operations": len(self.history),
             "judged": self._judged(),
             "keys_illegal": illegal,
             "keys_unknown": len(self.searched.keys) - verdicts["illegal"] - verdicts["ok"],
-            "anomalies_not_shown": max(0, illegal - _ANOMALY_LIMIT),
-            "not_used": dict(sorted(self._unused().items())),
-            "seconds": round(self.searched.seconds, 3),
+            "not_used": dict(self._unused()),
+            "seconds": self.searched.seconds,
         }
 
     def _routes(self) -> dict[str, Value]:
@@ -188,6 +191,43 @@ class Results:
         row = int(np.searchsorted(self.history.invoke_index, encoded.history.invoke_index[0]))
         return int(self.judged.parts.key[row])
 
-    def phrases(self) -> Phrases:
-        """Return phrases with times relative to the start of the history."""
-        return Phrases(int(self.history.start_ns.min()) if len(self.history) else 0)
+
+@dataclass(slots=True)
+class Totals:
+    """The results of all batches of keys."""
+
+    emptiness: tuple[str, ...] | None = None
+    """As in `Results`; None before the first batch."""
+    _stats: dict[str, Value] = field(default_factory=dict)
+    _illegal: list[Anomaly] = field(default_factory=list)
+    _stale: list[Anomaly] = field(default_factory=list)
+    """What only versions prove; it is shown only if every key is linearizable by its values."""
+
+    def add(self, results: Results) -> None:
+        """Add a batch."""
+        stats, emptiness = results.stats(), results.emptiness()
+        self._stats = summed(self._stats, stats)
+        if self.emptiness is None or not emptiness or self.emptiness == (_NO_SUCCESS,):
+            self.emptiness = emptiness
+        if stats["keys_illegal"]:
+            if len(self._illegal) < _ANOMALY_LIMIT:
+                self._illegal += results.anomalies()
+        elif not self._illegal and len(self._stale) < _ANOMALY_LIMIT:
+            self._stale += results.anomalies()
+
+    def anomalies(self) -> Sequence[Anomaly]:
+        """Return the first anomalies; of these, lost writes come first."""
+        found = self._illegal or self._stale
+        return sorted(found, key=lambda item: item.name != "lost-write")[:_ANOMALY_LIMIT]
+
+    def stats(self) -> dict[str, Value]:
+        stats: dict[str, Any] = self._stats
+        routes = {name: stats["routes"][name] for name in _ROUTES if name in stats["routes"]}
+        return {
+            "route": ", ".join(routes) or "none",
+            **stats,
+            "routes": routes,
+            "anomalies_not_shown": max(0, stats["keys_illegal"] - _ANOMALY_LIMIT),
+            "not_used": dict(sorted(stats["not_used"].items())),
+            "seconds": round(stats["seconds"], 3),
+        }

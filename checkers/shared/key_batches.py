@@ -1,0 +1,47 @@
+"""Splits a long history by key, for checkers that judge each key by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+import numpy as np
+
+from splitbrain.core.history import History
+from splitbrain.core.value import Value
+
+OPERATIONS = 250_000
+"""About so many operations are judged at once."""
+
+
+def key_batches(history: History) -> Iterator[History]:
+    """Yield the histories of some keys each, with the keys in the order of their first use."""
+    if len(history) <= 2 * OPERATIONS:
+        yield history
+        return
+    keys = history.key.codes()
+    sizes = np.zeros(len(keys.dictionary) + 1, np.int64)  # the code of no key is -1
+    first = np.full(len(sizes), len(history))
+    for begin in range(0, len(history), OPERATIONS):
+        codes = keys.items[begin : begin + OPERATIONS]
+        np.add.at(sizes, codes, 1)
+        np.minimum.at(first, codes, np.arange(begin, begin + len(codes)))
+    order = np.argsort(first)
+    batches = np.empty(len(sizes), np.int32)
+    batches[order] = (np.cumsum(sizes[order]) - sizes[order]) // OPERATIONS
+    of_row = batches[keys.items]
+    for batch in np.unique(batches[sizes > 0]).tolist():
+        yield history.take(of_row == batch)
+
+
+def summed(total: Mapping[str, Value], more: Mapping[str, Value]) -> dict[str, Value]:
+    """Add the statistics of another batch: numbers, and objects of them."""
+    found = dict(total)
+    for name, value in more.items():
+        before = found.get(name)
+        if isinstance(before, dict) and isinstance(value, dict):
+            found[name] = summed(before, value)
+        elif isinstance(before, int | float) and isinstance(value, int | float):
+            found[name] = before + value
+        else:
+            found[name] = value
+    return found
