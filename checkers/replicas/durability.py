@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 
 from splitbrain.checkers.replicas.dump import Cell, Dot, KeyAtLevel, Seen, Version, dot_name
 from splitbrain.checkers.replicas.replica_evidence import (
+    KeyEvidence,
     ReplicaEvidence,
     are_repaired,
     listed,
@@ -46,32 +47,39 @@ class Durability(DataclassChecker):
     def check(self, evidence: Evidence) -> Verdict:
         assert evidence.history is not None
         replicas = ReplicaEvidence.of(evidence)
-        acked = replicas.traces.acked
-        writes = _single_writes(evidence.history)
         findings = Findings(reasons=[*replicas.missing])
-        traced = {(write.name[1], canonical(write.value)) for write in acked}
-        untraced = sum(
-            item.took_effect and name not in traced and not _is_sequential(item.key, evidence.facts)
-            for name, item in writes.items()
-        )
+        unsettled, untraced = unsettled_reason(evidence), 0
+        for keys in replicas.parts(evidence.history):
+            assert keys.history is not None
+            acked, writes = keys.writes.acked, _single_writes(keys.history)
+            traced = {(write.name[1], canonical(write.value)) for write in acked}
+            untraced += sum(
+                item.took_effect
+                and name not in traced
+                and not _is_sequential(item.key, evidence.facts)
+                for name, item in writes.items()
+            )
+            if unsettled is None:
+                search = _Search(keys, writes, evidence.facts, _contexts(acked), findings)
+                for write in acked:
+                    search.look_for(write)
         if untraced:
             findings.reasons.append(f"{untraced} acknowledged writes are in no trace")
-        unsettled = unsettled_reason(evidence)
         if unsettled is not None:
             return unknown(unsettled, *findings.reasons[:10])
-        by_key: dict[KeyAtLevel, list[Acked]] = defaultdict(list)
-        for write in acked:
-            by_key[write.name].append(write)
-        contexts = {name: Contexts.of(own) for name, own in by_key.items()}
-        search = _Search(replicas, writes, evidence.facts, contexts, findings)
-        for write in acked:
-            search.look_for(write)
         return findings.verdict(
-            len(acked),
+            replicas.traces.acknowledged,
             "no write was acknowledged: there was nothing to lose",
-            acknowledged=len(acked),
+            acknowledged=replicas.traces.acknowledged,
             keys=len(replicas.dumps.cells),
         )
+
+
+def _contexts(acked: Iterable[Acked]) -> Mapping[KeyAtLevel, Contexts]:
+    by_key: dict[KeyAtLevel, list[Acked]] = defaultdict(list)
+    for write in acked:
+        by_key[write.name].append(write)
+    return {name: Contexts.of(own) for name, own in by_key.items()}
 
 
 def _single_writes(history: History) -> Mapping[tuple[str, str], Operation]:
@@ -173,7 +181,7 @@ class _Replicas:
 class _Search:
     """Looks for writes in the dumps."""
 
-    evidence: ReplicaEvidence
+    evidence: KeyEvidence
     writes: Mapping[tuple[str, str], Operation]
     """The operations by key and value."""
     facts: Mapping[str, Value]
@@ -217,7 +225,7 @@ class _Search:
             name,
             f"the write {dot_name(write.dot)} to key {key} ({level}) was acknowledged by "
             f"{write.node}, and {what}",
-            (write.record, *(() if cell is None else (shown_cell(cell),))),
+            (self.evidence.traces.record_of(write), *(() if cell is None else (shown_cell(cell),))),
             filter(None, proof),
         )
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from splitbrain.checkers.replicas.dump import dot_name
-from splitbrain.checkers.replicas.replica_evidence import ReplicaEvidence, listed
+from splitbrain.checkers.replicas.replica_evidence import KeyEvidence, ReplicaEvidence, listed
 from splitbrain.checkers.replicas.trace import Acked
 from splitbrain.checkers.shared.checker import DataclassChecker
 from splitbrain.checkers.shared.findings import Findings
@@ -32,13 +32,14 @@ class Quorum(DataclassChecker):
     def check(self, evidence: Evidence) -> Verdict:
         replicas = ReplicaEvidence.of(evidence)
         findings = Findings(reasons=[*replicas.missing])
-        for write in replicas.traces.acked:
-            _check_replicas(write, replicas, evidence.facts, findings)
-            _check_durable(write, replicas, evidence.facts, findings)
+        for keys in replicas.parts():
+            for write in keys.writes.acked:
+                _check_replicas(write, keys, evidence.facts, findings)
+                _check_durable(write, keys, evidence.facts, findings)
         return findings.verdict(
-            len(replicas.traces.acked),
+            replicas.traces.acknowledged,
             "no write was acknowledged: there was no quorum to check",
-            acknowledged=len(replicas.traces.acked),
+            acknowledged=replicas.traces.acknowledged,
             promise=_promise(evidence.facts),
         )
 
@@ -48,7 +49,7 @@ def _describe(write: Acked) -> str:
 
 
 def _check_replicas(
-    write: Acked, evidence: ReplicaEvidence, facts: Mapping[str, Value], findings: Findings
+    write: Acked, evidence: KeyEvidence, facts: Mapping[str, Value], findings: Findings
 ) -> None:
     """Check W, and that a write went to the replicas of its key and to no other node."""
     replicas = evidence.dumps.replicas(write.name)
@@ -57,7 +58,7 @@ def _check_replicas(
         findings.add(
             "quorum-too-small",
             f"{_describe(write)} by {write.needed}, although W is {promised}",
-            (write.record,),
+            (evidence.traces.record_of(write),),
         )
     left_out = sorted(set(replicas) - set(write.sent_to))
     if left_out:
@@ -65,7 +66,7 @@ def _check_replicas(
             "replicas-left-out",
             f"{_describe(write)} but never sent it to {listed(left_out)}: a write goes to all of "
             f"{listed(replicas)}, so that any W of them may answer and N hold it in the end",
-            (write.record,),
+            (evidence.traces.record_of(write),),
         )
     others = sorted(set(write.acks) - set(replicas)) if replicas else []
     if others:
@@ -73,12 +74,12 @@ def _check_replicas(
             "acknowledged-by-strangers",
             f"{_describe(write)} by {listed(others)}, which are not replicas of the key: its "
             f"replicas are {listed(replicas)}",
-            (write.record,),
+            (evidence.traces.record_of(write),),
         )
 
 
 def _check_durable(
-    write: Acked, evidence: ReplicaEvidence, facts: Mapping[str, Value], findings: Findings
+    write: Acked, evidence: KeyEvidence, facts: Mapping[str, Value], findings: Findings
 ) -> None:
     """Check that W distinct replicas acknowledged a write, after they had made it durable."""
     is_sloppy = facts.get("sloppy") is True and write.level == "eventual"
@@ -88,14 +89,14 @@ def _check_durable(
             "too-few-acknowledgements",
             f"{_describe(write)} by {listed(sorted(counted))}: {write.needed} distinct replicas "
             "are needed",
-            (write.record,),
+            (evidence.traces.record_of(write),),
         )
         return
     keeps_one = evidence.dumps.keeps_one(write.name)
     unproved = [
         node
         for node, owner in counted.items()
-        if not evidence.traces.durable(node, write, keeps_one=keeps_one, hint_for=owner)
+        if not evidence.writes.durable(node, write, keeps_one=keeps_one, hint_for=owner)
     ]
     refuted = [node for node in unproved if node in evidence.complete]
     if len(counted) - len(refuted) < write.needed:
@@ -103,7 +104,7 @@ def _check_durable(
             "acknowledged-before-durable",
             f"{_describe(write)} by {listed(sorted(counted))}, and the trace of {listed(refuted)} "
             f"does not show that it was durable there by then: {write.needed} are needed",
-            (write.record,),
+            (evidence.traces.record_of(write),),
         )
     elif len(counted) - len(unproved) < write.needed:
         doubtful = [node for node in unproved if node not in refuted]

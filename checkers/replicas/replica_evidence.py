@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 
-from splitbrain.checkers.replicas.dump import Cell, Dumps
-from splitbrain.checkers.replicas.trace import Acked, Traces
+import numpy as np
+
+from splitbrain.checkers.replicas.buckets import bucket_of
+from splitbrain.checkers.replicas.dump import Cell, Dumps, KeyAtLevel
+from splitbrain.checkers.replicas.trace import Acked, Traces, Writes
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, canonical
@@ -22,26 +25,52 @@ class ReplicaEvidence:
     """All nodes named by dumps, traces and acknowledgements."""
     complete: frozenset[str]
     """Nodes whose trace is complete."""
-    deleted: frozenset[str]
-    """Keys that may have been deleted."""
     missing: tuple[str, ...]
     """A line for each thing that is missing or cannot be read."""
 
     @classmethod
     def of(cls, evidence: Evidence) -> ReplicaEvidence:
         traces = Traces.shared((evidence.traces or {}).values())
-        dumps = Dumps.of(evidence.dumps or {}, traces.known_nodes())
+        dumps = Dumps.of(evidence.dumps or {}, traces.known_nodes)
         members = {name for names in dumps.members.values() for name in names}
-        nodes = frozenset(members | set(dumps.members) | traces.known_nodes())
+        nodes = frozenset(members | set(dumps.members) | traces.known_nodes)
         untraced = [f"the trace of {node} is missing" for node in sorted(nodes - traces.nodes)]
         return cls(
             dumps=dumps,
             traces=traces,
             nodes=nodes,
             complete=frozenset(traces.nodes - traces.gapped),
-            deleted=_deleted(evidence.history, traces),
             missing=(*dumps.missing, *untraced, *traces.gaps),
         )
+
+    def parts(self, history: History | None = None) -> Iterator[KeyEvidence]:
+        """Yield the evidence of some keys at a time, with their part of a history."""
+        count = self.traces.buckets
+        cells: list[dict[KeyAtLevel, dict[str, Cell]]] = [{} for _ in range(count)]
+        for name, own in self.dumps.cells.items():
+            cells[bucket_of(name[1], count)][name] = own
+        for bucket, operations in enumerate(_histories(history, count)):
+            writes = self.traces.writes(bucket)
+            yield KeyEvidence(
+                dumps=replace(self.dumps, cells=cells[bucket]),
+                traces=self.traces,
+                nodes=self.nodes,
+                complete=self.complete,
+                missing=self.missing,
+                writes=writes,
+                history=operations,
+                deleted=_deleted(operations, writes),
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class KeyEvidence(ReplicaEvidence):
+    """The evidence of some keys; the dumps have only their cells."""
+
+    writes: Writes
+    history: History | None
+    deleted: frozenset[str]
+    """Keys that were deleted, or may have been."""
 
     def is_excused(self, write: Acked, node: str) -> bool:
         """Return whether a replica need not hold a write, since it was deleted and dropped.
@@ -49,7 +78,7 @@ class ReplicaEvidence:
         A replica that acknowledged the write must have dropped it itself; others need not have
         received it.
         """
-        droppers = self.traces.droppers(write, keeps_one=self.dumps.keeps_one(write.name))
+        droppers = self.writes.droppers(write, keeps_one=self.dumps.keeps_one(write.name))
         if node in droppers or node in write.acks:
             return node in droppers
         cells = self.dumps.cells.get(write.name, {})
@@ -68,12 +97,24 @@ class ReplicaEvidence:
         if cell is not None and cell.seen.covers(write.dot):
             return True
         is_known = node in self.complete and node in write.acks
-        return write.name[1] in self.deleted and not is_known
+        key = write.name[1]
+        return (key in self.deleted or key in self.traces.buried) and not is_known
 
 
-def _deleted(history: History | None, traces: Traces) -> frozenset[str]:
-    keys = {write.name[1] for write in traces.acked if write.deleted}
-    keys |= {key for _, key in traces.buried}
+def _histories(history: History | None, count: int) -> Iterator[History | None]:
+    """Yield the operations on the keys of each bucket."""
+    if history is None or count == 1:
+        yield from [history] * count
+        return
+    keys = history.key.codes()
+    names = (*keys.dictionary, canonical(None))
+    buckets = np.array([bucket_of(name, count) for name in names], np.int32)[keys.items]
+    for bucket in range(count):
+        yield history.take(buckets == bucket)
+
+
+def _deleted(history: History | None, writes: Writes) -> frozenset[str]:
+    keys = {write.name[1] for write in writes.acked if write.deleted}
     if history is not None:
         rows = (history.is_f("delete") & history.may_take_effect).nonzero()[0]
         keys |= {canonical(history[int(row)].key) for row in rows}

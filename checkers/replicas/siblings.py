@@ -11,11 +11,12 @@ acknowledged or has seen.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from splitbrain.checkers.replicas.dump import Cell, Dot, KeyAtLevel, Seen, dot_name
+from splitbrain.checkers.replicas.dump import Cell, Dot, Dumps, KeyAtLevel, Seen, dot_name
 from splitbrain.checkers.replicas.replica_evidence import (
+    KeyEvidence,
     ReplicaEvidence,
     are_repaired,
     shown_cell,
@@ -25,7 +26,7 @@ from splitbrain.checkers.shared.checker import DataclassChecker
 from splitbrain.checkers.shared.findings import Findings, unsettled_reason
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.history import History
-from splitbrain.core.value import canonical
+from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Verdict, unknown
 
 
@@ -41,37 +42,47 @@ class Siblings(DataclassChecker):
             return unknown(unsettled)
         assert evidence.history is not None
         replicas = ReplicaEvidence.of(evidence)
-        dumps = replicas.dumps
         findings = Findings(reasons=[*replicas.missing])
-        written = _written(evidence.history)
-        acked: dict[KeyAtLevel, list[Acked]] = defaultdict(list)
-        for write in replicas.traces.acked:
-            acked[write.name].append(write)
-        cells = [
-            [*own.values()]
-            for own in dumps.cells.values()
-            if not all(cell.keeps_one for cell in own.values())
-        ]
-        for own in cells:
-            name = own[0].name
-            writes = _writes(acked[name], own)
-            key = _Key(
-                evidence=replicas,
-                writes=writes,
-                maximal=maximal(writes),
-                acked=acked[name],
-                written=written.get(name[1]),
-                is_repaired=are_repaired(name[0], evidence.facts),
-            )
-            for cell in own:
-                if cell.node in dumps.replicas(name):
-                    key.check(cell, findings)
+        for keys in replicas.parts(evidence.history):
+            _check_keys(keys, evidence.facts, findings)
+        cells = _with_siblings(replicas.dumps)
         return findings.verdict(
             len(cells),
             "no key keeps siblings: there was nothing to compare",
             keys=len(cells),
             most=max((len(cell.versions) for own in cells for cell in own), default=0),
         )
+
+
+def _with_siblings(dumps: Dumps) -> Sequence[Sequence[Cell]]:
+    """Return the cells of each key that keeps siblings."""
+    return [
+        [*own.values()]
+        for own in dumps.cells.values()
+        if not all(cell.keeps_one for cell in own.values())
+    ]
+
+
+def _check_keys(keys: KeyEvidence, facts: Mapping[str, Value], findings: Findings) -> None:
+    assert keys.history is not None
+    written = _written(keys.history)
+    acked: dict[KeyAtLevel, list[Acked]] = defaultdict(list)
+    for write in keys.writes.acked:
+        acked[write.name].append(write)
+    for own in _with_siblings(keys.dumps):
+        name = own[0].name
+        writes = _writes(acked[name], own)
+        key = _Key(
+            evidence=keys,
+            writes=writes,
+            maximal=maximal(writes),
+            acked=acked[name],
+            written=written.get(name[1]),
+            is_repaired=are_repaired(name[0], facts),
+        )
+        for cell in own:
+            if cell.node in keys.dumps.replicas(name):
+                key.check(cell, findings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +127,7 @@ def _writes(acked: Iterable[Acked], cells: Iterable[Cell]) -> Sequence[Write]:
 class _Key:
     """What the replicas of one key must hold."""
 
-    evidence: ReplicaEvidence
+    evidence: KeyEvidence
     writes: Sequence[Write]
     maximal: frozenset[Dot]
     """Writes that no writer had seen."""

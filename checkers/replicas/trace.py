@@ -1,23 +1,29 @@
 """Traces of all replicas: what each made durable, and what coordinators acknowledged.
 
 A missing number within a boot, an unreadable record and a missing trace are gaps. What they hide
-proves nothing either way.
+proves nothing either way. The records of a long run are sorted into buckets by their key, and are
+judged one bucket at a time.
 """
 
 from __future__ import annotations
 
 import weakref
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property, partial
 from operator import is_
 from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from splitbrain.checkers.replicas.dump import Dot, KeyAtLevel, Level, Natural, Seen
+from splitbrain.checkers.replicas.buckets import Buckets
+from splitbrain.checkers.replicas.dump import Dot, KeyAtLevel, Level, Natural, Seen, dot_name
 from splitbrain.core.evidence import Trace
 from splitbrain.core.value import Value, canonical
+
+RECORDS_IN_BUCKET = 150_000
+"""There is a bucket for so many records of all traces."""
 
 Rank = tuple[int, str, int]
 T = TypeVar("T", int, Rank)
@@ -53,7 +59,7 @@ class _Stored(_Buried, tag="stored"):
 class Acked(_Record, tag="acked"):
     """A coordinator's record, written before it acknowledged a write to its client.
 
-    node, at, trace: the coordinator, the position in its trace, and the trace's records.
+    node, at: the coordinator, and the position in its trace.
     """
 
     level: Level
@@ -69,14 +75,8 @@ class Acked(_Record, tag="acked"):
     needed: int
     node: str = ""
     at: int = 0
-    trace: Any = None
     name: KeyAtLevel = "", ""
     """The level and the key."""
-
-    @property
-    def record(self) -> Value:
-        """The record itself, which is read again: a long run has millions."""
-        return dict(self.trace[self.at])
 
     def __post_init__(self) -> None:
         self.name = self.level, canonical(self.key)
@@ -190,30 +190,45 @@ def _is_before(at: int | None, before: int | None) -> bool:
     return at is not None and (before is None or at < before)
 
 
-@dataclass(slots=True, weakref_slot=True)
+_CellRecord = tuple[str, int, _Buried]
+"""A node, a position in its trace, and the record of a cell that was stored or dropped."""
+
+
 class Traces:
     """What the traces show."""
 
-    acked: list[Acked] = field(default_factory=list)
-    stored: dict[tuple[str, KeyAtLevel, str | None], StoredCells] = field(default_factory=dict)
-    """What each node made durable of a key, also by the node for which it was kept; None for the
-    node itself."""
-    applied: dict[str, dict[Dot, int]] = field(default_factory=dict)
-    """The writes of `causal` that a node made durable, with the record's position in its trace."""
-    buried: dict[KeyAtLevel, dict[str, list[Burial]]] = field(default_factory=dict)
-    """The dropped tombstones of each key, by node."""
-    boots: dict[str, list[tuple[int, int]]] = field(default_factory=dict)
-    """For each node, the position in its trace and the number above which its new dots are."""
-    gaps: list[str] = field(default_factory=list)
-    gapped: set[str] = field(default_factory=set)
-    """Nodes whose trace has gaps."""
-    nodes: set[str] = field(default_factory=set)
+    def __init__(self, traces: Sequence[Trace]) -> None:
+        self.buckets = 1 + sum(len(trace.records) for trace in traces) // RECORDS_IN_BUCKET
+        """The number of buckets."""
+        self.acknowledged = 0
+        """The number of acknowledged writes."""
+        self.applied: dict[str, dict[Dot, int]] = {}
+        """The writes of `causal` that a node made durable, with their positions in its trace."""
+        self.boots: dict[str, list[tuple[int, Acked | None]]] = {}
+        """For each boot of a node, the number above which its new dots are, and its own write with
+        the highest number before it."""
+        self.buried: set[str] = set()
+        """The keys of which a cell was dropped."""
+        self.gaps: list[str] = []
+        self.gapped: set[str] = set()
+        """Nodes whose trace has gaps."""
+        self.nodes = {trace.node for trace in traces}
+        self.known_nodes = set(self.nodes)
+        """All nodes that have a trace or are named by a coordinator."""
+        self._records = {trace.node: trace.records for trace in traces}
+        self._highest: dict[str, Acked] = {}
+        files = (getattr(trace.records, "path", None) for trace in traces)
+        folder = next((file.parent for file in files if file is not None), None)
+        self._by_key = Buckets[Acked](self.buckets, folder)
+        self._by_dot = Buckets[Acked](self.buckets, folder)
+        self._cells = Buckets[_CellRecord](self.buckets, folder)
+        self._only: Writes | None = None
 
     @classmethod
     def of(cls, traces: Iterable[Trace]) -> Traces:
-        result = cls()
-        for trace in traces:
-            result.nodes.add(trace.node)
+        own = tuple(traces)
+        result = cls(own)
+        for trace in own:
             for gap in trace.gaps:
                 result._add_gap(trace.node, gap)
             if not trace.records:
@@ -236,14 +251,24 @@ class Traces:
         _last[:] = [(tuple(weakref.ref(trace, _forget) for trace in own), result)]
         return result
 
-    def known_nodes(self) -> set[str]:
-        """Return all nodes that have a trace or are named by a coordinator."""
-        reported = (
-            name
-            for write in self.acked
-            for name in (*write.sent_to, *write.acks, *write.hints, *write.hints.values())
+    def writes(self, bucket: int) -> Writes:
+        """Return what the traces show of the keys in a bucket. Do not modify it."""
+        writes = self._only or Writes(
+            [*self._by_key.records(bucket)],
+            partial(self._cells.records, bucket),
+            self.applied,
+            self.buried,
         )
-        return self.nodes | set(reported)
+        self._only = writes if self.buckets == 1 else None
+        return writes
+
+    def acked_by_dot(self, bucket: int) -> Iterable[Acked]:
+        """Return the acknowledged writes that are in a bucket by the name of their dot."""
+        return self._by_dot.records(bucket)
+
+    def record_of(self, write: Acked) -> Value:
+        """Return the record of a write, which is read again: a long run has millions."""
+        return dict(self._records[write.node][write.at])
 
     def _read(self, trace: Trace) -> None:
         boot, due = None, 0
@@ -258,7 +283,7 @@ class Traces:
             due = seq + 1 if type(seq) is int else due + 1
             if isinstance(event, str) and event in _EVENTS:
                 try:
-                    self._add(trace, at, record)
+                    self._add(trace.node, at, record)
                 except msgspec.ValidationError as error:
                     position = f"boot {str(boot)[:40]}, record {str(seq)[:40]}"
                     unreadable.setdefault((str(event), str(error)), []).append(position)
@@ -271,24 +296,69 @@ class Traces:
         self.gaps.append(f"the trace of {node}: {text}")
         self.gapped.add(node)
 
-    def _add(self, trace: Trace, at: int, raw: Mapping[str, Value]) -> None:
+    def _add(self, node: str, at: int, raw: Mapping[str, Value]) -> None:
         record: _AnyRecord = msgspec.convert(raw, _AnyRecord)
-        node = trace.node
         if isinstance(record, _Boot):
-            self.boots.setdefault(node, []).append((at, record.number))
-        elif isinstance(record, _Stored):
-            ranks = tuple((stamp, actor, number) for actor, number, stamp in record.versions)
-            cells = self.stored.setdefault((node, record.name, record.owner), StoredCells())
-            cells.add(StoredCell(at, record.seen, ranks))
+            self.boots.setdefault(node, []).append((record.number, self._highest.get(node)))
         elif isinstance(record, _Applied):
             self.applied.setdefault(node, {}).setdefault(record.dot, at)
         elif isinstance(record, _Buried):
+            _, key = record.name
+            self._cells.add(key, (node, at, record))
+            if not isinstance(record, _Stored):
+                self.buried.add(key)
+        else:
+            record.node, record.at = node, at
+            self._add_write(record)
+
+    def _add_write(self, write: Acked) -> None:
+        self.acknowledged += 1
+        self._by_key.add(write.name[1], write)
+        self._by_dot.add(dot_name(write.dot), write)
+        self.known_nodes.update(write.sent_to, write.acks, write.hints, write.hints.values())
+        highest = self._highest.get(write.node)
+        if write.dot[0] == write.node and (highest is None or write.dot[1] > highest.dot[1]):
+            self._highest[write.node] = write
+
+
+@dataclass(frozen=True, slots=True)
+class _Cells:
+    """The cells that nodes stored and dropped."""
+
+    stored: dict[tuple[str, KeyAtLevel, str | None], StoredCells] = field(default_factory=dict)
+    """What each node made durable of a key, also by the node for which it was kept; None for the
+    node itself."""
+    buried: dict[KeyAtLevel, dict[str, list[Burial]]] = field(default_factory=dict)
+    """The dropped tombstones of each key, by node."""
+
+    def add(self, node: str, at: int, record: _Buried) -> None:
+        if isinstance(record, _Stored):
+            ranks = tuple((stamp, actor, number) for actor, number, stamp in record.versions)
+            name = node, record.name, record.owner
+            cells = self.stored.get(name) or self.stored.setdefault(name, StoredCells())
+            cells.add(StoredCell(at, record.seen, ranks))
+        else:
             buried = self.stored.get((node, record.name, None))
             burial = at, None if buried is None else buried.latest
             self.buried.setdefault(record.name, {}).setdefault(node, []).append(burial)
-        else:
-            record.node, record.at, record.trace = node, at, trace.records
-            self.acked.append(record)
+
+
+@dataclass(frozen=True)
+class Writes:
+    """What the traces show of some keys."""
+
+    acked: Sequence[Acked]
+    _cell_records: Callable[[], Iterable[_CellRecord]]
+    _applied: Mapping[str, Mapping[Dot, int]]
+    _buried: Container[str]
+
+    @cached_property
+    def _cells(self) -> _Cells:
+        """The cells are read on first use, since they are most of the traces."""
+        cells = _Cells()
+        for item in self._cell_records():
+            cells.add(*item)
+        return cells
 
     def droppers(self, write: Acked, *, keeps_one: bool | None) -> set[str]:
         """Return the nodes that dropped a cell in which tombstones had overwritten a write.
@@ -296,8 +366,10 @@ class Traces:
         Nodes that stored the write again afterwards are left out.
         """
         droppers: set[str] = set()
-        for node, burials in self.buried.get(write.name, {}).items():
-            cells = self.stored.get((node, write.name, None))
+        if write.name[1] not in self._buried:
+            return droppers
+        for node, burials in self._cells.buried.get(write.name, {}).items():
+            cells = self._cells.stored.get((node, write.name, None))
             if cells is not None and cells.dropped(write.dot, write.stamp, burials, keeps_one):
                 droppers.add(node)
         return droppers
@@ -312,8 +384,8 @@ class Traces:
         """
         before = write.at if node == write.node else None
         if write.level == "causal":
-            return _is_before(self.applied.get(node, {}).get(write.dot), before)
-        cells = self.stored.get((node, write.name, hint_for))
+            return _is_before(self._applied.get(node, {}).get(write.dot), before)
+        cells = self._cells.stored.get((node, write.name, hint_for))
         return cells is not None and cells.included(write.dot, write.stamp, before, keeps_one)
 
 

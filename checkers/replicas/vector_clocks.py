@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
+from splitbrain.checkers.replicas.buckets import bucket_of
 from splitbrain.checkers.replicas.dump import Cell, Dot, Version, dot_name
 from splitbrain.checkers.replicas.replica_evidence import (
     ReplicaEvidence,
@@ -35,22 +36,21 @@ class VectorClocks(DataclassChecker):
         findings = Findings(reasons=[*replicas.missing])
         for cell in cells:
             _check_cell(cell, findings)
-        _check_duplicates(traces, cells, findings)
+        held: list[list[tuple[Version, Cell]]] = [[] for _ in range(traces.buckets)]
+        for cell in cells:
+            for version in cell.versions:
+                held[bucket_of(dot_name(version.dot), traces.buckets)].append((version, cell))
+        for bucket, versions_held in enumerate(held):
+            acked = [*traces.acked_by_dot(bucket)]
+            _check_duplicates(traces, acked, versions_held, findings)
+            _check_contexts(traces, acked, findings)
         _check_restarts(traces, findings)
-        for write in traces.acked:
-            if write.context.covers(write.dot):
-                findings.add(
-                    "clock-not-above-context",
-                    f"{write.node} gave a write to key {write.name[1]} the dot "
-                    f"{dot_name(write.dot)}, which its writer had seen already",
-                    (write.record,),
-                )
         versions = sum(len(cell.versions) for cell in cells)
         return findings.verdict(
-            versions + len(traces.acked),
+            versions + traces.acknowledged,
             "there is no version, and no write was acknowledged: there were no clocks",
             versions=versions,
-            acknowledged=len(traces.acked),
+            acknowledged=traces.acknowledged,
         )
 
 
@@ -74,11 +74,26 @@ def _check_cell(cell: Cell, findings: Findings) -> None:
                 )
 
 
-def _check_duplicates(traces: Traces, cells: Sequence[Cell], findings: Findings) -> None:
+def _check_contexts(traces: Traces, acked: Sequence[Acked], findings: Findings) -> None:
+    for write in acked:
+        if write.context.covers(write.dot):
+            findings.add(
+                "clock-not-above-context",
+                f"{write.node} gave a write to key {write.name[1]} the dot "
+                f"{dot_name(write.dot)}, which its writer had seen already",
+                (traces.record_of(write),),
+            )
+
+
+def _check_duplicates(
+    traces: Traces,
+    acked: Sequence[Acked],
+    held: Sequence[tuple[Version, Cell]],
+    findings: Findings,
+) -> None:
     """Check that each dot identifies one key and one value."""
     uses: Iterator[tuple[Acked | Version, Acked | Cell]] = chain(
-        ((write, write) for write in traces.acked),
-        ((version, cell) for cell in cells for version in cell.versions),
+        ((write, write) for write in acked), held
     )
     first_uses: dict[Dot, tuple[Acked | Version, Acked | Cell]] = {}
     for write, proof in uses:
@@ -93,7 +108,7 @@ def _check_duplicates(traces: Traces, cells: Sequence[Cell], findings: Findings)
             f"the dot {dot_name(write.dot)} identifies two writes: one to key "
             f"{first_proof.name[1]} and another to key {proof.name[1]}",
             (
-                item.record if isinstance(item, Acked) else shown_cell(item)
+                traces.record_of(item) if isinstance(item, Acked) else shown_cell(item)
                 for item in (first_proof, proof)
             ),
         )
@@ -106,14 +121,11 @@ def _check_restarts(traces: Traces, findings: Findings) -> None:
     `_check_duplicates` finds numbers that were used twice.
     """
     for node, boots in traces.boots.items():
-        own = [write for write in traces.acked if write.node == node == write.dot[0]]
-        for at, number in boots[1:]:
-            before = [write for write in own if write.at < at]
-            highest = max(before, key=lambda write: write.dot[1], default=None)
+        for number, highest in boots[1:]:
             if highest is not None and highest.dot[1] > number:
                 findings.add(
                     "counter-went-back",
                     f"{node} started again and gives numbers above {number}, although it had "
                     f"acknowledged {dot_name(highest.dot)}",
-                    (highest.record,),
+                    (traces.record_of(highest),),
                 )

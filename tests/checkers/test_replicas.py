@@ -84,7 +84,7 @@ def test_causal_past_matches_definition(versions, writes):
     read = Traces.of([Trace(node="n1", records=tuple(acked))])
     cell = Cell("eventual", "k", "siblings", (), Seen({}, frozenset()),
                 tuple(Version(own, 0, seen, 0, False) for own, seen in versions))  # fmt: skip
-    past = Past.of(cell, Contexts.of(read.acked))
+    past = Past.of(cell, Contexts.of(read.writes(0).acked))
     for dot in EVERY_DOT:
         assert past.covers(dot) == is_replaced(dot, []), dot
 

@@ -462,7 +462,10 @@ def test_traces_are_read_once_for_all_checkers():
     other = correct_evidence(2).evidence()
     assert Traces.shared(other.traces.values()) is not reading
     mixed = {**other.traces, "n1": evidence.traces["n1"]}
-    assert Traces.shared(mixed.values()).acked != Traces.shared(other.traces.values()).acked
+    assert (
+        Traces.shared(mixed.values()).writes(0).acked
+        != Traces.shared(other.traces.values()).writes(0).acked
+    )
     part = without(other, traces=["n4"]).traces
     assert Traces.shared(part.values()).nodes == {"n1", "n2", "n3"}
     kept = weakref.ref(Traces.shared(other.traces.values()))

@@ -1,0 +1,48 @@
+"""Records sorted into buckets on disk, so that a long run is judged one bucket at a time."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Generic, TypeVar
+
+from splitbrain.core.shelf import Shelf
+
+T = TypeVar("T")
+
+WAITING = 50_000
+"""So many records of all buckets are written together."""
+
+
+def bucket_of(name: str, count: int) -> int:
+    """Return the bucket of a name, which is the same in every process."""
+    return zlib.crc32(name.encode(errors="surrogatepass")) % count if count > 1 else 0
+
+
+class Buckets(Generic[T]):
+    """Records by the bucket of their name, in the order of `add`. A single bucket stays in memory.
+
+    folder: for the temporary file.
+    """
+
+    def __init__(self, count: int, folder: Path | None = None) -> None:
+        self._shelf = Shelf(folder) if count > 1 else None
+        self._written: list[list[Callable[[], list[T]]]] = [[] for _ in range(count)]
+        self._waiting: list[list[T]] = [[] for _ in range(count)]
+        self._added = 0
+
+    def add(self, name: str, record: T) -> None:
+        self._waiting[bucket_of(name, len(self._waiting))].append(record)
+        self._added += 1
+        if self._shelf is not None and self._added % WAITING == 0:
+            for written, waiting in zip(self._written, self._waiting, strict=True):
+                if waiting:
+                    written.append(self._shelf.put(waiting))
+            self._waiting = [[] for _ in self._waiting]
+
+    def records(self, bucket: int) -> Iterator[T]:
+        """Yield the records of one bucket."""
+        for get in self._written[bucket]:
+            yield from get()
+        yield from self._waiting[bucket]
