@@ -25,8 +25,8 @@ from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.check import CheckOptions, check_path
 from splitbrain.runs.execute import execute
-from splitbrain.runtime import trace_fetcher
-from splitbrain.runtime.trace_fetcher import TraceFetcher
+from splitbrain.runtime import fetcher
+from splitbrain.runtime.fetcher import Fetcher
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
 
 pytestmark = pytest.mark.embedded
@@ -61,23 +61,47 @@ def acknowledged(result: RunResult) -> int:
 def test_long_traces_are_fetched_during_the_load_and_freed_on_the_nodes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(trace_fetcher, "KEPT_BYTES", 4096)
-    monkeypatch.setattr(trace_fetcher, "PIECE_BYTES", 10_000)
-    monkeypatch.setattr(trace_fetcher, "EVERY_S", 0.5)
+    monkeypatch.setattr(fetcher, "KEPT_BYTES", 4096)
+    monkeypatch.setattr(fetcher, "PIECE_BYTES", 10_000)
+    monkeypatch.setattr(fetcher, "EVERY_S", 0.5)
     early: dict[str, int] = {}
-    original = TraceFetcher.pieces
+    original = Fetcher.pieces
 
-    def pieces(fetcher: TraceFetcher, node: str, path: str) -> Iterator[bytes]:
+    def pieces(fetcher: Fetcher, node: str, path: str) -> Iterator[bytes]:
         used = fetcher.cluster.host(node).run(("stat", "-c", "%s %b %B", path)).stdout.split()
         size, blocks, block_bytes = map(int, used)
-        early[node] = size - blocks * block_bytes
+        if path == fetcher.system.trace_path(node):
+            early[node] = size - blocks * block_bytes
         return original(fetcher, node, path)
 
-    monkeypatch.setattr(TraceFetcher, "pieces", pieces)
+    monkeypatch.setattr(Fetcher, "pieces", pieces)
     result = carry_out(replace(SHORT, nemeses=("kill", "pause"), rate_hz=300.0), tmp_path)
     assert result.verdicts["raft"].status is Status.VALID, why(result)  # no record is missing
     assert len(early) == 3
     assert all(freed > 0 for freed in early.values())
+
+
+def test_a_crash_is_found_in_a_long_log_that_was_freed_on_its_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fetcher, "EVERY_S", 0.0)
+    quiet = "yes 'all is well' | head -n 2000000"  # 24 MB
+    script = f"({quiet}; echo; echo 'panic: late'; {quiet}) >> $0"
+    original, used = Fetcher._fetch, list[int]()
+
+    def fetch(self: Fetcher, node: str, path: str) -> None:
+        host = self.cluster.host(node)
+        if path.endswith(".log") and not used:
+            host.run(("sh", "-c", script, path))
+            original(self, node, path)
+            used.append(int(host.run(("du", "-B1", path)).stdout.split()[0]))
+
+    monkeypatch.setattr(Fetcher, "_fetch", fetch)
+    result = carry_out(replace(SHORT, nemeses=(), node_count=1, time_limit_s=2.0), tmp_path)
+    assert used[0] < fetcher.KEPT_BYTES + 2**20
+    for found in (result, check_path(result.path, CheckOptions(checkers=("logs",)))):
+        (anomaly,) = found.verdicts["logs"].anomalies
+        assert "panic: late" in anomaly.explanation
 
 
 def test_correct_raft_is_valid_under_every_kind_of_fault(tmp_path: Path) -> None:

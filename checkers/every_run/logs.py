@@ -10,8 +10,8 @@ patterns, and with a backtracking engine one of them could run forever.
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -142,23 +142,25 @@ class Logs:
             return unknown("no log of any daemon was collected")
         lives = fault_lives(evidence.faults)
         failing = {node for life in lives if life.kind == "disk" for node in life.nodes}
-        matches = [m for log in logs for m in self._matches(log, is_failing=log.node in failing)]
-        by_pattern = defaultdict[tuple[str, str, str], list[_Match]](list)
-        for match in matches:
-            by_pattern[match.log.node, match.log.daemon, match.pattern].append(match)
-        anomalies = [_anomaly(found[0], len(found)) for found in by_pattern.values()]
+        firsts: dict[tuple[str, str, str], _Match] = {}
+        counts = Counter[tuple[str, str, str]]()
+        for log in logs:
+            for match in self._matches(log, is_failing=log.node in failing):
+                firsts.setdefault((log.node, log.daemon, match.pattern), match)
+                counts[log.node, log.daemon, match.pattern] += 1
+        anomalies = [_anomaly(match, counts[name]) for name, match in firsts.items()]
         return Verdict(
             status=Status.INVALID if anomalies else Status.VALID,
             anomalies=tuple(anomalies[:ANOMALY_LIMIT]),
             reasons=tuple(
                 f"the log of {log.daemon} on {log.node} was cut: its end was not read"
                 for log in logs
-                if log.truncated
+                if log.is_cut
             ),
             stats={
                 "logs": len(logs),
-                "characters": sum(len(log.text) for log in logs),
-                "matches": len(matches),
+                "characters": sum(len(piece) for log in logs for piece in log.pieces()),
+                "matches": counts.total(),
             },
             judges=bool(anomalies),
         )
@@ -168,31 +170,36 @@ class Logs:
 
         is_failing: a fault made disk writes of this node fail.
         """
-        lower = log.text.lower()
-        patterns = [found for found in self._patterns if PATTERNS.get(found.pattern, "") in lower]
-        lines = log.text.split("\n") if patterns else []
         disk_error = -ABORT_LINES  # line of the last crash that a disk fault explains
-        for number, line in enumerate(lines, 1):
-            start = line[:LINE_LIMIT]
-            data = start.encode(errors="surrogateescape")
-            for pattern in patterns:
-                if pattern.search(data):
-                    if is_failing and self._disk_errors.search(data):
-                        disk_error = number
+        for number, pattern, before, lines in self._alarming(log):
+            text = lines[0][:LINE_LIMIT]
+            data = text.encode(errors="surrogateescape")
+            if is_failing and self._disk_errors.search(data):
+                disk_error = number
+                continue
+            if self._is_ordinary(lines[: 1 + MESSAGE_LINES]):
+                continue
+            if number - disk_error < ABORT_LINES and self._abort.search(data):
+                continue
+            if _TRACEBACK.match(text):
+                raised = _exception(lines[1:])
+                if before.startswith(_OF_A_REQUEST) and _CLIENT_LEFT.search(raised):
+                    continue
+                text += raised
+            yield _Match(log, number, _printable(text), pattern)
+
+    def _alarming(self, log: Log) -> Iterator[tuple[int, str, str, Sequence[str]]]:
+        """Yield for each match the line number, the pattern, the line before, and those from it."""
+        for first, lines, own in _windows(log.pieces()):
+            lower = "\n".join(lines).lower()
+            patterns = [one for one in self._patterns if PATTERNS.get(one.pattern, "") in lower]
+            for at in own if patterns else ():
+                data = lines[at][:LINE_LIMIT].encode(errors="surrogateescape")
+                for pattern in patterns:
+                    if pattern.search(data):
+                        following = lines[at : at + 1 + TRACEBACK_LINES]
+                        yield first + at, pattern.pattern, lines[at - 1], following
                         break
-                    if self._is_ordinary(lines[number - 1 : number + MESSAGE_LINES]):
-                        break
-                    if number - disk_error < ABORT_LINES and self._abort.search(data):
-                        break
-                    text = start
-                    if _TRACEBACK.match(start):
-                        raised = _exception(lines[number : number + TRACEBACK_LINES])
-                        before = lines[number - 2] if number > 1 else ""
-                        if before.startswith(_OF_A_REQUEST) and _CLIENT_LEFT.search(raised):
-                            break
-                        text += raised
-                    yield _Match(log, number, _printable(text), pattern.pattern)
-                    break
 
     def _is_ordinary(self, lines: Sequence[str]) -> bool:
         """Return whether the first line, or the message that it begins, is not a crash."""
@@ -202,6 +209,22 @@ class Logs:
             harmless.search(message if r"\n" in harmless.pattern else first)
             for harmless in self._ordinary
         )
+
+
+def _windows(pieces: Iterable[str]) -> Iterator[tuple[int, Sequence[str], range]]:
+    """Yield overlapping lists of the lines of a text, each after the number of its first line.
+
+    The range has the lines to be searched in it. They come with the line before them, which is
+    empty at the beginning, and with all that a traceback may have after them.
+    """
+    first, lines = 0, ["", ""]
+    for piece in pieces:
+        end = len(lines) - 1 - TRACEBACK_LINES  # the last line may be incomplete
+        if end > 1:
+            yield first, lines, range(1, end)
+            first, lines = first + end - 1, lines[end - 1 :]
+        lines[-1:] = (lines[-1][:LINE_LIMIT] + piece).split("\n")
+    yield first, lines, range(1, len(lines))
 
 
 def _exception(lines: Sequence[str]) -> str:

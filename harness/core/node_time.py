@@ -86,7 +86,8 @@ def dated_lines(log: Log, time: NodeTime) -> Iterator[tuple[int | None, str]]:
     """
     time_ns: int | None = None
     lines = log.text.splitlines()
-    zone_ns = _zone_ns(log.node, lines, time)
+    first_lines = lines if log.whole is None else next(iter(log.whole), "").splitlines()
+    zone_ns = _zone_ns(log.node, first_lines, time)
     for line in lines[-LINES_LIMIT:]:
         text = line
         if stamp := _stamp(line):

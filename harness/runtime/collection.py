@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
+from itertools import chain
 
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
@@ -16,8 +17,9 @@ from splitbrain.core.evidence import Evidence, ExpectedEvidence, ExpectedLog, Lo
 from splitbrain.core.fault import Schedule
 from splitbrain.core.system import DaemonSpec, Dump, System, TracePieces, Traces
 from splitbrain.core.value import Value
-from splitbrain.runtime.trace_fetcher import TraceFetcher
-from splitbrain.store.run_directory import LOG_LIMIT_BYTES, TRACE_LIMIT_BYTES
+from splitbrain.runtime.fetcher import Fetcher
+from splitbrain.store.log_file import TEXT_LIMIT_BYTES
+from splitbrain.store.run_directory import TRACE_LIMIT_BYTES
 
 
 def expected_evidence(
@@ -62,9 +64,11 @@ class Collector:
     """Writes a warning into the journal, with the node that it concerns, if any."""
     surviving: Callable[[], AbstractContextManager[None]]
     """Context manager that records an error as a failure of the run, and continues."""
-    fetcher: TraceFetcher
+    fetcher: Fetcher
     keep_trace: Callable[[str, Iterable[Mapping[str, Value] | str]], Trace]
     """Stores the trace of a node as it comes, and returns it."""
+    keep_log: Callable[[str, str, Iterable[bytes]], Log]
+    """The same for a long log, by node and daemon."""
 
     def collect(self) -> Evidence:
         """Collect dumps from the running daemons, stop them, then collect traces and logs."""
@@ -129,15 +133,20 @@ class Collector:
         for spec in self.specs.get(node, ()):
             for name, path in _log_files(self.cluster, node, spec):
                 try:
-                    data = self.cluster.host(node).get(path, limit_bytes=LOG_LIMIT_BYTES)
+                    yield self._log(node, name, path)
                 except HarnessError as error:
                     self.warn(f"log not collected: {error}", node)
                     if path in spec.logs and self._is_absent(node, path):
                         yield Log(node=node, daemon=name, text="")  # nothing was written to it
-                    continue
-                text = data.decode(errors="surrogateescape")
-                cut = len(data) >= LOG_LIMIT_BYTES
-                yield Log(node=node, daemon=name, text=text, truncated=cut)
+
+    def _log(self, node: str, name: str, path: str) -> Log:
+        """Return a log. A short one is not stored yet, so that it is judged even on a full disk."""
+        pieces, data = self.fetcher.pieces(node, path), b""
+        for piece in pieces:
+            data += piece
+            if len(data) > TEXT_LIMIT_BYTES:
+                return self.keep_log(node, name, chain([data], pieces))
+        return Log(node=node, daemon=name, text=data.decode(errors="surrogateescape"))
 
     def _is_absent(self, node: str, path: str) -> bool:
         try:

@@ -58,11 +58,11 @@ from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.conditions import Watch, watch_for
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
+from splitbrain.runtime.fetcher import Fetcher
 from splitbrain.runtime.interpreter import GRACE_S
 from splitbrain.runtime.progress import ProgressReporter
 from splitbrain.runtime.testbed import left_out, make_testbed
 from splitbrain.runtime.timing import Workers, timing_of
-from splitbrain.runtime.trace_fetcher import TraceFetcher
 from splitbrain.store.run_directory import MemoryRun, RunDirectory
 
 logger = logging.getLogger(__name__)
@@ -140,7 +140,7 @@ class Lifecycle:
         )
         self._healed_s = 0.0
         self._next_sample_s = 0.0
-        self._fetcher = TraceFetcher(experiment.cluster, experiment.system, run.path)
+        self._fetcher = Fetcher(experiment.cluster, experiment.system, run.path)
         self._specs: Mapping[str, Sequence[DaemonSpec]] = {}
         self._failure: HarnessError | None = None
         self._store_failure: HarnessError | None = None
@@ -478,6 +478,7 @@ class Lifecycle:
             surviving=self._surviving,
             fetcher=self._fetcher,
             keep_trace=self._run.keep_trace,
+            keep_log=self._run.keep_log,
         ).collect()
 
     def _tear_down(self) -> None:
@@ -524,7 +525,7 @@ class Lifecycle:
     def _while_idle(self) -> None:
         """Called again and again during the load, in a thread of its own on real hosts."""
         self._sample_clocks()
-        self._fetcher.fetch_early()
+        self._fetcher.fetch_early(self._specs)
 
     def _sample_clocks(self) -> None:
         now = self._now_s()

@@ -45,6 +45,7 @@ from splitbrain.store.journal_file import (
     read_journal,
     reserve_space,
 )
+from splitbrain.store.log_file import TEXT_LIMIT_BYTES, StoredText, read_log
 from splitbrain.store.reading import (
     decode_json,
     named,
@@ -63,7 +64,7 @@ COVERAGE = "coverage.json"
 RESERVE = ".reserve"
 RESERVE_BYTES = 64 * 1024
 """Space reserved during a run: enough to write its result on a full disk."""
-LOG_LIMIT_BYTES = 16 * 1024 * 1024
+INDENTED_BYTES = 4 * 1024 * 1024
 TRACE_LIMIT_BYTES = 256 * 1024 * 1024
 
 _UNSUITABLE_PATH = frozenset(
@@ -159,6 +160,27 @@ class RunDirectory:
             write_trace(file, node, parts)
         return read_trace(self.path / _trace_name(node))
 
+    def write_dumps(self, dumps: Mapping[str, Value]) -> None:
+        """Write the dumps of the replicas; long ones without indentation, which triples them."""
+        data = msgspec.json.encode(dict(dumps))
+        is_short = len(data) <= INDENTED_BYTES
+        self.write(
+            "dumps.json", (msgspec.json.format(data, indent=2) if is_short else data) + b"\n"
+        )
+
+    def keep_log(self, node: str, daemon: str, pieces: Iterable[bytes]) -> Log:
+        """Write a log as it comes, and return it."""
+        name = f"{_log_name(node, daemon)}.log"
+        with self.writing(name) as file:
+            file.writelines(pieces)
+        return read_log(self.path / name, node, daemon)
+
+    def _write_log(self, log: Log) -> None:
+        name = f"{_log_name(log.node, log.daemon)}.{'cut' if log.is_cut else 'log'}"
+        if log.whole != StoredText(self.path / name):
+            with self.writing(name) as file:
+                file.writelines(piece.encode(errors="surrogateescape") for piece in log.pieces())
+
     def reserve(self) -> None:
         """Reserve space for `write_reserved`. Raises: StoreError when the disk is full."""
         target = self.path / RESERVE
@@ -202,13 +224,9 @@ class RunDirectory:
     def _writes(self, evidence: Evidence) -> Iterator[Callable[[], object]]:
         """Yield a function for each file that writes it, small files first."""
         if evidence.dumps is not None:
-            yield partial(self.write_json, "dumps.json", dict(evidence.dumps))
+            yield partial(self.write_dumps, evidence.dumps)
         for log in evidence.logs or ():
-            data = log.text.encode(errors="surrogateescape")
-            mark = "cut" if log.truncated else "log"
-            yield partial(
-                self.write, f"logs/{file_name(log.node)}/{file_name(log.daemon)}.{mark}", data
-            )
+            yield partial(self._write_log, log)
         for node, trace in (evidence.traces or {}).items():
             if path_of(trace) != self.path / _trace_name(node):
                 yield partial(self.keep_trace, node, chain(trace.gaps, trace.records))
@@ -245,6 +263,16 @@ class MemoryRun:
         return self.journal.read_from
 
     def write_json(self, name: str, value: Value) -> None: ...
+
+    def keep_log(self, node: str, daemon: str, pieces: Iterable[bytes]) -> Log:
+        """Return a log in memory, whose end is cut off if it is long."""
+        data = bytearray()
+        for piece in pieces:
+            data += piece
+            if len(data) > TEXT_LIMIT_BYTES:
+                break
+        text = data[:TEXT_LIMIT_BYTES].decode(errors="surrogateescape")
+        return Log(node=node, daemon=daemon, text=text, truncated=len(data) > TEXT_LIMIT_BYTES)
 
     def keep_trace(self, node: str, parts: Iterable[Mapping[str, Value] | str]) -> Trace:
         """Return a trace in memory, as `RunDirectory.keep_trace` does on disk."""
@@ -514,6 +542,10 @@ def _trace_name(node: str) -> str:
     return f"traces/{file_name(node)}.jsonl"
 
 
+def _log_name(node: str, daemon: str) -> str:
+    return f"logs/{file_name(node)}/{file_name(daemon)}"
+
+
 def _read_lines(file: Path, what: str, read: Callable[[Value], T]) -> list[T]:
     """Read a file with one JSON value a line. what: its kind, for the error message."""
     found = []
@@ -529,14 +561,8 @@ def _read_lines(file: Path, what: str, read: Callable[[Value], T]) -> list[T]:
 def _read_logs(folder: Path) -> tuple[Log, ...] | None:
     if not folder.is_dir():
         return None
-    logs = []
-    for file in sorted((*folder.glob("*/*.log"), *folder.glob("*/*.cut"))):
-        text = read_regular(file, LOG_LIMIT_BYTES).decode(errors="surrogateescape")
-        log = Log(
-            node=file.parent.name, daemon=file.stem, text=text, truncated=file.suffix == ".cut"
-        )
-        logs.append(log)
-    return tuple(logs)
+    files = sorted((*folder.glob("*/*.log"), *folder.glob("*/*.cut")))
+    return tuple(read_log(file, file.parent.name, file.stem) for file in files)
 
 
 @contextmanager

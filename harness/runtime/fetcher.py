@@ -1,0 +1,108 @@
+"""Fetches the traces and logs of nodes, and begins with that during the load.
+
+Otherwise those of a day would fill the memory in which embedded hosts keep their files.
+"""
+
+from __future__ import annotations
+
+import logging
+import tempfile
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO
+
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.simulated import SimulatedCluster
+from splitbrain.core.system import DaemonSpec, TracePieces
+
+logger = logging.getLogger(__name__)
+
+PIECE_BYTES = 8 * 1024 * 1024
+KEPT_BYTES = 16 * 1024 * 1024
+"""This much of a file stays on its node, for faults that wait for a record or a line."""
+EVERY_S = 60.0
+
+
+@dataclass(slots=True)
+class Fetcher:
+    """Fetches files that only grow."""
+
+    cluster: Cluster
+    system: object
+    """Its traces are fetched early if it can read them in pieces."""
+    folder: Path
+    """For what was fetched early; the files in it have no names, and end with this process."""
+    _files: dict[tuple[str, str], IO[bytes]] = field(default_factory=dict)
+    """By node and path."""
+    _due: list[tuple[str, str]] = field(default_factory=list)
+    _next_s: float | None = None
+
+    def fetch_early(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> None:
+        """Fetch a file if it has grown long, and free its space on the node; often does nothing.
+
+        One file at a time, since faults wait meanwhile. Not from disks that lose data in a power
+        cut, since a file may become shorter there.
+        specs: the daemons of each node.
+        """
+        if isinstance(self.cluster, SimulatedCluster) or self.cluster.topology.loses_unsynced:
+            return
+        now_s = time.monotonic()
+        if self._next_s is None:
+            self._next_s = now_s + EVERY_S
+        if not self._due and now_s >= self._next_s:
+            self._due, self._next_s = [*self._growing(specs)], now_s + EVERY_S
+        if self._due:
+            node, path = self._due.pop()
+            try:
+                self._fetch(node, path)
+            except (HarnessError, OSError) as error:  # it is tried again, at the latest at the end
+                logger.info("%s of %s is not fetched yet: %s", path, node, error)
+
+    def pieces(self, node: str, path: str) -> Iterator[bytes]:
+        """Yield a whole file of a node. Raises: HarnessError."""
+        offset = 0
+        if (node, path) in self._files:
+            with self._files.pop((node, path)) as file:
+                file.seek(0)
+                while piece := file.read(PIECE_BYTES):
+                    yield piece
+                    offset += len(piece)
+        host = self.cluster.host(node)
+        while piece := host.get(path, limit_bytes=PIECE_BYTES, offset=offset):
+            yield piece
+            offset += len(piece)
+            if len(piece) < PIECE_BYTES:
+                return  # a daemon that still runs may write on and on
+
+    def _growing(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Iterator[tuple[str, str]]:
+        """Yield traces and the output of daemons; a daemon may rotate the logs that it names."""
+        for node in self.cluster.topology.nodes:
+            if isinstance(self.system, TracePieces):
+                yield node, self.system.trace_path(node)
+            for spec in specs.get(node, ()):
+                paths = self.cluster.log_paths(node, spec)
+                yield from ((node, path) for path in paths if path not in spec.logs)
+
+    def _fetch(self, node: str, path: str) -> None:
+        host = self.cluster.host(node)
+        done = host.run(("stat", "-c", "%s", path), check=False)
+        size = int(done.stdout) if done.exit_status == 0 and done.stdout.strip().isdigit() else 0
+        if size <= KEPT_BYTES:
+            return
+        if (node, path) not in self._files:
+            self._files[node, path] = tempfile.TemporaryFile(dir=self.folder, buffering=0)  # noqa: SIM115
+        file = self._files[node, path]
+        offset = begin = file.tell()
+        while size - offset > KEPT_BYTES:
+            length = min(PIECE_BYTES, size - offset - KEPT_BYTES)
+            data = host.get(path, limit_bytes=length, offset=offset)
+            if not data or file.write(data) != len(data):
+                file.seek(offset)
+                file.truncate()
+                break
+            offset += len(data)
+        if offset > begin:
+            host.run(("fallocate", "--punch-hole", "--length", str(offset), path), check=False)

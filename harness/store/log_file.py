@@ -1,0 +1,49 @@
+"""Logs on disk. Of a long one only the end is in memory, and the whole is read piece by piece."""
+
+from __future__ import annotations
+
+import io
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from splitbrain.core.evidence import Log
+from splitbrain.store.reading import open_regular, readable
+
+TEXT_LIMIT_BYTES = 16 * 1024 * 1024
+"""A log of up to this size is kept in memory."""
+PIECE_BYTES = 4 * 1024 * 1024
+"""About so much of a longer one is read at once, and so much of its end is kept."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredText:
+    """The text of a file in pieces, which end with a line unless that is longer than a piece."""
+
+    path: Path
+
+    def __iter__(self) -> Iterator[str]:
+        with (
+            open_regular(self.path) as file,
+            io.TextIOWrapper(file, "utf-8", "surrogateescape", newline="\n") as text,
+        ):
+            while piece := text.read(PIECE_BYTES):
+                yield piece + text.readline(PIECE_BYTES)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return tuple, (tuple(self),)  # another machine does not have the file
+
+
+def read_log(path: Path, node: str, daemon: str) -> Log:
+    """Read the log of a daemon. Raises: UsageError naming the file."""
+    is_cut = path.suffix == ".cut"
+    with readable(path), open_regular(path) as file:
+        if is_cut or os.fstat(file.fileno()).st_size <= TEXT_LIMIT_BYTES:
+            text = file.read(TEXT_LIMIT_BYTES).decode(errors="surrogateescape")
+            return Log(node=node, daemon=daemon, text=text, truncated=is_cut)
+        file.seek(-PIECE_BYTES, os.SEEK_END)
+        first, _, lines = file.read(PIECE_BYTES).partition(b"\n")
+    text = (lines or first).decode(errors="surrogateescape")
+    return Log(node=node, daemon=daemon, text=text, truncated=True, whole=StoredText(path))
