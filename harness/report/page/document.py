@@ -26,6 +26,7 @@ from splitbrain.report.headline import (
 from splitbrain.report.html import asset, html
 from splitbrain.report.output import write_text
 from splitbrain.report.page.cards import alike, card
+from splitbrain.report.page.excerpt import excerpt
 from splitbrain.report.page.fates import Fate
 from splitbrain.report.page.script_data import ScriptData
 
@@ -74,6 +75,7 @@ def page(result: RunResult, *, is_running: bool = False) -> str:
     groups = alike(found_anomalies(result.verdicts)[:CARDS_LIMIT])
     anomalies = [anomaly for group in groups for _, anomaly in group]
     total = sum(len(verdict.anomalies) for verdict in result.verdicts.values())
+    drawn, which = excerpt(evidence.history, anomalies) if evidence.history else (None, None)
     return html(
         asset(__package__, "card.html", "template.html"),
         style=asset(__package__, "style.css", "cards.css"),
@@ -103,8 +105,9 @@ def page(result: RunResult, *, is_running: bool = False) -> str:
             for table in FIGURE_TABLES
             if (rows := table.rows(result.verdicts, glyphs))
         ],
-        data=data.text(faults, anomalies, _command(result)),
-        is_drawn=evidence.history is not None and len(evidence.history) > 0,
+        data=data.text(drawn, faults, anomalies, _command(result)),
+        is_drawn=drawn is not None,
+        excerpt=which,
     )
 
 

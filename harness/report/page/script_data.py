@@ -22,6 +22,7 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.page.events import Event, events
+from splitbrain.report.page.excerpt import is_long
 from splitbrain.report.page.fates import fates
 from splitbrain.report.page.full_values import full_values
 from splitbrain.report.page.packed import Packed
@@ -49,11 +50,25 @@ class ScriptData:
         """What became of the write of each operation; None if that is not shown."""
         history, phases = self._evidence.history, self._evidence.phases or ()
         final = next((index for index, phase in phases if phase.name == "final"), 0)
-        return None if not history else fates(history, self._result.verdicts, final)
+        return (
+            None
+            if not history or is_long(history)
+            else fates(history, self._result.verdicts, final)
+        )
 
-    def text(self, faults: Sequence[FaultLife], anomalies: Sequence[Anomaly], command: str) -> str:
-        """Return all data. anomalies: in the order of their cards. command: repeats the run."""
-        history, plan = self._evidence.history, self._result.plan
+    def text(
+        self,
+        history: History | None,
+        faults: Sequence[FaultLife],
+        anomalies: Sequence[Anomaly],
+        command: str,
+    ) -> str:
+        """Return all data.
+
+        history: the operations to draw. anomalies: in the order of their cards. command: repeats
+        the run.
+        """
+        plan = self._result.plan
         about: dict[str, Value] = {
             "clients": None if plan is None else plan.concurrency,
             "faults": [self._fault(fault) for fault in faults if fault.took_hold],
