@@ -14,7 +14,7 @@ import signal
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NoReturn
 
@@ -44,6 +44,12 @@ class Limits:
 
     time_s: float | None = None
     memory_mb: int | None = None
+    usual_time_s: float = TIME_S
+    """Applies if `time_s` is None."""
+
+    def for_run(self, size_bytes: int) -> Limits:
+        """Return the limits for a stored run of this size: the usual time for each GB of it."""
+        return replace(self, usual_time_s=round(TIME_S * max(1, size_bytes / 1e9)))
 
     def parameters(self) -> dict[str, float]:
         """Return the limits that were set, named as the parameters of checkers."""
@@ -71,7 +77,7 @@ def within(limits: Limits, path: Path | None = None) -> Iterator[None]:
     ran_out = False
     try:
         resource.setrlimit(resource.RLIMIT_DATA, (most, hard))
-        with _timed(limits.time_s or TIME_S, prefix):
+        with _timed(limits.time_s or limits.usual_time_s, prefix):
             yield
     except MemoryError:
         ran_out = True

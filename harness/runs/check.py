@@ -37,6 +37,7 @@ from splitbrain.runs.lost_evidence import (
     with_earlier_findings,
     with_missing_evidence,
 )
+from splitbrain.store.expected_files import disk_bytes
 from splitbrain.store.reading import named, read_json_file, readable
 from splitbrain.store.run_directory import RunDirectory, StoredRun, is_run, load_run
 
@@ -100,7 +101,8 @@ def check_path(path: Path, options: CheckOptions, imported: Imported | None = No
     """
     with readable(path):
         if is_run(path):
-            return _check_run(path, options)
+            limits = _for_run(options.limits, path)
+            return _check_run(path, dataclasses.replace(options, limits=limits))
         return _check_foreign(history_in(path) if path.is_dir() else path, options, imported)
 
 
@@ -159,7 +161,7 @@ def require_options(options: CheckOptions) -> None:
 
 def show_path(path: Path, limits: Limits = USUAL) -> RunResult:
     """Return a stored run with its verdicts; a run that was never judged is unknown."""
-    with readable(path), within(limits, path):
+    with readable(path), within(_for_run(limits, path), path):
         stored = load_run(path)
     result = stored.result
     if result is None:
@@ -239,6 +241,13 @@ def export_history(
     if key is not None:
         history = history_of_key(history, key)
     return len(history), write_history(history, target, evidence.facts)
+
+
+def _for_run(limits: Limits, path: Path) -> Limits:
+    try:
+        return limits.for_run(disk_bytes(path))
+    except OSError:  # reading the run says what is wrong with it
+        return limits
 
 
 def _check_run(path: Path, options: CheckOptions) -> RunResult:

@@ -65,6 +65,11 @@ def evidence_sizes(run: Path) -> dict[str, int]:
     return {file.removeprefix(root): os.stat(file).st_size for file in sorted(files)}  # noqa: PTH116
 
 
+def disk_bytes(run: Path) -> int:
+    """Return the space that the journal, traces, logs and dumps of a run take; holes take none."""
+    return sum((run / name).lstat().st_blocks * 512 for name in ("journal", *evidence_sizes(run)))
+
+
 def changed_files(run: Path) -> Mapping[str, str]:
     """Return the evidence files whose size has changed since they were written, and how.
 
