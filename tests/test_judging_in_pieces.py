@@ -40,7 +40,7 @@ from splitbrain.runs.execute import execute
 from splitbrain.runs.judge import judge_all
 from splitbrain.runs.prepare import prepare
 from splitbrain.runs.simulate import simulate
-from splitbrain.store import long_history, trace_file
+from splitbrain.store import dump_file, long_history, trace_file
 from splitbrain.store.history_cache import read_columns
 from splitbrain.store.run_directory import RunDirectory, load_run
 
@@ -209,6 +209,17 @@ def test_stored_traces_in_pieces_show_the_same(tmp_path, make_pieces_small):
     assert None not in plain[-1]
     make_pieces_small()
     assert shown(load_run(result.path).evidence) == plain
+
+
+def test_long_dumps_stay_encoded_and_are_judged_alike(tmp_path, monkeypatch):
+    plan = replace(SIMULATED, system="store", workload="quorum-register", rate_hz=50.0)
+    plain = simulate(plan)
+    monkeypatch.setattr(dump_file, "SHORT_BYTES", 10)
+    result = execute(plan, store=tmp_path, monitor=NullMonitor())
+    assert result.verdicts == plain.verdicts
+    for evidence in (result.evidence, load_run(result.path).evidence):
+        assert isinstance(evidence.dumps, dump_file.EncodedDumps)
+        assert evidence.dumps == plain.evidence.dumps
 
 
 def test_goals_keep_no_records(tmp_path):

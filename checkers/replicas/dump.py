@@ -123,7 +123,8 @@ class Dumps:
     def of(cls, dumps: Mapping[str, Value], nodes: Iterable[str] = ()) -> Dumps:
         """Read the dumps by node. nodes: nodes known from elsewhere, which must have a dump too."""
         result = cls()
-        for node, dump in sorted(dumps.items()):
+        for node in sorted(dumps):
+            dump = dumps[node]  # one at a time, since long ones are decoded on use
             if not isinstance(dump, dict):
                 result.missing.append(f"{node} left no dump")
                 continue

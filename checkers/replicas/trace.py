@@ -22,7 +22,7 @@ from splitbrain.checkers.replicas.dump import Dot, KeyAtLevel, Level, Natural, S
 from splitbrain.core.evidence import Trace
 from splitbrain.core.value import Value, canonical
 
-RECORDS_IN_BUCKET = 150_000
+RECORDS_IN_BUCKET = 100_000
 """There is a bucket for so many records of all traces."""
 
 Rank = tuple[int, str, int]

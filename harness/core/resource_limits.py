@@ -8,6 +8,7 @@ beyond its present size.
 from __future__ import annotations
 
 import ctypes
+import gc
 import os
 import resource
 import signal
@@ -122,6 +123,23 @@ def _data_bytes() -> int | None:
     except OSError:
         return None
     return int(pages) * resource.getpagesize()
+
+
+@contextmanager
+def no_collection() -> Iterator[None]:
+    """Disable the cyclic garbage collector for the block.
+
+    Checkers and readers of traces create many objects, and hardly any cycles: collections took half
+    of the time or more. If it is already disabled, by an outer call or another thread, it stays so,
+    and they enable it again.
+    """
+    was_on = gc.isenabled()
+    try:
+        gc.disable()
+        yield
+    finally:
+        if was_on:
+            gc.enable()
 
 
 def give_back_memory() -> None:

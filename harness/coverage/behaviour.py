@@ -19,6 +19,7 @@ from splitbrain.core.evidence import Evidence, Log, Message, Trace
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.history import OUTCOMES, History
 from splitbrain.core.node_time import NodeTime, dated_lines
+from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.value import Value, from_canonical
 
 RUN_LIMIT = 2_000
@@ -59,6 +60,7 @@ class Behaviour(NamedTuple):
         return zlib.crc32(f"{self.what}\n{self.faults}".encode(errors="replace"))
 
 
+@no_collection()
 def behaviours_of(evidence: Evidence) -> frozenset[Behaviour]:
     """Return the behaviours of a run, at most `RUN_LIMIT`."""
     faults = ActiveFaults(fault_lives(evidence.faults))

@@ -11,11 +11,13 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Trace
 from splitbrain.core.fault import Condition
 from splitbrain.core.options import options_of
+from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.system import DeclaresGoals
 from splitbrain.core.trace_events import Record, records_with
 from splitbrain.core.value import Value
 
 
+@no_collection()
 def reached(goals: Sequence[Goal], evidence: Evidence) -> tuple[str, ...]:
     """Return the names of the goals that a run reached."""
     conditions = [goal.condition for goal in goals]

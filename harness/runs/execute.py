@@ -18,7 +18,7 @@ import msgspec
 
 from splitbrain.core.cluster import Emulated, Reproducible
 from splitbrain.core.crash import located_error
-from splitbrain.core.errors import HarnessError, StoreError
+from splitbrain.core.errors import HarnessError, StoreError, UsageError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.journal import INTERRUPTED, Phase
 from splitbrain.core.run import Monitor, Plan, RunResult
@@ -37,6 +37,7 @@ from splitbrain.runtime.control import Control
 from splitbrain.runtime.lifecycle import Experiment, Lifecycle, RunOutcome
 from splitbrain.runtime.stall_detector import reporting_stalls
 from splitbrain.signals import collected_interrupts, raise_noted
+from splitbrain.store.dump_file import long_dumps
 from splitbrain.store.journal_file import append_to_finished
 from splitbrain.store.run_directory import (
     COVERAGE,
@@ -210,6 +211,9 @@ def _stored(run: RunDirectory, outcome: RunOutcome) -> RunOutcome:
         run.write_json("resolved.json", [item.to_value() for item in resolved_of(outcome.evidence)])
     except StoreError as error:
         return replace(outcome, failure=outcome.failure or str(error))
+    with contextlib.suppress(UsageError):  # too long to be read again: they stay as they are
+        dumps = long_dumps(run.path) or outcome.evidence.dumps
+        return replace(outcome, evidence=replace(outcome.evidence, dumps=dumps))
     return outcome
 
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
-import gc
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from splitbrain.checkers.shared.compose import judging
 from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
+from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.run import RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Status, Verdict, unknown, verdict_to_value, worst
@@ -41,7 +40,7 @@ def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, V
         lost = affecting(missing, checker)
         try:
             raise_noted()
-            with _no_collection():
+            with no_collection():
                 verdicts[name] = (
                     unknown("interrupted before it was judged")
                     if is_over
@@ -51,23 +50,6 @@ def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, V
             is_over = True
             verdicts[name] = unknown("interrupted before it was judged")
     return verdicts
-
-
-@contextlib.contextmanager
-def _no_collection() -> Iterator[None]:
-    """Disable the cyclic garbage collector for the block.
-
-    Checkers create many objects that live until they are done, and hardly any cycles: collections
-    took up to half of the time. If it is already disabled, by an outer call or another thread, it
-    stays so, and they enable it again.
-    """
-    was_on = gc.isenabled()
-    try:
-        gc.disable()
-        yield
-    finally:
-        if was_on:
-            gc.enable()
 
 
 def result_to_value(result: RunResult) -> Value:

@@ -35,6 +35,7 @@ from splitbrain.core.names import file_name
 from splitbrain.core.run import Plan, PlannedOperation
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value, require_value
+from splitbrain.store.dump_file import DUMPS, encode_dumps, long_dumps
 from splitbrain.store.expected_files import SIZES, changed_files, evidence_sizes
 from splitbrain.store.history_cache import read_columns, write_columns
 from splitbrain.store.journal_file import (
@@ -64,7 +65,6 @@ COVERAGE = "coverage.json"
 RESERVE = ".reserve"
 RESERVE_BYTES = 64 * 1024
 """Space reserved during a run: enough to write its result on a full disk."""
-INDENTED_BYTES = 4 * 1024 * 1024
 TRACE_LIMIT_BYTES = 256 * 1024 * 1024
 
 _UNSUITABLE_PATH = frozenset(
@@ -161,12 +161,7 @@ class RunDirectory:
         return read_trace(self.path / _trace_name(node))
 
     def write_dumps(self, dumps: Mapping[str, Value]) -> None:
-        """Write the dumps of the replicas; long ones without indentation, which triples them."""
-        data = msgspec.json.encode(dict(dumps))
-        is_short = len(data) <= INDENTED_BYTES
-        self.write(
-            "dumps.json", (msgspec.json.format(data, indent=2) if is_short else data) + b"\n"
-        )
+        self.write(DUMPS, encode_dumps(dumps))
 
     def keep_log(self, node: str, daemon: str, pieces: Iterable[bytes]) -> Log:
         """Write a log as it comes, and return it."""
@@ -417,14 +412,14 @@ def load_run(path: Path) -> StoredRun:
     if plan is None:
         warnings.append("plan.json is missing: the run's own checkers are not known")
     facts = _read_json(path / "facts.json")
-    dumps = _read_json(path / "dumps.json")
+    dumps = long_dumps(path) or _read_json(path / DUMPS)
     schedule = _read_as(path / "schedule.json", Schedule.from_value)
     messages = path / "messages.jsonl"
     evidence = dataclasses.replace(
         evidence,
         traces=_read_traces(path / "traces"),
         logs=_read_logs(path / "logs"),
-        dumps=dumps if isinstance(dumps, dict) else None,
+        dumps=dumps if isinstance(dumps, Mapping) else None,
         messages=tuple(_read_lines(messages, "message", Message.from_value))
         if messages.is_file()
         else None,

@@ -19,6 +19,7 @@ import msgspec
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Trace
+from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.trace_events import IndexedRecords, Record, event_of
 from splitbrain.core.value import DEPTH_LIMIT, Value
 from splitbrain.store.reading import decode_json, open_regular, readable
@@ -117,6 +118,7 @@ def path_of(trace: Trace) -> Path | None:
     return trace.records.path if isinstance(trace.records, StoredRecords) else None
 
 
+@no_collection()
 def write_trace(target: BinaryIO, node: str, parts: Iterable[Record | str]) -> None:
     """Write a trace. parts: its records, and a line of text for each gap."""
     gaps: list[Value] = []
@@ -130,6 +132,7 @@ def write_trace(target: BinaryIO, node: str, parts: Iterable[Record | str]) -> N
         shutil.copyfileobj(records, target, BLOCK_BYTES)
 
 
+@no_collection()
 def read_trace(path: Path) -> Trace:
     """Check a trace file and return its trace, whose records are read when they are used.
 
