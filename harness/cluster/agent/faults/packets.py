@@ -14,7 +14,7 @@ import os
 import signal
 import struct
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -53,25 +53,31 @@ def shape(request: dict[str, Any]) -> dict[str, Any]:
     """
     paths.intend(INTENT)
     _shape({**read_table()["layers"], request["layer"]: request["faults"]})
-    shaped = [peer for peer in request["faults"] if peer in read_table()["ways"]]
-    return {"devices": {peer: _device_to(peer) for peer in shaped}}
+    ways = read_table()["ways"]
+    found = _look_up([peer for peer in request["faults"] if peer in ways])
+    return {"devices": {peer: fields[fields.index("dev") + 1] for peer, fields in found.items()}}
 
 
 def _shape(layers: dict[str, Any]) -> None:
     before = read_table()
     peers = {peer for faults in layers.values() for peer in faults}
-    found = {peer: before["ways"].get(peer) or _find_route(peer) for peer in sorted(peers)}
+    new = _look_up(sorted(peers - set(before["ways"])))
+    found = {
+        peer: before["ways"].get(peer) or _route_in(peer, new.get(peer, ()))
+        for peer in sorted(peers)
+    }
     routes = {peer: route for peer, route in found.items() if route is not None}
-    for peer in set(before["ways"]) - peers:
-        _forget_route(peer)
+    _forget_routes(set(before["ways"]) - peers)
     relaxed = before["loosened"] | _relax_filters(
         {route["device"] for route in routes.values()} - set(before["loosened"])
     )
     table = {"number": before["number"] + 1, "layers": layers, "ways": routes, "loosened": relaxed}
     paths.write_whole(TABLE, json.dumps(table))
     _run_program(table["number"])
-    for peer, route in routes.items():
-        _route("replace", peer, "src", route["source"])
+    changes = {peer: _route("replace", peer, "src", way["source"]) for peer, way in routes.items()}
+    if _at_once(changes) is None:
+        for peer, change in changes.items():
+            _ip(*change, ipv6=":" in peer)
     _await_packets(routes)
 
 
@@ -82,7 +88,11 @@ def _await_packets(peers: Iterable[str]) -> None:
     """
     deadline = time.monotonic() + _LIMIT_S
     probe.probe_all(peers)
-    while missing := [peer for peer in peers if not counts({})["lanes"][peer]["seen"]]:
+    while True:
+        lanes = counts({})["lanes"]
+        missing = [peer for peer in peers if not lanes[peer]["seen"]]
+        if not missing:
+            return
         if time.monotonic() > deadline:
             message = f"packets to {', '.join(missing)} do not pass through the proxy"
             raise RefusedError(message)
@@ -104,8 +114,7 @@ def heal(layer: str | None) -> list[str]:
     if left:
         _shape(left)
         return [INTENT]
-    for peer in table["ways"]:
-        _forget_route(peer)
+    _forget_routes(table["ways"])
     background.stop(PROGRAM)
     for device, value in table["loosened"].items():
         with contextlib.suppress(OSError):
@@ -152,17 +161,30 @@ def _open_device(name: str) -> int:
     return descriptor
 
 
-def _find_route(peer: str) -> dict[str, str] | None:
-    """Return the device and the source address by which packets reach a peer.
+def _look_up(peers: Sequence[str]) -> dict[str, Sequence[str]]:
+    """Return the words of the route to each peer.
 
-    None for an IPv6 address to which no route leads: IPv4 is the way that every node has.
+    IPv6 addresses to which no route leads are left out: IPv4 is the way that every node has.
     """
-    is_ipv6 = ":" in peer
+    lines = _at_once({peer: ("route", "get", peer) for peer in peers})
+    if lines is not None and len(lines) == len(peers):
+        return {peer: line.split() for peer, line in zip(peers, lines, strict=True)}
+    found: dict[str, Sequence[str]] = {}
+    for peer in peers:
+        try:
+            found[peer] = _ip("route", "get", peer, ipv6=":" in peer).split()
+        except RefusedError:
+            if ":" not in peer:
+                raise
+    return found
+
+
+def _route_in(peer: str, fields: Sequence[str]) -> dict[str, str] | None:
+    """Return the device and the source address of a route; None for IPv6 if it has none."""
     try:
-        fields = _ip("route", "get", peer, ipv6=is_ipv6).split()
         device, source = (fields[fields.index(word) + 1] for word in ("dev", "src"))
-    except (RefusedError, ValueError, IndexError):
-        if is_ipv6:
+    except (ValueError, IndexError):
+        if ":" in peer:
             return None
         raise
     if device not in ("lo", DEVICE):
@@ -171,20 +193,30 @@ def _find_route(peer: str) -> dict[str, str] | None:
     raise RefusedError(message)
 
 
-def _device_to(peer: str) -> str:
-    fields = _ip("route", "get", peer, ipv6=":" in peer).split()
-    return fields[fields.index("dev") + 1]
+def _forget_routes(peers: Iterable[str]) -> None:
+    changes = {peer: _route("del", peer) for peer in peers}
+    if _at_once(changes) is None:
+        for peer, change in changes.items():
+            with contextlib.suppress(RefusedError):
+                _ip(*change, ipv6=":" in peer)
 
 
-def _forget_route(peer: str) -> None:
-    with contextlib.suppress(RefusedError):
-        _route("del", peer)
+def _route(action: str, peer: str, *more: str) -> Sequence[str]:
+    """Return the command that adds or removes the route of a peer's packets into the proxy."""
+    return "route", action, f"{peer}/{128 if ':' in peer else 32}", "dev", DEVICE, *more
 
 
-def _route(action: str, peer: str, *more: str) -> None:
-    """Add or remove the route that leads packets to a peer into the proxy."""
-    is_ipv6 = ":" in peer
-    _ip("route", action, f"{peer}/{128 if is_ipv6 else 32}", "dev", DEVICE, *more, ipv6=is_ipv6)
+def _at_once(commands: Mapping[str, Sequence[str]]) -> Sequence[str] | None:
+    """Run a command of `ip` for each peer in one process, and return the lines of their output.
+
+    None if one fails, or `ip` cannot do that; then they must be run one by one. That takes 15,000
+    processes for a fault between 50 nodes.
+    """
+    script = "".join(f"{' '.join(command)}\n" for command in commands.values())
+    try:
+        return run_tool("ip", "-o", "-batch", "-", stdin=script).splitlines() if script else ()
+    except RefusedError:
+        return None
 
 
 def _relax_filters(devices: set[str]) -> dict[str, str]:
