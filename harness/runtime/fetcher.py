@@ -43,8 +43,8 @@ class Fetcher:
     def fetch_early(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> None:
         """Fetch a file if it has grown long, and free its space on the node; often does nothing.
 
-        One file at a time, since faults wait meanwhile. Not from disks that lose data in a power
-        cut, since a file may become shorter there.
+        One file at a time, since the end of the load waits for it. Not from disks that lose data in
+        a power cut, since a file may become shorter there.
         specs: the daemons of each node.
         """
         if isinstance(self.cluster, SimulatedCluster) or self.cluster.topology.loses_unsynced:

@@ -70,7 +70,6 @@ logger = logging.getLogger(__name__)
 SETTLE_POLL_S = 0.1
 FINAL_LIMIT_S = 60.0
 SETUP_LIMIT_S = 60.0
-CLOCK_SAMPLE_S = 5.0
 STEP_GRACE_S = 3.0
 """How long a step of the provisioning may continue after a stop."""
 T = TypeVar("T")
@@ -140,6 +139,7 @@ class Lifecycle:
         )
         self._healed_s = 0.0
         self._next_sample_s = 0.0
+        self._is_loading = False
         self._fetcher = Fetcher(experiment.cluster, experiment.system, run.path)
         self._specs: Mapping[str, Sequence[DaemonSpec]] = {}
         self._failure: HarnessError | None = None
@@ -391,10 +391,12 @@ class Lifecycle:
             idle=self._while_idle,
             hurried=lambda: self._control.stopped,
         )
+        self._is_loading = True
         scheduler.start()
         try:
             self._perform(self._workload.main(load), load.time_limit_s)
         finally:
+            self._is_loading = False
             scheduler.stop()
             self._phase("heal")
             self._heal()
@@ -531,8 +533,11 @@ class Lifecycle:
         now = self._now_s()
         if self._cluster.clocks is None or now < self._next_sample_s:
             return
-        self._next_sample_s = now + CLOCK_SAMPLE_S
-        for node in self._cluster.topology.nodes:
+        nodes = self._cluster.topology.nodes
+        self._next_sample_s = now + self._timing.clock_sample_s(len(nodes))
+        for node in nodes:
+            if not self._is_loading:
+                return  # healing waits for this, and many busy nodes take a minute
             try:
                 offset_ns, uncertainty_ns = self._cluster.clocks.sample(node)
             except HarnessError as error:

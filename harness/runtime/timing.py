@@ -35,6 +35,7 @@ Workers: TypeAlias = Interpreter | MultiprocessInterpreter | VirtualInterpreter
 """The interpreters, which perform the phases of a workload."""
 
 INSTALL_WIDTH = 16
+CLOCK_SAMPLE_S = 5.0
 
 
 class Timing:
@@ -50,6 +51,10 @@ class Timing:
 
     def wait(self, control: Control, s: float) -> None:
         control.wait(s)
+
+    def clock_sample_s(self, nodes: int) -> float:
+        """Return how often the clocks are measured: a node a second at most, since it takes SSH."""
+        return max(CLOCK_SAMPLE_S, nodes)
 
     def detecting_pauses(self, report: Callable[[int, int], None]) -> AbstractContextManager[None]:
         """Report when the controller was paused, while the context is open."""
@@ -118,6 +123,9 @@ class VirtualTiming(Timing):
 
     def wait(self, control: Control, s: float) -> None:
         self._world.run_until(lambda: control.stopped, self._world.now_ns + int(s * 1e9))
+
+    def clock_sample_s(self, nodes: int) -> float:  # noqa: ARG002 - measuring takes no time
+        return CLOCK_SAMPLE_S
 
     def detecting_pauses(
         self,
