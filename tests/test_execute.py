@@ -340,6 +340,9 @@ def test_the_time_until_each_node_was_ready_is_reported(
     assert result_as_json(result)["ready_s"] == {"n1": 12.3, "n2": 3.0}
     assert "ready after 12.3 s (n1), 3.0 s (n2)" in about(result, UNICODE)
     assert result_as_json(check_path(result.path, CheckOptions()))["ready_s"] is not None
+    many = {"ready_s": {f"n{number}": number / 10 for number in range(1, 51)}}
+    result = replace(result, evidence=replace(result.evidence, facts=many))
+    assert "ready after 0.1 s to 5.0 s" in about(result, UNICODE)
 
 
 def test_a_full_store_keeps_what_was_journaled_heals_and_fails_in_one_line(

@@ -18,6 +18,8 @@ from splitbrain.report.operation_text import counts_text
 REASON_LIMIT = 400
 FAILURE_LIMIT = 4000
 """Errors of the harness include the solution, for each host that lacks something."""
+READY_NAMED = 9
+"""Of more nodes only the shortest and the longest time to be ready are shown."""
 LABEL_LIMIT = 60
 NOTES_SHOWN = 5
 HASH_SHOWN = 8
@@ -124,6 +126,9 @@ def _ready_text(ready_s: Value) -> str:
     """Return how long each node took to be ready; the fact may come from a stored run."""
     if not isinstance(ready_s, dict) or not ready_s:
         return ""
+    times = [taken_s for taken_s in ready_s.values() if isinstance(taken_s, int | float)]
+    if len(times) > READY_NAMED:
+        return f"ready after {min(times)} s to {max(times)} s"
     return f"ready after {', '.join(f'{taken_s} s ({node})' for node, taken_s in ready_s.items())}"
 
 
