@@ -28,6 +28,8 @@ from splitbrain.system_under_test.reference.connection import Connection, line_o
 from splitbrain.system_under_test.reference.listener import Listener
 
 ADMIN_TIMEOUT_S = 1.0
+DUMP_TIMEOUT_S = 30.0
+"""The dump of a long run has megabytes."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -136,7 +138,8 @@ class AsksNodes:
         """
         if self._asker is not None:
             return self._asker(question)
-        limit_s = ADMIN_TIMEOUT_S if enough is None else LEADER_LIMIT_S
+        usual_s = DUMP_TIMEOUT_S if question == "dump" else ADMIN_TIMEOUT_S
+        limit_s = usual_s if enough is None else LEADER_LIMIT_S
 
         def ask(node: str) -> Mapping[str, Value]:
             deadline_s = time.monotonic() + limit_s * topology.pace
