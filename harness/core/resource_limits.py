@@ -8,13 +8,14 @@ beyond its present size.
 from __future__ import annotations
 
 import ctypes
+import gc
 import os
 import resource
 import signal
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NoReturn
 
@@ -44,6 +45,12 @@ class Limits:
 
     time_s: float | None = None
     memory_mb: int | None = None
+    usual_time_s: float = TIME_S
+    """Applies if `time_s` is None."""
+
+    def for_run(self, size_bytes: int) -> Limits:
+        """Return the limits for a stored run of this size: the usual time for each GB of it."""
+        return replace(self, usual_time_s=round(TIME_S * max(1, size_bytes / 1e9)))
 
     def parameters(self) -> dict[str, float]:
         """Return the limits that were set, named as the parameters of checkers."""
@@ -71,7 +78,7 @@ def within(limits: Limits, path: Path | None = None) -> Iterator[None]:
     ran_out = False
     try:
         resource.setrlimit(resource.RLIMIT_DATA, (most, hard))
-        with _timed(limits.time_s or TIME_S, prefix):
+        with _timed(limits.time_s or limits.usual_time_s, prefix):
             yield
     except MemoryError:
         ran_out = True
@@ -116,6 +123,23 @@ def _data_bytes() -> int | None:
     except OSError:
         return None
     return int(pages) * resource.getpagesize()
+
+
+@contextmanager
+def no_collection() -> Iterator[None]:
+    """Disable the cyclic garbage collector for the block.
+
+    Checkers and readers of traces create many objects, and hardly any cycles: collections took half
+    of the time or more. If it is already disabled, by an outer call or another thread, it stays so,
+    and they enable it again.
+    """
+    was_on = gc.isenabled()
+    try:
+        gc.disable()
+        yield
+    finally:
+        if was_on:
+            gc.enable()
 
 
 def give_back_memory() -> None:
