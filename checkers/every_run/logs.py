@@ -85,8 +85,11 @@ Many daemons rightly exit then.
 
 ABORT = r"(?i)\b(?:signal 6|SIGABRT|aborted|core dumped)\b"
 """How the end of a process that aborted is reported, often by another process."""
-ABORT_LINES = 50
-"""An abort is explained by a disk error that was logged at most this many lines before."""
+ABORT_LINES = 100
+"""An abort or a fatal line is explained by a disk error, or by another such line, that was logged
+fewer than this many lines before."""
+DEFECT = r"(?i)\b(?:signal:? (?:4|7|8|11)|SIG(?:BUS|FPE|ILL|SEGV)|segmentation fault)\b"
+"""Signals by which no program ends on purpose."""
 
 _TRACEBACK = re.compile(TRACEBACK)
 _OF_A_REQUEST = "Exception occurred during processing of request from "
@@ -132,6 +135,8 @@ class Logs:
         self._ordinary = [_compiled(text) for text in ordinary]
         self._disk_errors = _compiled(DISK_ERRORS)
         self._abort = _compiled(ABORT)
+        self._defect = _compiled(DEFECT)
+        self._fatal = frozenset(alarming)
 
     def parameters(self) -> Mapping[str, Value]:
         return self._parameters
@@ -170,8 +175,9 @@ class Logs:
 
         is_failing: a fault made disk writes of this node fail.
         """
-        disk_error = -ABORT_LINES  # line of the last crash that a disk fault explains
-        for number, pattern, before, lines in self._alarming(log):
+        disk_error = -ABORT_LINES  # the last line that a disk fault explains
+        searched = [*self._patterns, *[self._disk_errors] * is_failing]
+        for number, pattern, before, lines in _matching(log, searched):
             text = lines[0][:LINE_LIMIT]
             data = text.encode(errors="surrogateescape")
             if is_failing and self._disk_errors.search(data):
@@ -179,7 +185,13 @@ class Logs:
                 continue
             if self._is_ordinary(lines[: 1 + MESSAGE_LINES]):
                 continue
-            if number - disk_error < ABORT_LINES and self._abort.search(data):
+            is_deliberate = pattern in self._fatal or self._abort.search(data)
+            if (
+                number - disk_error < ABORT_LINES
+                and is_deliberate
+                and not self._defect.search(data)
+            ):
+                disk_error = number
                 continue
             if _TRACEBACK.match(text):
                 raised = _exception(lines[1:])
@@ -187,19 +199,6 @@ class Logs:
                     continue
                 text += raised
             yield _Match(log, number, _printable(text), pattern)
-
-    def _alarming(self, log: Log) -> Iterator[tuple[int, str, str, Sequence[str]]]:
-        """Yield for each match the line number, the pattern, the line before, and those from it."""
-        for first, lines, own in _windows(log.pieces()):
-            lower = "\n".join(lines).lower()
-            patterns = [one for one in self._patterns if PATTERNS.get(one.pattern, "") in lower]
-            for at in own if patterns else ():
-                data = lines[at][:LINE_LIMIT].encode(errors="surrogateescape")
-                for pattern in patterns:
-                    if pattern.search(data):
-                        following = lines[at : at + 1 + TRACEBACK_LINES]
-                        yield first + at, pattern.pattern, lines[at - 1], following
-                        break
 
     def _is_ordinary(self, lines: Sequence[str]) -> bool:
         """Return whether the first line, or the message that it begins, is not a crash."""
@@ -209,6 +208,20 @@ class Logs:
             harmless.search(message if r"\n" in harmless.pattern else first)
             for harmless in self._ordinary
         )
+
+
+def _matching(log: Log, searched: Sequence[Any]) -> Iterator[tuple[int, str, str, Sequence[str]]]:
+    """Yield for each match the line number, the pattern, the line before, and those from it."""
+    for first, lines, own in _windows(log.pieces()):
+        lower = "\n".join(lines).lower()
+        patterns = [one for one in searched if PATTERNS.get(one.pattern, "") in lower]
+        for at in own if patterns else ():
+            data = lines[at][:LINE_LIMIT].encode(errors="surrogateescape")
+            for pattern in patterns:
+                if pattern.search(data):
+                    following = lines[at : at + 1 + TRACEBACK_LINES]
+                    yield first + at, pattern.pattern, lines[at - 1], following
+                    break
 
 
 def _windows(pieces: Iterable[str]) -> Iterator[tuple[int, Sequence[str], range]]:

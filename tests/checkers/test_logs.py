@@ -153,6 +153,33 @@ def test_abort_after_a_disk_error_is_ignored(text, status):
     assert checker.check(Evidence(logs=logs)).status is Status.INVALID
 
 
+DISK_ERROR = '{"s":"E","msg":"WiredTiger error message","error_str":"Read-only file system"}\n'
+FATAL = '{"s":"F","msg":"Fatal assertion"}\n'
+FRAME = '{"s":"I","msg":"Frame"}\n'
+
+
+@pytest.mark.parametrize(
+    ("text", "status"),
+    [
+        (DISK_ERROR + FRAME + FATAL + FRAME * 60 + FATAL, Status.VALID),
+        (FATAL + DISK_ERROR, Status.INVALID),
+        (DISK_ERROR + FRAME * 100 + FATAL, Status.INVALID),
+        (DISK_ERROR + '{"s":"F","msg":"Got signal: 11 (Segmentation fault)."}', Status.INVALID),
+        (DISK_ERROR + "panic: runtime error: index out of range", Status.INVALID),
+    ],
+)
+def test_fatal_lines_after_a_disk_error_are_ignored(text, status):
+    """MongoDB logs the error of its disk, and then in other lines that it ends."""
+    resolved = {"nodes": ["n1"]}
+    step = FaultEvent(
+        fault="disk-1", kind="disk", state=FaultState.INJECTING, time_ns=1, resolved=resolved
+    )
+    logs = (Log(node="n1", daemon="mongodb", text=text),)
+    checker = Logs(alarming=['"s":"F"'])
+    assert checker.check(Evidence(logs=logs, faults=((0, step),))).status is status
+    assert checker.check(Evidence(logs=logs)).status is Status.INVALID
+
+
 def test_traceback_is_reported_with_exception_and_location():
     try:
         {}["nothing"]
