@@ -47,6 +47,18 @@ def names(verdict: Verdict) -> list[str]:
     return [anomaly.name for anomaly in verdict.anomalies]
 
 
+@pytest.mark.parametrize("consistency", ["linearizable", "eventual"])
+def test_set_that_could_not_be_read_at_the_end_is_unknown(consistency):
+    """Its elements may be lost, whatever the other sets show."""
+    load = at(0, 1, "add", 1, key="a"), at(2, 3, "add", 2, key="b")
+    final = at(901, 902, "read", [1], key="a"), at(903, 904, "read", None, "fail", key="b")
+    verdict = judge(*load, *final, settled=True, consistency=consistency)
+    assert verdict.status is Status.UNKNOWN
+    assert verdict.reasons == ("1 set could not be read at the end, so elements may be lost",)
+    again = at(905, 906, "read", [2], key="b")
+    assert judge(*load, *final, again, settled=True, consistency=consistency).status is Status.VALID
+
+
 EXAMPLES = {
     "failed-write-observed": (at(0, 1, "add", 1, "fail"), at(2, 3, "read", [1])),
     "phantom-element": (at(0, 1, "add", 1), at(2, 3, "read", [1, 2])),

@@ -26,6 +26,7 @@ from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import (
     Description,
     Violations,
+    final_phase,
     has_settled,
     nothing_seen,
     verdict_of,
@@ -34,7 +35,7 @@ from splitbrain.checkers.shared.phrases import Phrases, counted, shown
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation
-from splitbrain.core.value import Value
+from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Verdict, unknown
 
 REMOVED = (
@@ -69,6 +70,7 @@ class Set(HistoryChecker):
             )
         if not len(found.row):
             return unknown(*reasons) if reasons else nothing_seen(evidence, "no set was read")
+        reasons += _unread(history, evidence)
         check = self._with_removals if history.is_f("remove").any() else self._without_removals
         return check(Visibility.of(found), reasons, is_settled=has_settled(evidence))
 
@@ -121,6 +123,22 @@ class Set(HistoryChecker):
         ]
         stats: dict[str, Value] = {"reads": len(found.row), "removed": len(found.removes)}
         return verdict_of(findings, stats, reasons, notes=[REMOVED])
+
+
+def _unread(history: History, evidence: Evidence) -> Sequence[str]:
+    """Return a reason if all reads of a set failed in the final phase of a run."""
+    final = final_phase(evidence)
+    if final is None:
+        return ()
+    is_final = history.is_f("read") & (history.invoke_index > final[0])
+    tried, read = (
+        {canonical(history.key.value(int(row))) for row in np.flatnonzero(rows)}
+        for rows in (is_final, is_final & history.took_effect)
+    )
+    if tried == read:
+        return ()
+    sets = counted(len(tried - read), "set")
+    return [f"{sets} could not be read at the end, so elements may be lost"]
 
 
 def _unsettled(missing: int) -> Sequence[str]:
