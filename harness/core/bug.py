@@ -66,7 +66,9 @@ class KnownFinding(_KnownFailure):
     """The accepted anomaly names."""
     consequences: tuple[str, ...] = ()
     """What the same cause leads to in other workloads and under other faults, each as "checker:
-    anomaly"; a hunt reports these failures as known."""
+    anomaly" or "checker: *"; a hunt reports these failures as known."""
+    logged: str | None = None
+    """A text that a daemon logs when the cause occurs; without it a failure counts as new."""
     repaired_in: str | None = None
     """The first release without the defect; from that one on, a hunt reports it as new."""
     is_certain: bool = True

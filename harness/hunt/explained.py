@@ -7,6 +7,7 @@ from collections.abc import Collection
 
 from splitbrain import catalog
 from splitbrain.core.bug import KnownFinding
+from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.run import Plan
 from splitbrain.runs.failures import Failure
 
@@ -14,11 +15,11 @@ _VERSION = re.compile(r"\d+(?:\.\d+)+")
 
 
 def finding_of(
-    failure: Failure, plan: Plan, faults: Collection[str], version: str = ""
+    failure: Failure, plan: Plan, faults: Collection[str], evidence: Evidence
 ) -> str | None:
     """Return the name of the known finding that explains a failure, or None.
 
-    faults: the kinds of fault that were active in its run. version: as the database reports it.
+    faults: the kinds of fault that were active in its run.
     """
     if not catalog.is_builtin("system", plan.system):
         return None
@@ -26,19 +27,26 @@ def finding_of(
         finding
         for finding in catalog.findings()
         if finding.system == plan.system
-        and not _is_repaired(finding, version)
+        and not _is_repaired(finding, evidence)
+        and _is_logged(finding, evidence)
         and _explains(finding, failure, plan, faults)
     ]
     found.sort(key=lambda finding: finding.workload != plan.workload)
     return found[0].name if found else None
 
 
-def _is_repaired(finding: KnownFinding, version: str) -> bool:
+def _is_repaired(finding: KnownFinding, evidence: Evidence) -> bool:
     """Return whether a release no longer has the defect of a finding."""
-    tested = _VERSION.search(version)
+    tested = _VERSION.search(str(evidence.facts.get(VERSION, "")))
     if finding.repaired_in is None or tested is None:
         return False
     return [*map(int, tested[0].split("."))] >= [*map(int, finding.repaired_in.split("."))]
+
+
+def _is_logged(finding: KnownFinding, evidence: Evidence) -> bool:
+    """Return whether the logs of a run show the cause of a finding, if it is one that is logged."""
+    pieces = (piece for log in evidence.logs or () for piece in log.pieces())
+    return finding.logged is None or any(finding.logged in piece for piece in pieces)
 
 
 def _explains(finding: KnownFinding, failure: Failure, plan: Plan, faults: Collection[str]) -> bool:
@@ -50,7 +58,7 @@ def _explains(finding: KnownFinding, failure: Failure, plan: Plan, faults: Colle
     kinds = {*finding.nemeses, *(finding.schedule.kinds if finding.schedule else ())}
     if kinds and not faults:
         return False
-    if str(failure) in finding.consequences:
+    if {str(failure), f"{failure.checker}: *"} & {*finding.consequences}:
         return True
     is_same = (failure.checker, plan.workload) == (finding.checker, finding.workload)
     return is_same and failure.anomaly in finding.anomalies and kinds <= {*faults}

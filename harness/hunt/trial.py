@@ -130,7 +130,7 @@ def _trial_result(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> Trial
     active = {event.fault: event.kind for event in events if event.state == FaultState.ACTIVE}
     faults = Counter(active.values())
     version = str(result.evidence.facts.get(VERSION, ""))
-    found = {failure: finding_of(failure, plan, faults, version) for failure in failures}
+    found = {failure: finding_of(failure, plan, faults, result.evidence) for failure in failures}
     return TrialResult(
         plan=plan,
         status=result.status,
@@ -194,6 +194,7 @@ def shrink_stored(plan: Plan, failure: Failure, limit_s: float, path: Path) -> S
             store=path.parents[1],
             monitor=NullMonitor(),
             checker=failure.checker,
+            anomaly=failure.anomaly,
             time_limit_s=limit_s,
         )
     except UsageError as error:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from splitbrain import catalog
+from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.cluster import Reproducible
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import BRANCH, Schedule
@@ -44,18 +45,20 @@ def shrink(
     store: Path,
     monitor: Monitor,
     checker: str | None = None,
+    anomaly: str | None = None,
     time_limit_s: float | None = None,
     now: Callable[[], float] = time.monotonic,
 ) -> Shrunk:
     """Shrink a stored run until it is minimal, time is over, or Ctrl-C is pressed.
 
+    anomaly: the one to preserve, if the run has several.
     time_limit_s: processor time in the simulator, so that results do not depend on other load.
     Raises: UsageError if it did not fail, does not fail again, or is not deterministic;
     KeyboardInterrupt if Ctrl-C was pressed before there was a result.
     """
     stored = show_path(path)
     plan = _plan_of(stored)
-    target = target_of(stored, checker, _expected(plan))
+    target = target_of(stored, checker, anomaly or _expected(plan))
     cluster = catalog.cluster(
         plan.cluster, node_count=plan.node_count, options=plan.cluster_options
     )
@@ -276,7 +279,7 @@ def _real(path: Path, plan: Plan, stored: RunResult, target: Target, trial: Tria
     again = trial.fails(repeated)
     if again is None:
         message = (
-            f"{path} does not fail again with {target.anomaly} in {REAL_REPEATS} runs on "
+            f"{path} does not fail again with {target.anomaly} in {counted(trial.runs, 'run')} on "
             f"{plan.cluster}: the failure cannot be reproduced"
         )
         raise UsageError(message)

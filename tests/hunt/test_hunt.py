@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.core.errors import UsageError
+from splitbrain.core.evidence import VERSION, Evidence, Log
 from splitbrain.core.exit_code import FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
@@ -24,6 +25,7 @@ from splitbrain.runs.failures import Failure, UnknownReason
 PLAN = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=3.0)
 STALE, LOST = Failure("linearizable", "stale-read"), Failure("linearizable", "lost-write")
 DIVERGED = Failure("raft", "divergent-commit")
+FAILOVER = Evidence(logs=(Log(node="n2", daemon="redis", text="* MASTER MODE enabled"),))
 
 
 def begun(tmp_path: Path, **given) -> Hunt:
@@ -234,12 +236,13 @@ def test_each_kind_of_failure_on_real_nodes_is_shrunk_once_after_the_runs(tmp_pa
         ("set", Failure("set", "lost-element"), {}, set(), None),
         ("register", LOST, {}, {"partition"}, "redis-stale-reads"),
         ("queue", Failure("queue", "lost-message"), {}, {"pause"}, "redis-lost-writes"),
+        ("queue", Failure("queue", "reordered-delivery"), {}, {"kill"}, "redis-lost-writes"),
         ("set", Failure("logs", "crash-in-log"), {}, {"partition"}, None),
     ],
 )
 def test_findings_explain_failures_with_their_faults(workload, failure, options, faults, name):
     plan = Plan(system="redis", workload=workload, options=options)
-    assert finding_of(failure, plan, faults) == name
+    assert finding_of(failure, plan, faults, FAILOVER) == name
 
 
 @pytest.mark.parametrize(
@@ -253,12 +256,27 @@ def test_findings_explain_failures_with_their_faults(workload, failure, options,
 )
 def test_findings_do_not_explain_failures_of_repaired_releases(version, name):
     plan = Plan(system="etcd", workload="register")
-    assert finding_of(STALE, plan, {"pause"}, version) == name
+    assert finding_of(STALE, plan, {"pause"}, Evidence(facts={VERSION: version})) == name
+
+
+def test_findings_explain_only_failures_whose_cause_was_logged():
+    plan = Plan(system="redis", workload="set")
+    assert finding_of(Failure("set", "lost-element"), plan, {"partition"}, Evidence()) is None
+
+
+def test_hunt_shrinks_the_anomaly_that_it_reports(tmp_path, monkeypatch):
+    """The run may have a worse one as well, which a finding explains."""
+
+    def refuse(*_: object, checker: str, anomaly: str, **__: object) -> None:
+        raise UsageError(str(Failure(checker, anomaly)))
+
+    monkeypatch.setattr("splitbrain.hunt.trial.shrink", refuse)
+    assert shrink_stored(PLAN, STALE, 1.0, tmp_path / "raft-register" / "run").why_not == str(STALE)
 
 
 def test_findings_on_clusters_do_not_explain_failures_of_a_single_node():
     plan = Plan(system="redis", workload="set", node_count=1)
-    assert finding_of(Failure("set", "lost-element"), plan, {"kill"}) is None
+    assert finding_of(Failure("set", "lost-element"), plan, {"kill"}, FAILOVER) is None
 
 
 def test_hunt_counts_operations_and_faults_of_runs_with_a_verdict(tmp_path):
@@ -273,6 +291,6 @@ def test_hunt_counts_operations_and_faults_of_runs_with_a_verdict(tmp_path):
 
 def test_findings_explain_only_failures_with_their_options():
     plan = Plan(system="etcd", workload="register")
-    assert finding_of(STALE, plan, {"partition"}) is None
+    assert finding_of(STALE, plan, {"partition"}, Evidence()) is None
     weak = replace(plan, options={"serializable": True})
-    assert finding_of(STALE, weak, {"partition"}) == "etcd-serializable-reads"
+    assert finding_of(STALE, weak, {"partition"}, Evidence()) == "etcd-serializable-reads"

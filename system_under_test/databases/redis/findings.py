@@ -24,18 +24,22 @@ LOST_OR_STALE = (
         for name in ("write-co-read", "write-co-init-read", "write-hb-init-read", "cyclic-cf")
     ),
     "set: lost-element",
-    "cart: lost-item",
-    "queue: lost-message",
-    "queue: duplicate-delivery",
-    "queue: false-empty",
-    "log: lost-write",
+    "set: stale-read",
+    "set: long-fork",
+    "long-fork: long-fork",
+    *(f"{checker}: *" for checker in ("cart", "queue", "log", "list-append", "monotonic")),
     "counter: out-of-bounds",
     "unique-ids: duplicate-id",
     "mutex: mutual-exclusion-violation",
 )
 """What clients observe when another primary takes over without the latest writes."""
 
-_finding = partial(known_finding, system="redis", source="https://aphyr.com/posts/283-jepsen-redis")
+_finding = partial(
+    known_finding,
+    system="redis",
+    logged=" MODE enabled",  # by a replica that is promoted: MASTER, or PRIMARY in Valkey
+    source="https://aphyr.com/posts/283-jepsen-redis",
+)
 
 FINDINGS = (
     _finding(
