@@ -15,6 +15,9 @@ from splitbrain.generators.base import DONE, Step
 FINAL_TRIES = 5
 """Attempts per operation; clusters with more nodes get one attempt per node."""
 
+EMPTYING_TRIES = 20
+"""The same for a queue: among thousands of dequeues that conflict, five in a row often fail."""
+
 EVERYWHERE = 200
 """Number of most recently used keys that are read at every node: more would take too long."""
 
@@ -129,4 +132,5 @@ def final_reads(
         FinalOperation(invocation, is_for_all=index < everywhere)
         for index, invocation in enumerate(invocations)
     )
-    return FinalReads(operations, nodes, max(FINAL_TRIES, nodes), until_empty)
+    tries = EMPTYING_TRIES if until_empty else FINAL_TRIES
+    return FinalReads(operations, nodes, max(tries, nodes), until_empty)

@@ -62,11 +62,12 @@ def test_a_queue_is_drained_until_it_is_empty(leader: int) -> None:
     assert all(4 <= count <= 4 + 6 for count in tried)
 
 
-def test_a_queue_is_drained_although_many_dequeues_fail() -> None:
+@pytest.mark.parametrize("period", [2, 9])
+def test_a_queue_is_drained_although_many_dequeues_fail(period: int) -> None:
     load = replace(LOAD, nodes=NODES[:3])
     generator = final_reads(load, [Invocation("dequeue", 1)], until_empty=True)
     left = 20
-    for number in range(100):
+    for number in range(50 * period):
         for worker in range(3):
             context = Context(0, worker, worker, 3, 0)
             step, generator = generator.step(context)
@@ -74,7 +75,7 @@ def test_a_queue_is_drained_although_many_dequeues_fail() -> None:
                 break
         if step is None:
             break
-        outcome = Outcome.FAIL if number % 2 else Outcome.OK
+        outcome = Outcome.FAIL if number % period else Outcome.OK
         event = Event(worker, worker, "dequeue", 1, None, outcome, applied=left > 0)
         left -= outcome is Outcome.OK
         generator = generator.update(context, event)
