@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from splitbrain import catalog
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.run import Plan
+from splitbrain.core.value import Value
 from splitbrain.runs.failures import Failure
 
 _VERSION = re.compile(r"\d+(?:\.\d+)+")
@@ -28,6 +29,7 @@ def finding_of(
         for finding in catalog.findings()
         if finding.system == plan.system
         and not _is_repaired(finding, evidence)
+        and not _is_prevented(finding, plan)
         and _is_logged(finding, evidence)
         and _explains(finding, failure, plan, faults)
     ]
@@ -43,6 +45,20 @@ def _is_repaired(finding: KnownFinding, evidence: Evidence) -> bool:
     return [*map(int, tested[0].split("."))] >= [*map(int, finding.repaired_in.split("."))]
 
 
+def _is_prevented(finding: KnownFinding, plan: Plan) -> bool:
+    """Return whether a plan has the options with which a control of the finding is valid."""
+    return any(
+        _has_options(plan.options, control) and not _has_options(finding.options, control)
+        for control in catalog.findings()
+        if control.checker is None
+        and (control.system, control.workload) == (finding.system, finding.workload)
+    )
+
+
+def _has_options(options: Mapping[str, Value], finding: KnownFinding) -> bool:
+    return all(options.get(name) == value for name, value in finding.options.items())
+
+
 def _is_logged(finding: KnownFinding, evidence: Evidence) -> bool:
     """Return whether the logs of a run show the cause of a finding, if it is one that is logged."""
     pieces = (piece for log in evidence.logs or () for piece in log.pieces())
@@ -51,7 +67,7 @@ def _is_logged(finding: KnownFinding, evidence: Evidence) -> bool:
 
 def _explains(finding: KnownFinding, failure: Failure, plan: Plan, faults: Collection[str]) -> bool:
     """Return whether a run with the options and faults of a finding failed in the same way."""
-    if any(plan.options.get(name) != value for name, value in finding.options.items()):
+    if not _has_options(plan.options, finding):
         return False
     if plan.node_count == 1 < finding.node_count:  # no replication and no failover
         return False

@@ -274,6 +274,16 @@ def test_hunt_shrinks_the_anomaly_that_it_reports(tmp_path, monkeypatch):
     assert shrink_stored(PLAN, STALE, 1.0, tmp_path / "raft-register" / "run").why_not == str(STALE)
 
 
+@pytest.mark.parametrize(
+    ("system", "option", "fault"),
+    [("patroni", "synchronous", "partition"), ("nats", "sync_always", "power")],
+)
+def test_findings_do_not_explain_failures_with_the_options_of_their_control(system, option, fault):
+    plan, lost = Plan(system=system, workload="set"), Failure("set", "lost-element")
+    assert finding_of(lost, plan, {fault}, Evidence()) is not None
+    assert finding_of(lost, replace(plan, options={option: True}), {fault}, Evidence()) is None
+
+
 def test_findings_on_clusters_do_not_explain_failures_of_a_single_node():
     plan = Plan(system="redis", workload="set", node_count=1)
     assert finding_of(Failure("set", "lost-element"), plan, {"kill"}, FAILOVER) is None

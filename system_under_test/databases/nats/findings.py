@@ -60,6 +60,16 @@ FINDINGS = (
         rate_hz=50.0,
     ),
     _finding(
+        "nats-sync-control",
+        "with `sync_always=true` no acknowledged message is lost when all servers lose power",
+        "set",
+        schedule=schedule(fault("outage", "power", 8.0, 0.0, "all")),
+        options={"sync_always": True},
+        cluster_options={"disk": "ext4"},
+        parameters={"consistency": "eventual"},
+        rate_hz=50.0,
+    ),
+    _finding(
         "nats-one-outage",
         "acknowledged messages are lost when a single server loses power while others are "
         "unavailable",

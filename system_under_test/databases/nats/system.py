@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import http.client
 import json
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
@@ -13,7 +14,7 @@ from typing import Any, ClassVar
 from nats.errors import Error
 from nats.js.api import StreamConfig
 
-from splitbrain.core.errors import SetupError
+from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.releases.go_module import GoModule
@@ -57,6 +58,7 @@ class Nats(Database):
     """`sync_interval: always`: messages are on disk when they are acknowledged; from NATS 2.10."""
 
     name = "nats"
+    documentation = "https://docs.nats.io/jetstream"
     clients = DATA_TYPES
     default_workload = "set"
     packages = ("nats-server",)
@@ -66,6 +68,10 @@ class Nats(Database):
     goals: ClassVar = {"stream leader changed": {"match": "new stream leader", "count": 2}}
 
     def install(self, host: Host, topology: Topology) -> None:
+        """Write the configuration. Raises: UsageError if the release lacks an option."""
+        if self.sync_always and re.search(rb"v2\.\d\.", host.run((self._server(), "-v")).stdout):
+            message = "NATS before 2.10 cannot sync each message"
+            raise UsageError(message, advice="leave out --option sync_always, or add --release")
         address = topology.addresses[host.node]
         sync = ", sync_interval: always" if self.sync_always else ""
         lines = [
@@ -83,8 +89,10 @@ class Nats(Database):
         self.write_config(host, "nats.conf", lines)
 
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:  # noqa: ARG002
-        server = program(self.home, ("nats-server",), "/usr/sbin/nats-server")
-        return [self.daemon(topology, server, "-c", f"{self.config}/nats.conf", port=PORT)]
+        return [self.daemon(topology, self._server(), "-c", f"{self.config}/nats.conf", port=PORT)]
+
+    def _server(self) -> str:
+        return program(self.home, ("nats-server",), "/usr/sbin/nats-server")
 
     def after_start(self, topology: Topology) -> None:
         """Create the stream, once all servers follow one leader.

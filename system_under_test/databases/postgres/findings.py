@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Any
 
 from splitbrain.system_under_test.databases.shared.known_finding import known_finding
 from splitbrain.system_under_test.schedules import fault, schedule
@@ -26,6 +27,19 @@ _patroni = partial(
     system="patroni",
     source="https://patroni.readthedocs.io/en/latest/replication_modes.html",
 )
+_LOCKS: dict[str, Any] = {
+    "claim": "two clients hold one advisory lock: it ends with its session when the server stops, "
+    "and the client continues as if it still had the lock",
+    "workload": "mutex",
+    "found_as": "mutex: mutual-exclusion-violation",
+    "consequences": ("mutex: mutual-exclusion-violation",),
+    "schedule": schedule(fault("restart", "stop", 3.0, 1.0, "leader")),
+    "parameters": {"held_ms": 10_000, "concurrent_keys": 5, "ops_per_key": 10_000},
+    "time_limit_s": 14.0,
+    "concurrency": 20,
+    "rate_hz": 100.0,
+    "source": "https://www.postgresql.org/docs/current/explicit-locking.html#ADVISORY-LOCKS",
+}
 
 FINDINGS = (
     _finding(
@@ -96,6 +110,8 @@ FINDINGS = (
         rate_hz=300.0,
         source=RDS,
     ),
+    _finding("postgres-locks", node_count=1, **_LOCKS),
+    _patroni("patroni-locks", **_LOCKS),
     _patroni(
         "patroni-lost-writes",
         "a cut-off primary commits until it learns that it was replaced; commits that the "
