@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from splitbrain import catalog
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault import Schedule
 from splitbrain.core.run import Plan, RunResult
@@ -67,6 +68,12 @@ class Claim:
         return self.run.plan
 
     @property
+    def documentation(self) -> str | None:
+        """A link to the guarantees of the system, if it declares one."""
+        system = catalog.system(self.plan.system, self.plan.options, seed=self.seed)
+        return getattr(system, "documentation", None)
+
+    @property
     def missing(self) -> Iterator[str]:
         """Yield what the evidence does not show."""
         failed = sum(attempt.has_failed for attempt in self.again)
@@ -86,6 +93,9 @@ class Claim:
             yield "The checker names no single operations, so there is no transcript."
         if not self.run.evidence.logs:
             yield "There are no logs of the database."
+        if self.documentation is None:
+            yield "The system names no documentation that makes the promise."
+        yield "The public issues of the database have not been searched for this failure."
 
 
 def examine(failure: Failure, runs: Sequence[Path], limit_s: float) -> Claim | None:

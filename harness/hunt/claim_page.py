@@ -39,6 +39,13 @@ _LINKS: Mapping[str, str] = {
     "strict-serializable": f"{_MODELS}/strong-serializable",
 }
 """Definitions of guarantees, by the names of levels and checkers."""
+_PLAIN: Mapping[str, str] = {
+    "logs": "The database does not crash.",
+    "recovery": "The database serves requests again once all faults are healed.",
+    "mutex": "A lock has one holder at a time.",
+    "unique-ids": "No identifier is given out twice.",
+}
+"""What checkers without levels check."""
 
 
 def document(failure: Failure, runs: Sequence[Path], folder: Path, limit_s: float) -> Path | None:
@@ -118,6 +125,8 @@ def _promise(claim: Claim) -> str:
         same = (finding.system, finding.workload) == (plan.system, plan.workload)
         if is_control and same and {**finding.options} == {**plan.options}:
             return f"{finding.claim[0].upper()}{finding.claim[1:]} ([source]({finding.source}))."
+    if failure.checker in _PLAIN:
+        return _PLAIN[failure.checker]
     level = CheckedLevel.of_facts(claim.run.evidence.facts)
     name = failure.checker if level is None or failure.checker in _LINKS else level.level
     link = f" ({_LINKS[name]})" if name in _LINKS else ""
@@ -145,7 +154,7 @@ def _readme(claim: Claim) -> str:
     results += [("again", one.seed, one.result) for one in claim.again]
     if claim.control is not None:
         results.append((f"control: {claim.difference}", claim.control.seed, claim.control.result))
-    missing = [f"- {_text(text)}" for text in claim.missing] or ["- Nothing."]
+    missing = [f"- {_text(text)}" for text in claim.missing]
     faults = [f"- `{json.dumps(msgspec.to_builtins(fault))}`" for fault in plan.schedule or ()]
     return "\n".join(
         [
@@ -156,6 +165,7 @@ def _readme(claim: Claim) -> str:
             "## What is promised",
             "",
             _promise(claim),
+            *([f"Its documentation: <{claim.documentation}>"] if claim.documentation else []),
             "",
             "## Versions",
             "",

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from splitbrain import catalog
-from splitbrain.hunt.claim import REPETITIONS, examine
+from splitbrain.hunt.claim import REPETITIONS, Claim, examine
 from splitbrain.hunt.claim_page import document, write_claim
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
@@ -40,10 +40,19 @@ def test_claim_has_repetitions_and_a_valid_control(stale, tmp_path):
     assert (tmp_path / "claim" / "run" / "plan.json").exists()
 
 
+def test_claim_links_to_the_guarantees_of_a_database(stale, tmp_path):
+    run, failure = stale
+    of_etcd = replace(run, plan=replace(run.plan, system="etcd", options={}))
+    write_claim(Claim(failure=failure, run=of_etcd, seed=1), tmp_path)
+    assert "Its documentation: <https://etcd.io/" in (tmp_path / "README.md").read_text()
+
+
 def test_claim_says_what_the_evidence_does_not_show(stale, tmp_path):
     run, failure = stale
     folder = document(failure, [run.path], tmp_path / "claim", 0.0)
     assert folder is not None
     text = (folder / "README.md").read_text()
     assert "0 of 0 further runs; 3 of 3 were intended" in text
+    assert "names no documentation" in text
+    assert "have not been searched" in text
     assert document(Failure("linearizable", "thin-air-read"), [run.path], folder, 1.0) is None

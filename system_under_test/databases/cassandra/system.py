@@ -93,6 +93,7 @@ class Cassandra(Database):
     """Java heap size of a node."""
 
     name = "cassandra"
+    documentation = "https://cassandra.apache.org/doc/latest/cassandra/architecture/guarantees.html"
     clients = DATA_TYPES
     usual_nodes = 3
     packages_with_home = ("default-jre-headless",)

@@ -57,6 +57,7 @@ class Etcd(Database):
     """How long old revisions are kept; 0: they are never compacted."""
 
     name = "etcd"
+    documentation = "https://etcd.io/docs/v3.5/learning/api_guarantees/"
     clients = DATA_TYPES
     packages = ("etcd-server",)
     releases = GoModule("etcd", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3/etcdmain")

@@ -56,6 +56,7 @@ class Galera(Database):
     """Transfers lock the balances that they read, unless the isolation level protects them."""
 
     name = "galera"
+    documentation = "https://galeracluster.com/library/documentation/isolation-levels.html"
     clients = DATA_TYPES
     usual_nodes = 3
     packages = ("mariadb-server", "galera-4", "rsync")

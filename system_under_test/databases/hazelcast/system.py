@@ -30,6 +30,7 @@ class Hazelcast(Database):
     """Java heap size of a member."""
 
     name = "hazelcast"
+    documentation = "https://docs.hazelcast.com/hazelcast/5.4/cp-subsystem/cp-subsystem"
     clients = DATA_TYPES
     usual_nodes = 3
     packages_with_home = ("default-jre-headless",)

@@ -82,6 +82,7 @@ class Kafka(Database):
     """Java heap size of a node."""
 
     name = "kafka"
+    documentation = "https://kafka.apache.org/documentation/#replication"
     clients = DATA_TYPES
     default_workload = "log"
     usual_nodes = 3

@@ -74,6 +74,7 @@ class MongoDb(Database):
     _kept: Connections | None = field(default=None, init=False)
 
     name = "mongodb"
+    documentation = "https://www.mongodb.com/docs/manual/reference/read-concern-linearizable/"
     clients = DATA_TYPES
     usual_nodes = 3
     releases = CondaPackage("mongodb")

@@ -67,6 +67,9 @@ class MySql(Database):
     """Additional lines of my.cnf, such as "innodb_flush_log_at_trx_commit = 0"."""
 
     name = "mysql"
+    documentation = (
+        "https://dev.mysql.com/doc/refman/9.6/en/innodb-transaction-isolation-levels.html"
+    )
     clients = DATA_TYPES
     usual_nodes = 1
     releases = CondaPackage("mysql-server")

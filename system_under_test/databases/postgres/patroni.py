@@ -54,6 +54,7 @@ class Patroni(Postgres):
     mixed_commits: Literal[False] = field(default=False, init=False)
 
     name = "patroni"
+    documentation = "https://patroni.readthedocs.io/en/latest/replication_modes.html"
     packages = ("patroni", "postgresql", "python3-etcd", *Etcd.packages)
     packages_with_home = ("patroni", "python3-etcd", *Etcd.packages)
     facts: ClassVar = {"recovery_bound_s": 45.0, "queue": "unordered-queue"}

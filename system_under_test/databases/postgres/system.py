@@ -94,6 +94,7 @@ class Postgres(Database):
     gives to each session."""
 
     name = "postgres"
+    documentation = "https://www.postgresql.org/docs/current/transaction-iso.html"
     clients = DATA_TYPES
     packages: ClassVar[Sequence[str]] = ("postgresql",)
     releases = CondaPackage("postgresql")

@@ -65,6 +65,7 @@ class RabbitMQ(Database):
     """`net_ticktime`, after which they notice it."""
 
     name = "rabbitmq"
+    documentation = "https://www.rabbitmq.com/docs/reliability"
     clients = DATA_TYPES
     default_workload = "queue"
     usual_nodes = 3

@@ -45,6 +45,7 @@ class Redis(Database):
     """Silence after which the sentinels consider the primary down."""
 
     name = "redis"
+    documentation = "https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/"
     clients = DATA_TYPES
     facts: ClassVar = {"recovery_bound_s": 25.0, "queue": "fifo-queue"}
     log_lines = LogLines(alarming=(_CRASH,))

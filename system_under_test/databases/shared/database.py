@@ -47,6 +47,8 @@ class Database:
     name: ClassVar[str]
     clients: Sequence[type[ConnectedClient[Any]]]
     """One class for each data type."""
+    documentation: ClassVar[str | None] = None
+    """A link to its own description of its guarantees."""
     default_workload = "register"
     checkers: Sequence[str] = ()
     home: str | None = None

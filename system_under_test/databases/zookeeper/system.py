@@ -68,6 +68,7 @@ class ZooKeeper(Database):
     """Java heap size of a server."""
 
     name = "zookeeper"
+    documentation = "https://zookeeper.apache.org/doc/r3.8.0/zookeeperInternals.html#sc_consistency"
     clients = DATA_TYPES
     packages = ("zookeeper",)
     packages_with_home = ("default-jre-headless",)
