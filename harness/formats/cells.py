@@ -23,6 +23,9 @@ _ROUNDED = re.compile(r"-?\d(?:[.,]\d+)?E\+\d+")
 _EXACT_BELOW = 2**53
 """Floats from here on may be rounded integers."""
 
+_MAY_BE_JSON = re.compile(r'["\[{]|-?\d[\d.eE+-]*$')
+"""Matches all strings, lists, objects and numbers. A parser takes much longer to refuse a text."""
+
 _NULLS = ("null", "none", "nil", "nan", "\\n")
 """How programs and databases write a missing value, in lower case."""
 
@@ -97,8 +100,9 @@ def _moment(cell: Cell) -> int | None:
         if found is not None:
             fraction = int(found[1][:9].ljust(9, "0"))
             cell = cell[: found.start()] + cell[found.end() :]
+        text = _DAY_FIRST.sub(r"\3-\2-\1", cell) if "." in cell else cell
         try:
-            cell = datetime.fromisoformat(_DAY_FIRST.sub(r"\3-\2-\1", cell.replace("/", "-")))
+            cell = datetime.fromisoformat(text.replace("/", "-"))
         except ValueError:
             return None
     if not isinstance(cell, datetime):
@@ -130,7 +134,7 @@ def _value(text: str) -> Value:
         return None
     if lower in ("true", "false"):
         return lower == "true"
-    if _ROUNDED.fullmatch(text):
+    if not _MAY_BE_JSON.match(text) or _ROUNDED.fullmatch(text):
         return text
     try:
         value = require_value(json.loads(text))

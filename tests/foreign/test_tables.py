@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -9,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
-from splitbrain.formats import read_history
+from splitbrain.formats import cells, read_history
 
 EVENTS = """process,type,f,key,value
 0,invoke,write,x,1
@@ -223,3 +225,12 @@ def test_a_workbook_without_openpyxl_says_what_to_do(
     monkeypatch.setitem(sys.modules, "openpyxl", None)
     with pytest.raises(UsageError, match=r"save it as CSV, or install 'splitbrain\[excel\]'"):
         read_history(path)
+
+
+def test_only_texts_that_are_no_json_skip_the_parser(monkeypatch):
+    rng = random.Random(1)
+    pieces = [*'-+.eE019"[]{}:, \nT', "NaN", "Infinity", "true", '"a"', "\u0663"]
+    texts = ["".join(rng.choices(pieces, k=rng.randint(1, 4))) for _ in range(20_000)]
+    quick = cells.column_values(texts)
+    monkeypatch.setattr(cells, "_MAY_BE_JSON", re.compile(""))
+    assert repr(quick) == repr(cells.column_values(texts))
