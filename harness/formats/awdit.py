@@ -15,7 +15,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
-from numpy.typing import NDArray
 
 from splitbrain.core.columns import (
     Booleans,
@@ -32,6 +31,7 @@ from splitbrain.core.columns import (
     order_by,
     taken,
 )
+from splitbrain.core.digits import Letters
 from splitbrain.core.history import FAIL_CODE, OK_CODE, History
 from splitbrain.core.value import quoted
 from splitbrain.formats.line_kinds import integers_in
@@ -54,8 +54,6 @@ _BRACKETS = bytes.maketrans(b"([", b"[(")
 
 _READ, _WRITE, _SESSION_END = b"rw="
 _NAMES = ('"r"', '"w"')
-
-Letters = NDArray[np.uint8]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +93,8 @@ def _plume_lines(path: Path, number: int, block: bytes) -> tuple[Letters, Intege
     if regular is not None:
         letters, is_negative, items, starts = regular
         last = np.cumsum(1 + is_negative)  # a negative transaction begins another list
-        if (starts[last] == 4 * np.arange(1, len(letters) + 1)).all():
+        are_four = (starts[last] == 4 * np.arange(1, len(letters) + 1)).all()
+        if are_four and items.max(initial=0) < 10**18:  # as in `PLUME`
             numbers = items.reshape(-1, 4)
             numbers[is_negative, 3] *= -1
             return letters, numbers

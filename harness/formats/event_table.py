@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import compress
 from typing import Any
 
@@ -27,17 +27,14 @@ from splitbrain.core.columns import (
     stacked,
     taken,
 )
-from splitbrain.core.resource_limits import give_back_memory
 from splitbrain.core.value import Value
 from splitbrain.formats.event import NEMESIS, Event, EventType
+from splitbrain.formats.growing import GrowingTable
+from splitbrain.formats.polls import PollColumn
 from splitbrain.formats.transactions import TRANSACTION
 
 TYPES = {kind.value: code for code, kind in enumerate(EventType)}
 """The types of events by code; the code of an outcome is that of its event less one."""
-
-
-_FEW_BLOCKS = 16
-"""With more blocks than this it is worthwhile to return their memory."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +46,7 @@ class Events:
     """A code of `TYPES`."""
     f: CodedColumn
     value: Column
-    """Integers, or transactions if all events have them, otherwise Python objects."""
+    """Integers, these and polls, or transactions if all events have them, otherwise objects."""
     has_value: Booleans
     key: Column
     time_ns: IntegerColumn
@@ -108,16 +105,17 @@ class Events:
         return taken(self, rows)
 
 
-@dataclass(slots=True)
 class EventTable:
-    """Events without those of the nemesis, in the blocks in which they were read."""
+    """Events without those of the nemesis, added block by block."""
 
-    nemesis: int = 0
-    """Number of ignored events of the nemesis."""
-    blocks: list[Events] = field(default_factory=list)
+    def __init__(self) -> None:
+        self.nemesis = 0
+        """Number of ignored events of the nemesis."""
+        self._count = 0
+        self._rows = GrowingTable(value=_joined_values)
 
     def __len__(self) -> int:
-        return sum(map(len, self.blocks))
+        return self._count
 
     @classmethod
     def of(cls, events: Iterable[Event | None]) -> EventTable:
@@ -131,8 +129,13 @@ class EventTable:
         events = list(events)
         known = [event for event in events if event is not None]
         self.nemesis += len(events) - len(known)
-        if known:
-            self.blocks.append(Events.of(known))
+        self.add_block(Events.of(known))
+
+    def add_block(self, events: Events) -> None:
+        """Add events that are columns already."""
+        if len(events):
+            self._rows.add(events)
+            self._count += len(events)
 
     def add_fields(self, fields: Mapping[str, list[Any]]) -> bool:
         """Add events by their fields; return False if a number has more than 64 bits."""
@@ -146,23 +149,18 @@ class EventTable:
         except OverflowError:
             return False
         self.nemesis += count - kept
-        self.blocks += [found] if kept else []
+        self.add_block(found)
         return True
 
     def joined(self) -> Events:
-        """Concatenate all blocks, and delete them: they take as much memory again."""
-        found = joined(self.blocks)
-        is_large = len(self.blocks) > _FEW_BLOCKS
-        self.blocks.clear()
-        if is_large:
-            give_back_memory()
+        """Return all events, of which there must be some, and empty the table."""
+        self._count = 0
+        found: Events = self._rows.whole()
         return found
 
 
 def joined(blocks: Sequence[Events]) -> Events:
     """Concatenate the events of all blocks."""
-    if len(blocks) == 1:
-        return blocks[0]
     return columns.joined(blocks, value=_joined_values([block.value for block in blocks]))
 
 
@@ -178,6 +176,9 @@ def _values(values: list[Value], f: CodedColumn) -> Column:
 
 def _joined_values(parts: Sequence[Column]) -> Column:
     filled = [part for part in parts if not (isinstance(part, IntegerColumn) and part.is_blank)]
-    if {type(part) for part in filled} in (set(), {IntegerColumn}, {TransactionColumn}):
+    kinds = {type(part) for part in filled}
+    if kinds in (set(), {IntegerColumn}, {TransactionColumn}):
         return stacked(parts)
+    if kinds <= {IntegerColumn, PollColumn}:
+        return PollColumn.joined(parts)
     return ObjectColumn(np.concatenate([ObjectColumn.of(part).items for part in parts]))

@@ -18,7 +18,7 @@ import numpy as np
 from splitbrain.core.columns import CodedColumn, Column, TransactionColumn
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.value import Value, canonical, from_canonical
+from splitbrain.core.value import Value, from_canonical
 
 KAFKA = "micro-operations of Jepsen's kafka workload: each log's part counts as an operation"
 """The note about such a history."""
@@ -47,8 +47,10 @@ def as_logs(history: History) -> History | None:
 def _has_micro_operations(column: Column) -> bool:
     """Return whether all values are lists of sends and polls."""
     if isinstance(column, TransactionColumn):
-        f = column.f.take(column.indexes())
-        return {f.dictionary[code] for code in set(f.items.tolist())} <= {*map(canonical, _MICRO)}
+        is_other = np.array([from_canonical(text) not in _MICRO for text in column.f.dictionary])
+        if len(is_other) and is_other.all() and column.count.any():
+            return False  # as for most transactions, without a look at each micro-operation
+        return not is_other[column.f.items[column.indexes()]].any()
     if not isinstance(column, CodedColumn):
         return False
     texts = [column.dictionary[code] for code in set(column.items.tolist()) if code >= 0]

@@ -10,16 +10,17 @@ from __future__ import annotations
 import itertools
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
-from splitbrain.core.columns import Integers
+from splitbrain.core.columns import Integers, indexes_of
+from splitbrain.core.digits import PART_BYTES, Letters, digits_in, numbers_at, runs_of
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.value import Value
-from splitbrain.formats.event import Event
+from splitbrain.formats.event import Event, EventType
+from splitbrain.formats.polls import POLL
 from splitbrain.formats.transactions import MICRO_OPERATIONS, TRANSACTION
 
 Read = Callable[[str], Event | None]
@@ -77,6 +78,8 @@ class Kind:
     pieces: tuple[Piece, ...] | None = None
     """Of a value that is a list; micro: of one that is a transaction."""
     micro: tuple[Micro, ...] | None = None
+    entries: range | None = None
+    """The positions of the lists of integers that a poll returned."""
     is_nemesis: bool = False
     """They describe the nemesis."""
     is_odd: bool = False
@@ -106,6 +109,12 @@ def _located(event: Event, count: int) -> Kind | None:
     others = [getattr(event, name) for name in (*NUMBERS, "key") if positions[name] is None]
     if not all(map(_is_same_for_all, (event.f, event.node, event.error, *others))):
         return None
+    found = {name: position for name, position in positions.items() if position is not None}
+    entries = _entries(event)
+    if entries is not None:
+        return Kind(
+            integers=count, event=replace(event, value=None), positions=found, entries=entries
+        )
     pieces = micro = None
     if event.f == TRANSACTION and event.value is not None:
         micro = _transaction(event.value)
@@ -117,8 +126,20 @@ def _located(event: Event, count: int) -> Kind | None:
             return None
     if micro is None and positions["value"] is None and not _is_same_for_all(event.value, pieces):
         return None
-    found = {name: position for name, position in positions.items() if position is not None}
     return Kind(integers=count, event=event, positions=found, pieces=pieces, micro=micro)
+
+
+def _entries(event: Event) -> range | None:
+    """Return the positions in the result of a poll; None unless it has only lists of integers."""
+    if event.f != POLL or event.type is not EventType.OK or not isinstance(event.value, list):
+        return None
+    found = [
+        _position(item[0]) if isinstance(item, list) and len(item) == 1 else None
+        for item in event.value
+    ]
+    first = found[0].number if found and found[0] else 0
+    entries = range(first, first + len(found))
+    return entries if found == [Position(number, 1) for number in entries] else None
 
 
 def _position(value: Value) -> Position | None:
@@ -176,30 +197,10 @@ _GONE, _DIGIT = 0xC0, 0xF5
 _DIGITS = b"0123456789"
 _SPELLED = bytes(range(_DIGIT)) + _DIGITS + INTEGER
 
-_MOST_DIGITS = 18
-"""Integers with this many digits fit into 64 bits."""
-
-_PART_BYTES = 1 << 18
-"""Size of the parts that are processed at a time, so that temporary arrays fit into the cache."""
-
 _BEFORE = np.isin(np.arange(256), list(b":[, -"))
 """Characters that may precede an integer; other digits belong to a string or a float."""
 
 _OPENS = ord("[")
-
-_WORD = 8
-_MASKS = np.array(
-    [0x0F0F0F0F0F0F0F0F >> 8 * (8 - n) << 8 * (8 - n) for n in range(_WORD)]
-    + [0x0F0F0F0F0F0F0F0F] * (_MOST_DIGITS - _WORD + 1),
-    np.uint64,
-)
-"""The bits of the last digits of a word, by the length of the number that ends there."""
-
-_STEPS = [
-    (np.uint64(8), np.uint64(10), np.uint64(0x00FF00FF00FF00FF)),
-    (np.uint64(16), np.uint64(100), np.uint64(0x0000FFFF0000FFFF)),
-    (np.uint64(32), np.uint64(10_000), np.uint64(0x00000000FFFFFFFF)),
-]
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,19 +224,20 @@ def integers_in(text: bytes, between: bytes) -> TextIntegers | None:
     """Split a text in UTF-8 whose lines all end with a line break.
 
     between: the separator of integers in a list. Return None if the text begins with a digit, or
-    if an integer in it is too long or has a leading zero.
+    if an integer in it is too large or has a leading zero.
     """
     index: defaultdict[bytes, int] = defaultdict(itertools.count().__next__)
+    letters = np.frombuffer(text, np.uint8)
     items, starts, lines, begin, before = [], [], [], 0, 0
     while begin < len(text):
-        end = text.find(b"\n", begin + _PART_BYTES) + 1 or len(text)
-        part = _part(text[begin:end], between)
+        end = text.find(b"\n", begin + PART_BYTES) + 1 or len(text)
+        part = _part(letters[begin:end], between)
         if part is None:
             return None
         items.append(part[0])
         starts.append(part[1] + before)
-        rests = part[2].split(b"\n")[:-1]
-        lines.append(np.fromiter(map(index.__getitem__, rests), np.int64, len(rests)))
+        rests = part[2].split(b"\n")
+        lines.append(np.fromiter(map(index.__getitem__, rests), np.int64, len(rests) - 1))
         begin, before = end, before + len(part[0])
     starts.append(np.array([before]))
     return TextIntegers(
@@ -246,73 +248,51 @@ def integers_in(text: bytes, between: bytes) -> TextIntegers | None:
     )
 
 
-def _part(text: bytes, between: bytes) -> tuple[Integers, Integers, bytes] | None:
+def _part(letters: Letters, between: bytes) -> tuple[Integers, Integers, bytes] | None:
     """Return the integers of a text, the first one of each marker, and the rest of the text."""
-    letters = np.frombuffer(text, np.uint8)
-    is_digit = letters - ord("0") < 10
+    is_digit = digits_in(letters)
     if is_digit[0]:
         return None
-    borders = np.flatnonzero(is_digit[1:] != is_digit[:-1])
-    begin, end = borders[::2] + 1, borders[1::2] + 1
-    before = letters[begin - 1]
-    is_integer = _BEFORE[before]
+    ahead, last = runs_of(is_digit)
+    before = letters.take(ahead)
+    is_integer = _BEFORE.take(before)
     rest = letters.copy()
     if not is_integer.all():
-        rest[_spans(begin[~is_integer], end[~is_integer])] += _DIGIT - ord("0")
-        begin, end, before = begin[is_integer], end[is_integer], before[is_integer]
-    items = _values(text, begin, end)
+        others = indexes_of(ahead[~is_integer] + 1, (last - ahead)[~is_integer])
+        rest[others] += _DIGIT - ord("0")
+        is_digit[others] = False
+        ahead, last, before = ahead[is_integer], last[is_integer], before[is_integer]
+    items = numbers_at(letters, is_digit, ahead, last)
     if items is None:
         return None
+    starts = _starts(letters, ahead, last, before, between)
+    if len(starts) < len(ahead):
+        is_inner = np.ones(len(ahead), np.bool_)
+        is_inner[starts] = False
+        inner = np.compress(is_inner, ahead)
+        for position in range(len(between)):
+            rest[inner - position] = _GONE
+        ahead = ahead.take(starts)
+    rest[1:][ahead] = INTEGER[0]
+    return items, starts, rest.tobytes().translate(None, _DIGITS + bytes([_GONE]))
+
+
+def _starts(
+    letters: Letters, ahead: Integers, last: Integers, before: Letters, between: bytes
+) -> Integers:
+    """Return the integers that do not continue a list. before: the letters at `ahead`."""
     goes_on = before == between[-1]
-    goes_on[1:] &= begin[1:] - end[:-1] == len(between)
+    goes_on[1:] &= ahead[1:] - last[:-1] == len(between)
     goes_on[:1] = False
-    starts = np.arange(len(begin))
-    if goes_on.any():
-        for position, letter in enumerate(reversed(between[:-1]), start=2):
-            goes_on &= letters[begin - position] == letter
-        first = np.flatnonzero(~goes_on)
-        goes_on &= np.repeat(before[first] == _OPENS, np.diff(first, append=len(begin)))
-        starts = np.flatnonzero(~goes_on)
-        for position in range(1, len(between) + 1):
-            rest[begin[goes_on] - position] = _GONE
-    rest[begin[starts]] = INTEGER[0]
-    left = rest.tobytes().translate(None, _DIGITS + bytes([_GONE]))
-    return items, starts, left
+    if not goes_on.any():
+        return np.arange(len(ahead))
+    for position, letter in enumerate(reversed(between[:-1]), start=1):
+        goes_on &= letters.take(ahead - position) == letter
+    first = np.flatnonzero(~goes_on)
+    goes_on &= np.repeat(before.take(first) == _OPENS, np.diff(first, append=len(ahead)))
+    return np.flatnonzero(~goes_on)
 
 
 def spelled(rest: bytes) -> bytes:
     """Return a piece of `rest` with the original digits of its strings."""
     return rest.translate(_SPELLED)
-
-
-def _values(text: bytes, begin: Integers, end: Integers) -> Integers | None:
-    """Return the numbers at these positions; None if one is too long or has a leading zero."""
-    length = end - begin
-    if length.max(initial=0) > _MOST_DIGITS:
-        return None
-    if ((length > 1) & (np.frombuffer(text, np.uint8)[begin] == ord("0"))).any():
-        return None
-    words = np.ndarray(len(text) + 1, "<u8", bytes(_WORD) + text, strides=(1,))
-    return _numbers(words, end, length)
-
-
-def _numbers(words: NDArray[np.uint64], end: Integers, length: Integers) -> Integers:
-    """Return the numbers with these lengths. words: the 8 bytes that end at each position.
-
-    Neighbouring digits are combined into numbers of 2 digits, these into numbers of 4 and of 8.
-    """
-    found = words[end] & _MASKS[length]
-    for bits, factor, mask in _STEPS:
-        found = (found * factor + (found >> bits)) & mask
-    items: Integers = found.view(np.int64)
-    longer = np.flatnonzero(length > _WORD)
-    if len(longer):
-        before = _numbers(words, end[longer] - _WORD, length[longer] - _WORD)
-        items[longer] += before * 10**_WORD
-    return items
-
-
-def _spans(begin: Integers, end: Integers) -> Integers:
-    """Return all indexes from each beginning to its end."""
-    length = end - begin
-    return np.repeat(begin - np.cumsum(length) + length, length) + np.arange(int(length.sum()))

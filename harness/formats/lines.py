@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, NoReturn
 
+import numpy as np
+
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.parquet import require_file
 
@@ -60,7 +62,7 @@ def blocks(path: Path) -> Iterator[tuple[int, bytes]]:
                 if number == 1:
                     block = block.removeprefix(codecs.BOM_UTF8)
                 yield number, block
-                number += block.count(b"\n")
+                number += int(np.count_nonzero(np.frombuffer(block, np.uint8) == ord("\n")))
     except OSError as error:
         message = f"{path} cannot be read: {error.strerror}"
         raise UsageError(message) from error

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain, repeat
+from itertools import chain, compress, repeat
 
 import numpy as np
 from numpy.typing import NDArray
@@ -26,6 +26,7 @@ from splitbrain.core.columns import (
     blank,
     build,
     coded,
+    indexes_of,
     missing,
     narrow,
     offsets_of,
@@ -44,6 +45,7 @@ from splitbrain.formats.line_kinds import (
     integers_in,
     kind_of,
 )
+from splitbrain.formats.polls import PollColumn
 from splitbrain.formats.transactions import MICRO_OPERATIONS
 
 _KINDS_AT_ONCE, _LINES_A_KIND = 2000, 8
@@ -117,8 +119,7 @@ class SimilarLines:
             apart = Events.of([event for _, event in known])
             found = joined([found, apart]).take(np.argsort(positions))
         table.nemesis += nemesis  # last, since a rejected block is read and counted again
-        if len(found):
-            table.blocks.append(found)
+        table.add_block(found)
         return True
 
 
@@ -136,8 +137,11 @@ class _Block:
     ) -> None:
         self._items, self._starts = integers.items, integers.starts
         self._first = first
-        used, self._codes = np.unique(codes, return_inverse=True)
-        self._kinds = [kinds[code] for code in used.tolist()]
+        self._heads = np.append(self._items.take(self._starts[:-1]), 0)
+        """The first integer of each marker, and a last one for missing values."""
+        is_used = np.bincount(codes, minlength=len(kinds)) > 0
+        self._codes = (np.cumsum(is_used) - 1).take(codes)
+        self._kinds = list(compress(kinds, is_used.tolist()))
         self._templates = [kind.event for kind in self._kinds if kind.event is not None]
 
     def events(self) -> Events:
@@ -177,12 +181,13 @@ class _Block:
         """Return a number for each row. which: index in `positions`, which count from `first`."""
         if not any(position.sign for position in positions):
             return blank(len(which))
-        number, sign = (
-            np.array(column, np.int64)[which] for column in zip(*positions, strict=True)
-        )
-        present = sign != 0
-        at = self._starts[np.where(present, first + number, 0)]
-        return IntegerColumn(self._items[at] * sign, present)
+        number, sign = np.array(positions, np.int64).T
+        at = np.where(sign != 0, number, len(self._heads)).take(which)
+        at += first
+        items = self._heads.take(at, mode="clip")
+        if (sign < 0).any():
+            items *= sign.take(which)
+        return IntegerColumn(items, (sign != 0).take(which))
 
     def _keys(self) -> Column:
         numbers, same = self._integers("key"), [event.key for event in self._templates]
@@ -197,20 +202,22 @@ class _Block:
         return build(np.where(numbers.present, items, fixed).tolist())
 
     def _values(self) -> Column:
-        """Return a column of integers or of transactions; of objects if there is anything else."""
+        """Return a column of integers, polls or transactions; of objects for anything else."""
         numbers = self._integers("value")
+        has_polls = any(kind.entries is not None for kind in self._kinds)
+        plain = self._with_polls(numbers) if has_polls else numbers
         others = [
             code
             for code, kind in enumerate(self._kinds)
             if "value" not in kind.positions and self._templates[code].value is not None
         ]
         if not others:
-            return numbers
+            return plain
         has_micro = [kind.micro is not None for kind in self._kinds]
         transactions = self._transactions() if any(has_micro) else numbers
-        if numbers.is_blank and all(has_micro[code] for code in others):
+        if numbers.is_blank and not has_polls and all(has_micro[code] for code in others):
             return transactions
-        column = ObjectColumn.of(numbers)
+        column = ObjectColumn.of(plain)
         for code in others:
             rows, kind = np.flatnonzero(self._codes == code), self._kinds[code]
             values: Iterable[Value] = repeat(self._templates[code].value, len(rows))
@@ -220,6 +227,18 @@ class _Block:
                 values = self._lists(kind.pieces, self._first[rows])
             column.items[rows] = np.fromiter(values, np.object_, len(rows))
         return column
+
+    def _with_polls(self, numbers: IntegerColumn) -> PollColumn:
+        """Add the results of polls. Raises: ValueError for an entry that is not a pair."""
+        rows = np.flatnonzero(self._flags([kind.entries is not None for kind in self._kinds]))
+        entries = [kind.entries or range(0) for kind in self._kinds]
+        number, count = np.array([(of.start, len(of)) for of in entries])[self._codes[rows]].T
+        at = indexes_of(self._first[rows] + number, count)
+        begin = self._starts.take(at)
+        if (self._starts.take(at + 1) - begin != 2).any():
+            raise ValueError
+        items = self._items.take(np.stack([begin, begin + 1], axis=1).ravel())
+        return PollColumn.of(numbers, rows, count, items)
 
     def _lists(self, pieces: Sequence[Piece], first: Integers) -> Iterator[Value]:
         """Yield a list for each line, made of these pieces."""
@@ -239,8 +258,7 @@ class _Block:
         lengths = np.array([len(items) for items in micro], np.int64)
         count = lengths[self._codes]
         begin = np.cumsum(count) - count
-        which = np.repeat((np.cumsum(lengths) - lengths)[self._codes] - begin, count)
-        which += np.arange(len(which))
+        which = indexes_of((np.cumsum(lengths) - lengths)[self._codes], count)
         first = np.repeat(self._first, count)
         is_list = np.array([item.is_list for item in every], np.bool_)[which]
         return TransactionColumn(
@@ -258,12 +276,11 @@ class _Block:
         self, positions: Sequence[Position], which: Integers, first: Integers, is_list: Booleans
     ) -> RaggedColumn:
         """Return the lists at these positions, in shared arrays; empty lists have no position."""
-        number = np.array([position.number for position in positions], np.int64)[which]
-        there = number != NOWHERE
-        at = (first + number)[there]
+        number = np.array([position.number for position in positions], np.int64)
+        rows = np.flatnonzero((number != NOWHERE).take(which))
+        at = first.take(rows) + number.take(which.take(rows))
+        begin = self._starts.take(at)
         lengths = np.zeros(len(which), np.int64)
-        lengths[there] = self._starts[at + 1] - self._starts[at]
-        is_item = np.zeros(len(self._starts) - 1, np.bool_)
-        is_item[at] = True
-        items = self._items[np.repeat(is_item, np.diff(self._starts))]
+        lengths[rows] = count = self._starts.take(at + 1) - begin
+        items = self._items.take(indexes_of(begin, count))
         return RaggedColumn(offsets=offsets_of(lengths), items=narrow(items), present=is_list)

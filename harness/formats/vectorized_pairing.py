@@ -21,8 +21,11 @@ from splitbrain.core.columns import (
     Integers,
     ObjectColumn,
     TransactionColumn,
+    blank,
     build,
+    indexes_of,
     iterate,
+    missing,
     order_by,
     present_in,
 )
@@ -41,12 +44,16 @@ from splitbrain.formats.pairing import (
     renumbered,
     split_key,
 )
+from splitbrain.formats.polls import PollColumn
 from splitbrain.formats.transactions import TRANSACTION, mismatch
 
 Objects = NDArray[np.object_]
 
 _MANY = 50_000
 """With more operations than this it is worthwhile to return the memory of the events."""
+
+_AT_ONCE = 1 << 13
+"""Transactions compared at a time, so that temporary arrays fit into the processor's cache."""
 
 
 def pair_quickly(table: EventTable, path: Path, *, observe_refusals: bool) -> Paired | None:
@@ -84,6 +91,7 @@ class _Quick:
         self._names = [str(from_canonical(text)) for text in self._events.f.dictionary]
         self._begun, self._done = self._pairs()
         self._finished = self._done >= 0
+        self._f = self._events.f.items.take(self._begun)
 
     def run(self) -> Paired:
         self._require_order()
@@ -109,7 +117,7 @@ class _Quick:
             node=self._nodes(),
             error=self._errors(),
         )
-        used = np.flatnonzero(np.bincount(events.f.items))
+        used = np.flatnonzero(np.bincount(self._f))
         return Paired(
             history=history,
             nemesis=self._nemesis,
@@ -124,22 +132,19 @@ class _Quick:
     def _pairs(self) -> tuple[Integers, Integers]:
         """Return the indexes of the invocations, and of their completions, -1 if there is none."""
         events = self._events
-        order = order_by((events.process,))
-        process, invokes = events.process[order], events.type[order] == 0
-        goes_on = np.concatenate([[False], process[1:] == process[:-1]])
-        is_open = goes_on & np.concatenate([[False], invokes[:-1]])
-        if (invokes == is_open).any():
-            raise _IrregularError  # an invocation too many, or a completion without invocation
-        ends = np.flatnonzero(~invokes)
-        begun, done = order[ends - 1], order[ends]
-        if (events.f.items[done] != events.f.items[begun]).any():
+        begun = np.flatnonzero(events.type == 0)
+        done = _following(events.process).take(begun)
+        is_open = done < 0
+        if len(begun) + np.count_nonzero(~is_open) != len(events):
+            raise _IrregularError  # a completion without invocation
+        if not (is_open | (events.type.take(done) != 0)).all():
+            raise _IrregularError  # an invocation too many
+        last = np.where(is_open, begun, done)
+        if (events.f.items.take(last) != events.f.items.take(begun)).any():
             raise _IrregularError
-        if not _are_of_key(events.key, done, begun):
+        if not _are_of_key(events.key, last, begun):
             raise _IrregularError
-        done_of = np.full(len(order), -1, np.int64)
-        done_of[begun] = done
-        invocations = np.flatnonzero(events.type == 0)
-        return invocations, done_of[invocations]
+        return begun, done
 
     def _require_order(self) -> None:
         index = self._events.index
@@ -149,7 +154,9 @@ class _Quick:
     def _is(self, *names: str) -> Booleans:
         """Return a mask of the operations whose `f` is one of these names or an alias."""
         is_one = np.array([ALIASES.get(name, name) in names for name in self._names])
-        marked: Booleans = is_one[self._events.f.items[self._begun]]
+        marked = np.zeros(len(self._f), np.bool_)
+        for code in np.flatnonzero(is_one).tolist():
+            marked |= self._f == code
         return marked
 
     def _outcomes(self) -> tuple[NDArray[np.int8], Booleans, int]:
@@ -188,6 +195,13 @@ class _Quick:
         returns = (outcome == OK_CODE) & ~silent & self._finished
         if isinstance(events.value, IntegerColumn):
             return key, *self._integers(events.value, silent & reports, returns), 0
+        if isinstance(events.value, PollColumn):
+            given, numbers, changed = self._integers(
+                events.value.numbers, silent & reports, returns
+            )
+            # An open operation gets the row of the first event, an invocation without a result.
+            polled = events.value.results.take(np.maximum(self._done, 0))
+            return key, given, PollColumn(numbers, polled).codes(), changed, 0
         argument, result, changed = self._objects(silent & reports, returns)
         values, tupled = self._without_tuples(_Values(key, argument, result), outcome)
         return values.key, _narrow(values.argument), _narrow(values.result), changed, tupled
@@ -258,7 +272,7 @@ class _Quick:
     def _functions(self) -> CodedColumn:
         final = list(dict.fromkeys(ALIASES.get(name, name) for name in self._names))
         code_of = [final.index(ALIASES.get(name, name)) for name in self._names]
-        codes = np.array(code_of, np.int32)[self._events.f.items[self._begun]]
+        codes = np.array(code_of, np.int32).take(self._f)
         return CodedColumn(codes, tuple(map(canonical, final)))
 
     def _sessions(self, own: Integers) -> Integers:
@@ -267,14 +281,33 @@ class _Quick:
 
     def _nodes(self) -> CodedColumn:
         column = self._events.node
+        if not column.dictionary:
+            return missing(len(self._begun))
         last = np.where(self._finished, column.items[self._done], -1)
         named = np.where(last >= 0, last, column.items[self._begun])
         return _as_text(CodedColumn(named.astype(np.int32), column.dictionary))
 
     def _errors(self) -> CodedColumn:
         column = self._events.error
+        if not column.dictionary:
+            return missing(len(self._begun))
         last = np.where(self._finished, column.items[self._done], -1)
         return CodedColumn(last.astype(np.int32), column.dictionary)
+
+
+def _following(process: Integers) -> Integers:
+    """Return for each event the next one of its process, -1 for none."""
+    least = int(process.min())
+    if int(process.max()) - least < 1 << 16:  # NumPy sorts these by radix
+        process = (process - least).astype(np.uint16)
+        order = np.argsort(process, kind="stable")
+    else:
+        order = order_by((process,))
+    own = process.take(order)
+    following = np.empty(len(order), np.int64)
+    following[order[:-1]] = order[1:]
+    following[order[np.append(own[1:] != own[:-1], True)]] = -1
+    return following
 
 
 def _as_text(column: CodedColumn) -> CodedColumn:
@@ -297,29 +330,31 @@ def _require_fitting(value: TransactionColumn, begun: Integers, completed: Integ
     """Check that each transaction completed with the micro-operations that it was invoked with.
 
     completed: the completion of each, -1 if it has no value.
-    Raises: _SurpriseError for anything that `mismatch` has to check.
+    Raises: _IrregularError for anything that `mismatch` has to check.
     """
     rows = np.flatnonzero(completed >= 0)
     begun, completed = begun[rows], completed[rows]
     if not value.present[completed].all() or (value.count[begun] != value.count[completed]).any():
         raise _IrregularError
-    invoked, answered = value.take(begun), value.take(completed)
-    left, right = invoked.indexes(), answered.indexes()
-    f = invoked.f.items[left]
-    if (f != answered.f.items[right]).any():
-        raise _IrregularError
-    if not _are_same(invoked.key, left, answered.key, right):
-        raise _IrregularError
-    is_change = np.array([text != '"r"' for text in (*invoked.f.dictionary, "")])[f]
-    if not _are_same(invoked.scalar, left[is_change], answered.scalar, right[is_change]):
-        raise _IrregularError
+    is_change = np.array([text != '"r"' for text in (*value.f.dictionary, "")])
+    for first in range(0, len(rows), _AT_ONCE):
+        part = slice(first, first + _AT_ONCE)
+        count, begin = value.count[begun[part]], value.begin[begun[part]]
+        left = indexes_of(begin, count)
+        right = left + np.repeat(value.begin[completed[part]] - begin, count)
+        f = value.f.items.take(left)
+        if (f != value.f.items.take(right)).any() or not _are_same(value.key, left, right):
+            raise _IrregularError
+        changes = np.flatnonzero(is_change.take(f))
+        if not _are_same(value.scalar, left.take(changes), right.take(changes)):
+            raise _IrregularError
 
 
-def _are_same(one: Column, left: Integers, other: Column, right: Integers) -> bool:
+def _are_same(column: Column, left: Integers, right: Integers) -> bool:
+    one, other = column.take(left), column.take(right)
     if isinstance(one, IntegerColumn) and isinstance(other, IntegerColumn):
-        is_same = one.items[left] == other.items[right]
-        return bool((is_same & (one.present[left] == other.present[right])).all())
-    return all(map(same, iterate(one.take(left)), iterate(other.take(right))))
+        return bool(((one.items == other.items) & (one.present == other.present)).all())
+    return all(map(same, iterate(one), iterate(other)))
 
 
 def _narrow(column: Column) -> Column:
@@ -328,6 +363,8 @@ def _narrow(column: Column) -> Column:
 
 def _where(column: IntegerColumn, rows: Integers) -> IntegerColumn:
     """Return the items of these rows; missing if the row is -1."""
+    if column.is_blank:
+        return blank(len(rows))
     present = column.present[rows] & (rows >= 0)
     return IntegerColumn(np.where(present, column.items[rows], 0), present)
 

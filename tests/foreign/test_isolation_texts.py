@@ -49,6 +49,13 @@ def test_what_plumes_transactions_saw_is_judged(tmp_path, before, after, status)
     assert status_of(written(tmp_path, PLUME.replace(before, after, 1))) == status
 
 
+def test_plumes_numbers_have_at_most_18_digits(tmp_path):
+    path = tmp_path / "h.txt"
+    path.write_text(f"w(1,1,0,0)\nw(1,{10**18},0,1)\n")
+    with pytest.raises(MalformedHistoryError, match=":2: a line is"):
+        read_history(path)
+
+
 def test_another_line_in_plumes_text_is_refused(tmp_path):
     with pytest.raises(MalformedHistoryError, match=r"history.txt:9: a line is r\(KEY"):
         read_history(written(tmp_path, PLUME + "\nr(1,2,3)\n"))

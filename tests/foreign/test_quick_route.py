@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 from dataclasses import asdict
 
 import pytest
@@ -11,12 +12,14 @@ from hypothesis import strategies as st
 from scaling import scaled
 
 from splitbrain.core.errors import UsageError
-from splitbrain.formats import read_history
+from splitbrain.formats import lines as line_blocks
+from splitbrain.formats import read_history, vectorized_pairing
 from splitbrain.formats.edn import edn_events
 from splitbrain.formats.edn_table import edn_table
 from splitbrain.formats.jepsen_log import jepsen_log_events
 from splitbrain.formats.json_lines import json_events, json_table
 from splitbrain.formats.pairing import Pairing
+from splitbrain.formats.polls import PollColumn
 from splitbrain.formats.vectorized_pairing import pair_quickly
 
 scalars = st.one_of(
@@ -213,9 +216,7 @@ def test_jepsens_logs_take_the_quick_route_too(tmp_path):
 
 
 def test_lines_are_joined_over_blocks(tmp_path, monkeypatch):
-    from splitbrain.formats import lines
-
-    monkeypatch.setattr(lines, "_BLOCK_BYTES", 50)
+    monkeypatch.setattr(line_blocks, "_BLOCK_BYTES", 50)
     path = tmp_path / "h.jsonl"
     path.write_text(
         "".join(LINE % (i, kind, i) for i in range(40) for kind in ("invoke", "ok")).rstrip("\n")
@@ -223,3 +224,78 @@ def test_lines_are_joined_over_blocks(tmp_path, monkeypatch):
     quick, exact = agree(path, json_table, json_events, observed=False)
     assert quick
     assert len(exact["operations"]) == 40
+
+
+def _number(rng):
+    return rng.choice([0, 1, 7, 12_345, 10**9, 2**40]) if rng.random() < 0.98 else -3
+
+
+def _of_log(rng):
+    if rng.random() < 0.5:
+        return "send", _number(rng), _number(rng)
+    entries = [[_number(rng), _number(rng)] for _ in range(rng.randrange(4))]
+    if rng.random() < 0.05:
+        entries.append(rng.choice([[], [1], [1, 2, 3], [1, "a"], [1, 2**63], [1, [2]], 5, None]))
+    return "poll", rng.choice([None, 4]), rng.choice([entries] * 9 + [None])
+
+
+def _of_transactions(rng):
+    asked, answered = [], []
+    for _ in range(rng.randint(1, 3)):
+        f, key, value = rng.choice(["r", "append"]), _number(rng), _number(rng)
+        read = rng.choice([None, [], [_number(rng)] * 2])
+        asked.append([f, key, None if f == "r" else value])
+        answered.append([f, key + (rng.random() < 0.01), read if f == "r" else value])
+    return "txn", asked, answered
+
+
+def _of_registers(rng):
+    value = rng.choice([_number(rng)] * 9 + ["a", 1.5])
+    return rng.choice([("read", None, value), ("write", value, value)])
+
+
+def _long_history(rng):
+    """Draw events whose fields and types change, so that blocks have different columns."""
+    draw = rng.choice([_of_log, _of_transactions, _of_registers])
+    events, busy, processes = [], {}, rng.choice([[0, 1, 2], [-(2**63), 5, 2**62]])
+    for number in range(rng.randrange(1, 30)):
+        process = rng.choice(processes)
+        if process in busy:
+            f, value = busy.pop(process)
+            kind = rng.choice(["ok"] * 6 + ["fail", "info"])
+        else:
+            f, value, result = (_of_registers if rng.random() < 0.02 else draw)(rng)
+            kind, busy[process] = "invoke", (f, result)
+        rare = {"node": f"n{number}", "version": number, "error": "no", "time": number}
+        events.append(
+            {"process": process, "type": kind, "f": f, "value": value}
+            | {name: item for name, item in rare.items() if rng.random() < 0.1}
+        )
+    return events
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_blocks_of_any_size_and_content(seed, tmp_path, monkeypatch):
+    rng, quick = random.Random(seed), 0
+    monkeypatch.setattr(vectorized_pairing, "_AT_ONCE", 2)
+    for _ in range(scaled(100)):
+        monkeypatch.setattr(line_blocks, "_BLOCK_BYTES", rng.choice([1, 200, 10_000]))
+        events, path = _long_history(rng), tmp_path / "h.jsonl"
+        separators = rng.choice([(",", ":"), (", ", ": ")])
+        path.write_text("".join(json.dumps(e, separators=separators) + "\n" for e in events))
+        quick += agree(path, json_table, json_events, observed=False)[0]
+        path = tmp_path / "h.edn"
+        maps = (", ".join(f":{k} {as_edn(v)}" for k, v in e.items()) for e in events)
+        path.write_text("".join(f"{{{text}}}\n" for text in maps))
+        quick += agree(path, edn_table, edn_events, observed=False)[0]
+    assert quick > scaled(100)
+
+
+def test_no_object_is_made_of_polls(tmp_path):
+    path = tmp_path / "h.jsonl"
+    path.write_text(
+        '{"process":0,"type":"invoke","f":"poll","value":3}\n'
+        '{"process":0,"type":"ok","f":"poll","value":[[3,10],[4,11]]}\n'
+    )
+    assert isinstance(json_table(path).joined().value, PollColumn)
+    assert read_history(path).history[0].result == [[3, 10], [4, 11]]

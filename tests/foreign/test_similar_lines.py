@@ -11,7 +11,7 @@ from scaling import scaled
 
 from splitbrain.core.columns import TransactionColumn, iterate
 from splitbrain.core.errors import UsageError
-from splitbrain.formats import edn, similar_lines
+from splitbrain.formats import edn, json_lines, similar_lines
 from splitbrain.formats.edn import edn_events
 from splitbrain.formats.edn_table import edn_table
 from splitbrain.formats.edn_value import read_edn
@@ -30,7 +30,8 @@ FIELDS = (
     "error",
     "version",
 )
-NUMBERS = st.one_of(st.integers(0, 40), st.integers(-(2**40), 2**40), st.just(10**17))
+LARGE = st.sampled_from([10**17, 10**18 + 7, 2**63 - 1, 2**63, -(2**63), 2**64 + 1])
+NUMBERS = st.one_of(*[st.integers(0, 40), st.integers(-(2**40), 2**40)] * 4, LARGE)
 TEXTS = st.sampled_from(["n1", "a, 5", "[3", '":4', "12", "é7", "x"])
 LISTS = st.lists(NUMBERS, max_size=4)
 MICRO = st.one_of(
@@ -111,6 +112,14 @@ def test_lines_are_read_as_one_by_one(tmp_path_factory, suffix, told, spaced, da
         assert rows(table) == exact_rows(exact, path)
 
 
+def test_times_since_1970_are_read_as_columns(tmp_path, monkeypatch):
+    """In nanoseconds they have 19 digits."""
+    monkeypatch.setattr(json_lines, "_add_ordinary", None)
+    path = tmp_path / "h.jsonl"
+    path.write_text('{"process":0,"type":"invoke","f":"read","time":1798222072000000123}\n')
+    assert rows(json_table(path)) == exact_rows(json_events, path)
+
+
 def test_no_object_is_made_of_transactions(tmp_path):
     lines = [
         '{"process":0,"type":"invoke","f":"txn","value":[["r",1,null],["append",2,3]]}',
@@ -120,9 +129,8 @@ def test_no_object_is_made_of_transactions(tmp_path):
     ]
     path = tmp_path / "h.jsonl"
     path.write_text("\n".join(lines))
-    table = json_table(path)
-    assert isinstance(table.blocks[0].value, TransactionColumn)
-    assert rows(table) == exact_rows(json_events, path)
+    assert isinstance(json_table(path).joined().value, TransactionColumn)
+    assert rows(json_table(path)) == exact_rows(json_events, path)
 
 
 OPERATION = (

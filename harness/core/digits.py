@@ -1,0 +1,62 @@
+"""Finds and converts the decimal numbers in a text, all at once.
+
+A step over all bytes of a text takes less time than one that picks a byte for each number.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+from numpy.typing import NDArray
+
+from splitbrain.core.columns import Booleans, Integers
+
+Letters = NDArray[np.uint8]
+
+PART_BYTES = 1 << 17
+"""The best size of a text: temporary arrays then fit into the processor's cache."""
+
+_MOST_DIGITS = 19
+"""Numbers with this many digits fit into 64 bits without a sign."""
+
+
+def digits_in(letters: Letters) -> Booleans:
+    """Return which letters are digits."""
+    return letters - ord("0") < 10
+
+
+def runs_of(is_digit: Booleans) -> tuple[Integers, Integers]:
+    """Return the position before each number, and that of its last digit.
+
+    The text must neither begin nor end with a digit.
+    """
+    borders = np.flatnonzero(is_digit[1:] != is_digit[:-1])
+    return borders[::2].copy(), borders[1::2].copy()
+
+
+def numbers_at(
+    letters: Letters, is_digit: Booleans, ahead: Integers, last: Integers
+) -> Integers | None:
+    """Return the numbers that `runs_of` found; None if one is too large or has a leading zero."""
+    length = last - ahead
+    if length.max(initial=0) > _MOST_DIGITS:
+        return None
+    if ((letters[1:-1] == ord("0")) & is_digit[1:-1] & (is_digit[2:] > is_digit[:-2])).any():
+        return None
+    # For each byte, the number in the two and in the four digits that end there.
+    flags = is_digit.view(np.uint8)
+    twos = (letters - ord("0")) * flags
+    twos[1:] += twos[:-1] * flags[1:] * 10
+    fours = twos.astype(np.uint16)
+    fours[2:] += (twos[:-2] * flags[1:-1]).astype(np.uint16) * 100
+    items = _combined(fours, last, length)
+    return None if items.min(initial=0) < 0 else items
+
+
+def _combined(fours: NDArray[np.uint16], last: Integers, length: Integers) -> Integers:
+    """Return numbers from their groups of four digits; those of over 63 bits become negative."""
+    items = fours.take(last).astype(np.int64)
+    is_longer = length > 4
+    if is_longer.any():
+        rows = slice(None) if is_longer.all() else np.flatnonzero(is_longer)
+        items[rows] += _combined(fours, last[rows] - 4, length[rows] - 4) * 10_000
+    return items

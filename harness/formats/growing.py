@@ -1,0 +1,173 @@
+"""Concatenates columns as their blocks arrive.
+
+Each array grows in place, so that the memory of a block serves the next one. Collecting the blocks
+and concatenating them at the end would take twice the memory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any, Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+from splitbrain.core.columns import (
+    CodedColumn,
+    Column,
+    IntegerColumn,
+    RaggedColumn,
+    TransactionColumn,
+    blank,
+    stacked,
+)
+
+Join = Callable[[Sequence[Column]], Column]
+
+
+class _Growing(Protocol):
+    def add(self, block: Any) -> None: ...  # noqa: ANN401 - an array, or a column of one type
+
+    def whole(self) -> Any: ...  # noqa: ANN401
+
+
+class GrowingTable:
+    """Concatenates dataclasses of arrays and columns.
+
+    joins: by field, how to concatenate columns of different types, if not by `stacked`.
+    """
+
+    def __init__(self, **joins: Join) -> None:
+        self._joins = joins
+        self._fields: dict[str, _Growing] = {}
+
+    def add(self, block: Any) -> None:  # noqa: ANN401
+        """Append the rows of a block."""
+        self._kind = type(block)
+        for name in block.__slots__:
+            part = getattr(block, name)
+            if name not in self._fields:
+                is_array = isinstance(part, np.ndarray)
+                join = self._joins.get(name, stacked)
+                self._fields[name] = _Array() if is_array else _AnyColumn(join)
+            self._fields[name].add(part)
+
+    def whole(self) -> Any:  # noqa: ANN401
+        """Return all rows, and forget them. There must have been a block."""
+        fields, self._fields = self._fields, {}
+        return self._kind(**{name: field.whole() for name, field in fields.items()})
+
+
+class _Array:
+    def __init__(self) -> None:
+        self._bytes = bytearray()
+        self._type: np.dtype[Any] = np.dtype(np.bool_)
+
+    def add(self, block: NDArray[Any]) -> None:
+        wider = np.promote_types(self._type, block.dtype)
+        if wider != self._type:
+            self._bytes, self._type = bytearray(self.whole().astype(wider).data), wider
+        self._bytes += np.ascontiguousarray(block, wider).data
+
+    def whole(self) -> NDArray[Any]:
+        return np.frombuffer(self._bytes, self._type)
+
+
+class _AnyColumn:
+    """Blocks of one type grow together until one of another type arrives."""
+
+    def __init__(self, join: Join) -> None:
+        self._join = join
+        self._parts: list[Column] = []
+        self._kind: type | None = None
+        self._growing: _Growing | None = None
+
+    def add(self, block: Column) -> None:
+        if type(block) is not self._kind:
+            self._close()
+            self._kind = type(block)
+            self._growing = _BY_TYPE[self._kind]() if self._kind in _BY_TYPE else None
+        if self._growing is None:
+            self._parts.append(block)
+        else:
+            self._growing.add(block)
+
+    def _close(self) -> None:
+        if self._growing is not None:
+            self._parts.append(self._growing.whole())
+
+    def whole(self) -> Column:
+        self._close()
+        return self._parts[0] if len(self._parts) == 1 else self._join(self._parts)
+
+
+class _Integers:
+    """Missing values take no memory as long as there are no others."""
+
+    def __init__(self) -> None:
+        self._rows = GrowingTable()
+        self._blanks: int | None = 0
+
+    def add(self, block: IntegerColumn) -> None:
+        if self._blanks is not None:
+            if block.is_blank:
+                self._blanks += len(block)
+                return
+            self._rows.add(blank(self._blanks))
+            self._blanks = None
+        self._rows.add(block)
+
+    def whole(self) -> IntegerColumn:
+        return self._rows.whole() if self._blanks is None else blank(self._blanks)
+
+
+class _Codes:
+    def __init__(self) -> None:
+        self._items = _Array()
+        self._table: dict[str, int] = {}
+
+    def add(self, block: CodedColumn) -> None:
+        codes = [self._table.setdefault(text, len(self._table)) for text in block.dictionary]
+        is_same = codes == list(range(len(codes)))
+        self._items.add(block.items if is_same else np.array([*codes, -1], np.int32)[block.items])
+
+    def whole(self) -> CodedColumn:
+        return CodedColumn(self._items.whole(), tuple(self._table))
+
+
+class _Lists:
+    def __init__(self) -> None:
+        self._rows = GrowingTable()
+        self._items: int | None = None
+
+    def add(self, block: RaggedColumn) -> None:
+        offsets = block.offsets if self._items is None else block.offsets[1:] + self._items
+        self._rows.add(replace(block, offsets=offsets))
+        self._items = (self._items or 0) + len(block.items)
+
+    def whole(self) -> RaggedColumn:
+        found: RaggedColumn = self._rows.whole()
+        return found
+
+
+class _Transactions:
+    def __init__(self) -> None:
+        self._rows = GrowingTable()
+        self._micro = 0
+
+    def add(self, block: TransactionColumn) -> None:
+        self._rows.add(replace(block, begin=block.begin + self._micro))
+        self._micro += len(block.is_list)
+
+    def whole(self) -> TransactionColumn:
+        found: TransactionColumn = self._rows.whole()
+        return found
+
+
+_BY_TYPE: dict[type, Callable[[], _Growing]] = {
+    IntegerColumn: _Integers,
+    CodedColumn: _Codes,
+    RaggedColumn: _Lists,
+    TransactionColumn: _Transactions,
+}

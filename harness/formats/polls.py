@@ -1,0 +1,63 @@
+"""Keeps the results of polls, lists of [offset, value], as text instead of an object for each.
+
+A history of logs has more entries in them than all its other values together.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import cast
+
+import numpy as np
+
+from splitbrain.core.columns import CodedColumn, Column, IntegerColumn, Integers, joined, missing
+from splitbrain.core.value import Value
+
+POLL = "poll"
+
+
+@dataclass(frozen=True, slots=True)
+class PollColumn(Column):
+    """The values of events: integers, and the results of successful polls."""
+
+    numbers: IntegerColumn
+    results: CodedColumn
+
+    @classmethod
+    def of(
+        cls, numbers: IntegerColumn, rows: Integers, count: Integers, items: Integers
+    ) -> PollColumn:
+        """Add results in these rows. count: their entries; items: all offsets and values."""
+        counts = count.tolist()
+        forms = {n: f"[{','.join(['[%d,%d]'] * n)}]" for n in set(counts)}
+        texts = " ".join(map(forms.__getitem__, counts)) % tuple(items.tolist())
+        table: dict[str, int] = {}
+        codes = np.full(len(numbers), -1, np.int32)
+        codes[rows] = [table.setdefault(text, len(table)) for text in texts.split()]
+        return cls(numbers, CodedColumn(codes, tuple(table)))
+
+    @classmethod
+    def joined(cls, parts: Sequence[Column]) -> PollColumn:
+        """Concatenate such columns and columns of integers."""
+        polls = [
+            part
+            if isinstance(part, PollColumn)
+            else cls(cast("IntegerColumn", part), missing(len(part)))
+            for part in parts
+        ]
+        return joined(polls)
+
+    def __len__(self) -> int:
+        return len(self.numbers)
+
+    def value(self, row: int) -> Value:
+        return self.numbers.value(row) if self.numbers.present[row] else self.results.value(row)
+
+    def take(self, rows: Integers) -> PollColumn:
+        return PollColumn(self.numbers.take(rows), self.results.take(rows))
+
+    def codes(self) -> CodedColumn:
+        numbers, results = self.numbers.codes(), self.results
+        items = np.where(results.items < 0, numbers.items, results.items + len(numbers.dictionary))
+        return CodedColumn(items, numbers.dictionary + results.dictionary)
