@@ -126,8 +126,8 @@ def _read(history: History) -> Sequence[Value]:
 
 
 def _of_transactions(column: TransactionColumn, facts: Mapping[str, Value]) -> tuple[Recipe, str]:
-    used = {column.f.dictionary[code] for code in set(column.f.items.tolist())}
-    if not used.intersection(_WRITES):
+    writes = [code for code, text in enumerate(column.f.dictionary) if text in _WRITES]
+    if not any((column.f.items == code).any() for code in writes):
         if facts.get("realtime") is False:
             return (
                 ("list-append", {"consistency": "serializable"}),
