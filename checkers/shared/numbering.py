@@ -30,6 +30,7 @@ _DIGITS = re.compile(r"[-0-9,]*")
 _PAIRS = re.compile(r"[-0-9,\[\]nul]*")
 _DENSE = 4
 """Maximum ratio of numbers to values before gaps are closed."""
+_AT_ONCE = 1 << 16
 
 _pairs_of_integers = msgspec.json.Decoder(list[tuple[int | None, int | None]])
 _pair_of_texts = msgspec.json.Decoder(tuple[msgspec.Raw, msgspec.Raw])
@@ -68,10 +69,11 @@ def number(
         return _by_text(singles, pairs, initial, empty)
     parts, start = masked
     sizes = np.cumsum([len(items) for items, _ in parts])[:-1]
-    items = np.concatenate([items for items, _ in parts])
+    items = np.concatenate([items for items, _ in parts], dtype=np.int64)
     present = np.concatenate([mask for _, mask in parts])
-    numbers, limit = compacted(items, present)
-    own = 0 if start is None else _number_of(start, items, numbers, limit)
+    first = [] if start is None else np.flatnonzero((items == start) & present)[:1].tolist()
+    numbers, limit = compacted(items, present, out=items)
+    own = 0 if start is None else int(numbers[first[0]]) if first else limit
     split = np.split(numbers, sizes)
     return Numbered(
         singles=tuple(split[:-2]),
@@ -83,16 +85,23 @@ def number(
     )
 
 
-def compacted(items: Integers, present: Booleans) -> tuple[Integers, int]:
-    """Return numbers from 1 on for equal integers, 0 where none is present, and their limit."""
+def compacted(
+    items: Integers, present: Booleans, out: Integers | None = None
+) -> tuple[Integers, int]:
+    """Return numbers from 1 on for equal integers, 0 where none is present, and their limit.
+
+    out: an array that may be used for them.
+    """
     if not present.any():
         return np.zeros(len(items), np.int64), 1
     whole = bool(present.all())
-    used = items if whole else items[present]
-    least, most = int(used.min()), int(used.max())
+    least, most = _bounds(items, present)
     if most - least < _DENSE * len(items) + 1024:
-        numbers = items - (least - 1) if least > _INT64.min else items - least + 1
-        return (numbers if whole else np.where(present, numbers, 0)), most - least + 2
+        numbers = np.subtract(items, least, out=out)
+        numbers += 1
+        if not whole:
+            numbers *= present
+        return numbers, most - least + 2
     import pandas as pd  # noqa: PLC0415 - heavy, and only sparse values need its hash table
 
     codes, uniques = pd.factorize(items)
@@ -100,10 +109,21 @@ def compacted(items: Integers, present: Booleans) -> tuple[Integers, int]:
     return (numbers if whole else np.where(present, numbers, 0)), len(uniques) + 1
 
 
+def _bounds(items: Integers, present: Booleans) -> tuple[int, int]:
+    """Return the least and the greatest present integer, without a copy of them all."""
+    found = []
+    for first in range(0, len(items), _AT_ONCE):
+        part, is_there = items[first : first + _AT_ONCE], present[first : first + _AT_ONCE]
+        used = part if is_there.all() else part[is_there]
+        found += [int(used.min()), int(used.max())] if len(used) else []
+    return min(found), max(found)
+
+
 def distinct(items: Integers | Codes) -> tuple[Integers, Integers]:
     """Return the distinct integers in order, and the index of each item among them.
 
-    Integers in a small range are not sorted, as `numpy.unique` does.
+    Integers in a small range are not sorted, as `numpy.unique` does. The indexes may be the array
+    of the items itself.
     """
     if not len(items):
         return np.zeros(0, np.int64), np.zeros(0, np.int64)
@@ -113,13 +133,9 @@ def distinct(items: Integers | Codes) -> tuple[Integers, Integers]:
     above = items - least if least else items
     is_there = np.zeros(most - least + 1, np.bool_)
     is_there[above] = True
+    if is_there.all():
+        return np.arange(len(is_there)) + least, above.astype(np.int64, copy=False)
     return np.flatnonzero(is_there) + least, (np.cumsum(is_there) - 1)[above]
-
-
-def _number_of(wanted: int, items: Integers, numbers: Integers, otherwise: int) -> int:
-    """Return the number of an integer that may not occur."""
-    at = np.flatnonzero((items == wanted) & (numbers > 0))[:1]
-    return int(numbers[at[0]]) if len(at) else otherwise
 
 
 def _as_integers(

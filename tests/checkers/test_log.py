@@ -11,8 +11,10 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from scaling import scaled
 
-from splitbrain.checkers.data_types.log import Log, record
+from splitbrain.checkers.data_types.log import Log, record, rules
+from splitbrain.checkers.shared import numbering
 from splitbrain.core.columns import coded, iterate
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import from_history
@@ -261,6 +263,12 @@ def test_malformed_polls_do_not_hide_anomalies():
     assert "1 poll returned" in wrong.reasons[0]
 
 
+def test_a_poll_of_one_number_does_not_shift_other_entries():
+    verdict = judge(send(1, 10, 0), poll(3, 5, process=2), poll(5, [0, 10]))
+    assert verdict.status is Status.UNKNOWN
+    assert "returned [5] instead of a list" in verdict.reasons[0]
+
+
 def test_two_sends_at_one_offset():
     verdict = judge(send(0, "a", 0), send(2, "b", 0))
     assert [anomaly.name for anomaly in verdict.anomalies] == ["inconsistent-offsets"]
@@ -309,3 +317,35 @@ def test_values_that_are_no_small_integers_are_kept(value: Value):
     found = record.Results.of(coded([[], [[1, 2], [3, value]]]))
     assert list(iterate(found.offsets)) == [1, 3]
     assert list(iterate(found.values)) == [2, value]
+
+
+@pytest.mark.parametrize("seed", range(scaled(200)))
+def test_results_are_parsed_as_one_by_one(seed: int, monkeypatch: pytest.MonkeyPatch):
+    rng = Random(seed)
+    numbers = [0, 7, -12, 10_000, 123_456_789, 2**63 - 1, -(2**63), 2**63]
+    odd = [[], [1], [1, 2, 3], [[1, 2]], [1, 1.0], [1, "2"], [None, 1], 5, "[1,2]"]
+    polls: list[Any] = [
+        [rng.choices(numbers, [9] * 6 + [1, 1], k=2) for _ in range(rng.randrange(3))]
+        for _ in range(rng.randrange(5))
+    ]
+    for result in polls:
+        result += [rng.choice(odd)] if rng.random() < 0.1 else []
+    polls += [rng.choice([None, *odd])] if rng.random() < 0.3 else []
+
+    def parsed() -> str:
+        found = record.Results.of(coded(polls))
+        entries = [*iterate(found.offsets)], [*iterate(found.values)]
+        return repr((found.is_valid.tolist(), found.counts.tolist(), entries))
+
+    quick = parsed()
+    monkeypatch.setattr(record, "_integer_pairs", lambda _: None)
+    assert quick == parsed()
+
+
+@pytest.mark.parametrize("seed", range(scaled(200)))
+def test_parts_do_not_change_the_verdict(seed: int, monkeypatch: pytest.MonkeyPatch):
+    rows = drawn(Random(seed))
+    whole = judge(*rows, settled=True)
+    monkeypatch.setattr(rules, "_AT_ONCE", 2)
+    monkeypatch.setattr(numbering, "_AT_ONCE", 2)
+    assert judge(*rows, settled=True) == whole

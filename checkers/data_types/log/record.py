@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 
 import numpy as np
 
@@ -20,17 +21,15 @@ from splitbrain.core.columns import (
     Column,
     IntegerColumn,
     Integers,
-    RaggedColumn,
     build,
     missing,
-    offsets_of,
+    narrow,
 )
+from splitbrain.core.digits import digits_in, numbers_at, runs_of
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, canonical, from_canonical
 
-_BLANKS = bytes.maketrans(b"[],\n", b"    ")
-_INT64 = np.iinfo(np.int64)
-_TEXTS_AT_ONCE = 2000
+_TEXTS_AT_ONCE = 1000
 
 _LARGEST = 2**62
 """Smaller offsets are their own position. This leaves room for the position after them."""
@@ -44,7 +43,6 @@ class Entries:
     """Values at offsets of logs, as replies showed them."""
 
     row: Integers
-    key: Integers
     offset: Integers
     value: Integers
 
@@ -73,6 +71,8 @@ class Record:
     """The entries that polls returned, each in order."""
     polls: Integers
     """Rows of successful polls."""
+    counts: Integers
+    """The number of entries that they returned."""
     requested: Integers
     """The offsets that they requested."""
     has_requested: Booleans
@@ -88,6 +88,7 @@ class Record:
         sent, polls = np.flatnonzero(is_ok & is_send), np.flatnonzero(is_ok & ~is_send)
         results = Results.of(history.result.take(polls))
         malformed, polls = polls[~results.is_valid], polls[results.is_valid]
+        counts = results.counts
         with_offsets = history.result.take(sent), results.offsets, history.argument.take(polls)
         columns = [_narrow(column) for column in with_offsets]
         scale = Scale.of(columns)
@@ -96,12 +97,12 @@ class Record:
         )
         numbered = number([history.argument, results.values], missing(0), None)
         value, polled = numbered.singles
+        del results, with_offsets, columns  # millions of values, which are numbered now
         codes = history.key.codes().items.astype(np.int64)
         key, keys = compacted(codes, codes >= 0)
         is_incomplete = np.zeros(keys, np.bool_)
         is_incomplete[key[malformed]] = True
         sent, offset = sent[has_offset], offset[has_offset]
-        row = np.repeat(polls, results.counts)
         begin, end = positions(history)
         return cls(
             history=history,
@@ -112,9 +113,10 @@ class Record:
             keys=keys,
             value=value,
             limit=numbered.limit,
-            sent=Entries(row=sent, key=key[sent], offset=offset, value=value[sent]),
-            polled=Entries(row=row, key=key[row], offset=offsets, value=polled),
+            sent=Entries(row=sent, offset=offset, value=value[sent]),
+            polled=Entries(row=np.repeat(polls, counts), offset=offsets, value=polled),
             polls=polls,
+            counts=counts,
             requested=requested,
             has_requested=has_requested,
             malformed=malformed,
@@ -150,11 +152,11 @@ class Results:
     @classmethod
     def of(cls, results: Column) -> Results:
         column = results.codes()
-        used, own = distinct(column.items)
-        texts = [column.dictionary[code] if code >= 0 else "[]" for code in used.tolist()]
-        plain = cls._plain(texts, own)
+        plain = cls._plain(column)
         if plain is not None:
             return plain
+        used, own = distinct(column.items)
+        texts = [column.dictionary[code] if code >= 0 else "[]" for code in used.tolist()]
         pairs = [_pairs_in(text) for text in texts]
         is_valid = np.array([item is not None for item in pairs], np.bool_)[own]
         found = [pairs[text] or () for text in own[is_valid].tolist()]
@@ -168,37 +170,56 @@ class Results:
         )
 
     @classmethod
-    def _plain(cls, texts: Sequence[str], own: Integers) -> Results | None:
+    def _plain(cls, column: CodedColumn) -> Results | None:
         """Parse lists of pairs of integers without creating an object for each.
 
-        own: the text of each poll. Return None if there is anything else.
+        Return None if there is anything else.
         """
-        pairs: dict[bytes, int] = {}  # by text without its digits
-        items, counts = [np.zeros(0, np.int64)], list[int]()
-        for first in range(0, len(texts), _TEXTS_AT_ONCE):
-            lines = "\n".join(texts[first : first + _TEXTS_AT_ONCE]).encode()
-            rests = lines.translate(None, b"-0123456789").split(b"\n")
-            for rest in set(rests) - pairs.keys():
-                pairs[rest] = rest.count(b"[") - 1
-                if rest != b"[%b]" % b",".join([b"[,]"] * pairs[rest]):
-                    return None
-            own_counts = [pairs[rest] for rest in rests]
-            found = np.fromstring(lines.translate(_BLANKS), np.int64, sep=" ")
-            items.append(found[: 2 * sum(own_counts)])  # a blank text is parsed as 0
-            counts += own_counts
-        whole = np.concatenate(items)
-        if whole.min(initial=0) == _INT64.min or whole.max(initial=0) == _INT64.max:
-            return None  # larger integers are parsed as these
-        count = np.array(counts, np.int64)
-        lists = RaggedColumn(offsets_of(2 * count), whole, np.ones(len(texts), np.bool_))
-        shown = lists.take(own).items
-        present = np.ones(len(shown) // 2, np.bool_)
-        return cls(
-            is_valid=np.ones(len(own), np.bool_),
-            counts=count[own],
-            offsets=IntegerColumn(shown[::2], present),
-            values=IntegerColumn(shown[1::2], present),
+        parts, texts = [], (*column.dictionary, "[]")  # the last one for missing values
+        for first in range(0, len(column) or 1, _TEXTS_AT_ONCE):
+            codes = column.items[first : first + _TEXTS_AT_ONCE].tolist()
+            part = _integer_pairs([texts[code] for code in codes])
+            if part is None:
+                return None
+            parts.append(part)
+        counts, offsets, values = (
+            np.concatenate(of, dtype=np.int64) for of in zip(*parts, strict=True)
         )
+        present = np.ones(len(offsets), np.bool_)
+        return cls(
+            is_valid=np.ones(len(column), np.bool_),
+            counts=counts,
+            offsets=IntegerColumn(offsets, present),
+            values=IntegerColumn(values, present),
+        )
+
+
+def _integer_pairs(texts: Sequence[str]) -> tuple[Integers, Integers, Integers] | None:
+    """Return the number of pairs in each canonical text, and their first and second integers.
+
+    Return None unless all texts are lists of pairs of 64-bit integers.
+    """
+    lines = "\n".join(["", *texts, ""]).encode()
+    letters = np.frombuffer(lines, np.uint8)
+    is_digit = digits_in(letters)
+    ahead, last = runs_of(is_digit)
+    count = np.diff(np.searchsorted(ahead, np.flatnonzero(letters == ord("\n")))) // 2
+    forms = b"\n".join([b"", *map(_without_digits, count.tolist()), b""])
+    if lines.translate(None, b"-0123456789") != forms or 2 * count.sum() != len(ahead):
+        return None  # [5] without its digits is an empty list too
+    items = numbers_at(letters, is_digit, ahead, last)
+    if items is None:
+        return None
+    if b"-" in lines:
+        items[letters.take(ahead) == ord("-")] *= -1
+    items = narrow(items)
+    return count, items[::2], items[1::2]
+
+
+@lru_cache(maxsize=256)
+def _without_digits(pairs: int) -> bytes:
+    """Return the text of a list with this many pairs of integers, without these."""
+    return b"[%b]" % b",".join([b"[,]"] * pairs)
 
 
 def _offset_of(value: Value) -> Number | None:

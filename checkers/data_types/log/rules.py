@@ -18,6 +18,9 @@ from splitbrain.core.history import OPEN
 
 UNKNOWN = np.iinfo(np.int64).min
 
+_AT_ONCE = 1 << 16
+"""Entries processed at a time, so that temporary arrays fit into the processor's cache."""
+
 
 @dataclass(frozen=True, slots=True)
 class Violation:
@@ -123,7 +126,7 @@ class Rules:
     def _polled_marks(self) -> Integers:
         """Return one number for log and value of each entry in `KnownEntries.once`."""
         polled, once = self.record.polled, self.known.once
-        return polled.key[once] * self.record.limit + polled.value[once]
+        return self.record.key[polled.row[once]] * self.record.limit + polled.value[once]
 
     def _first_of(self, sends: Integers, marks: Integers) -> Integers:
         """Return the first of these sends of each value, -1 for none."""
@@ -136,7 +139,8 @@ class Rules:
         """Yield sends that ended before another one began but got the later offset."""
         record, sent = self.record, self.record.sent
         order = order_by((self.known.sent,))
-        row, key = sent.row[order], sent.key[order]
+        row = sent.row[order]
+        key = record.key[row]
         window = key * (int(record.begin.max()) + 1)
         begun = np.maximum.accumulate(record.begin[row] + window)
         before = np.concatenate([[-1], begun[:-1]])[: len(row)]
@@ -282,24 +286,27 @@ class KnownEntries:
     @classmethod
     def of(cls, record: Record) -> KnownEntries:
         sent, polled = record.sent, record.polled
-        offsets, index = distinct(np.concatenate([sent.offset, polled.offset]))
-        key = np.concatenate([sent.key, polled.key])
-        code, shown = distinct(key * (len(offsets) + 1) + index)
+        offsets, code, shown = _numbered(record)
         own, seen = shown[: len(sent.row)], shown[len(sent.row) :]
-        rows = np.concatenate([sent.row, polled.row])
-        end = record.end[rows]
-        since = np.full(len(code), OPEN)
-        np.minimum.at(since, shown, end)
-        is_first = end == since[shown]
-        row = np.zeros(len(code), np.int64)
-        row[shown[is_first]] = rows[is_first]
+        parts = [slice(at, at + _AT_ONCE) for at in range(0, len(seen), _AT_ONCE)]
+        showing = [(own, sent.row), *((seen[part], polled.row[part]) for part in parts)]
+        since, row = np.full(len(code), OPEN), np.zeros(len(code), np.int64)
+        for entry, rows in showing:
+            end = record.end[rows]
+            np.minimum.at(since, entry, end)
+            is_first = np.flatnonzero(end == since[entry])
+            row[entry[is_first]] = rows[is_first]
         # Of several assignments to an entry, the last one counts.
-        last_polled = np.full(len(code), -1)
-        last_polled[seen] = record.begin[polled.row]
-        first = np.full(len(code), -1)
-        first[seen[::-1]] = np.arange(len(seen))[::-1]
-        is_other = polled.value != polled.value[first[seen]]
-        once = np.sort(np.concatenate([first[first >= 0], np.flatnonzero(is_other)]))
+        last_polled, first = np.full((2, len(code)), -1)
+        for entry, rows in showing[1:]:
+            last_polled[entry] = record.begin[rows]
+        for part in reversed(parts):
+            first[seen[part][::-1]] = np.arange(*part.indices(len(seen)))[::-1]
+        others = [
+            part.start + np.flatnonzero(polled.value[part] != polled.value[first[seen[part]]])
+            for part in parts
+        ]
+        once = np.sort(np.concatenate([first[first >= 0], *others]))
         return cls(
             offsets=offsets,
             code=code,
@@ -325,6 +332,18 @@ class KnownEntries:
 
     def offset_of(self, entry: int) -> int:
         return int(self.offsets[self.code[entry] % (len(self.offsets) + 1)])
+
+
+def _numbered(record: Record) -> tuple[Integers, Integers, Integers]:
+    """Return `offsets` and `code` of the known entries, and the entry of each sent and polled."""
+    sent, polled, key = record.sent, record.polled, record.key
+    offsets, index = distinct(np.concatenate([sent.offset, polled.offset]))
+    if len(key) and key.min() == key.max():
+        return offsets, key[0] * (len(offsets) + 1) + np.arange(len(offsets)), index
+    code = key[np.concatenate([sent.row, polled.row])]
+    code *= len(offsets) + 1
+    code += index
+    return offsets, *distinct(code)
 
 
 def _has_several(values: Integers, group: Integers) -> Booleans:
@@ -363,7 +382,7 @@ class Polls:
     def of(cls, record: Record) -> Polls:
         row = record.polls
         consumers = Clients.of(record.history, record.malformed).number
-        count = np.bincount(record.polled.row, minlength=len(record.begin))[row]
+        count = record.counts
         first = np.cumsum(count) - count
         order = order_by((row, consumers[row], record.key[row]))
         row, count, first = row[order], count[order], first[order]
