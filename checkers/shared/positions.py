@@ -20,7 +20,7 @@ class Columns:
 
     __slots__: tuple[str, ...] = ()
 
-    def take(self, rows: Integers | Booleans) -> Self:
+    def take(self, rows: Integers | Booleans | slice) -> Self:
         return type(self)(**{name: getattr(self, name)[rows] for name in self.__slots__})
 
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from typing import cast
 
 import numpy as np
@@ -31,6 +32,9 @@ APPEND = ("append",)
 WRITE = ("w", "write")
 READ = ("r", "read")
 
+AT_ONCE = 1 << 13
+"""Number of transactions in a part of a history."""
+
 _NULL = "null"
 
 
@@ -44,7 +48,7 @@ class Appends(Columns):
 
     txn: Integers
     """Row of the transaction in the history."""
-    index: Integers
+    index: Codes
     """Index of the micro-operation in its transaction."""
     key: Integers
     element: Integers
@@ -55,7 +59,7 @@ class Appends(Columns):
             return self
         names = self.__slots__
         both = Appends(**{n: np.concatenate([getattr(self, n), getattr(other, n)]) for n in names})
-        return both.take(order_by((both.index, both.txn)))
+        return both.take(order_by((both.txn,)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,13 +72,13 @@ class Reads:
     """
 
     txn: Integers
-    index: Integers
+    index: Codes
     key: Integers
     begin: Integers
     length: Integers
     elements: Integers
 
-    def take(self, rows: Integers) -> Reads:
+    def take(self, rows: Integers | slice) -> Reads:
         """Return some of the reads, over the same elements."""
         names = ("txn", "index", "key", "begin", "length")
         return replace(self, **{name: getattr(self, name)[rows] for name in names})
@@ -82,7 +86,7 @@ class Reads:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Accesses:
-    """The micro-operations of a history.
+    """The micro-operations of a history, in the order of their transactions.
 
     committed, aborted: by row, whether the client was known that the transaction committed or
     aborted.
@@ -116,6 +120,16 @@ class Accesses:
         micro = self.history.argument.value(txn) if result is None else result
         return cast("list[list[Value]]", micro)[index]
 
+    def in_parts(self) -> Iterator[tuple[slice, slice]]:
+        """Yield slices of `reads` and of `appends` that hold the same whole transactions.
+
+        Temporary arrays for such a part fit into the processor's cache.
+        """
+        first = np.append(np.arange(0, len(self.history) or 1, AT_ONCE), len(self.history))
+        reads, appends = (np.searchsorted(of.txn, first) for of in (self.reads, self.appends))
+        for read, append in zip(pairwise(reads), pairwise(appends), strict=True):
+            yield slice(*read), slice(*append)
+
     def of_keys(self, which: Booleans) -> Accesses:
         """Return the accesses to some keys. which: by key."""
         return replace(
@@ -139,8 +153,7 @@ def accesses(history: History, changes: Sequence[str] = APPEND) -> Accesses:
     requested = _micro(history, history.argument, np.flatnonzero(~is_known), changes)
     are_lists = changes is APPEND
     numbers = _Elements(known, requested, are_lists=are_lists)
-    keys_of_parts = [part.column.key.take(part.at) for part in (known, requested)]
-    numbered = number(keys_of_parts, missing(0), None)
+    numbered = number([of.column.key.take(of.at) for of in (known, requested)], missing(0), None)
     keys = numbered.singles
     appends = _appends(known, keys[0], numbers).merged(_appends(requested, keys[1], numbers))
     aborted = history.outcome == FAIL_CODE
@@ -192,7 +205,7 @@ class _Micro:
     at: Integers
     """Index of each in the column."""
     txn: Integers
-    index: Integers
+    index: Codes
     is_append: Booleans
 
 
@@ -214,7 +227,7 @@ def _micro(history: History, column: Column, rows: Integers, changes: Sequence[s
             f"{changes[0]!r} or 'r'"
         )
         raise NotTransactionsError(message)
-    index = at - np.repeat(part.begin, part.count)
+    index = (at - np.repeat(part.begin, part.count)).astype(np.int32)
     return _Micro(column=part, at=at, txn=txn, index=index, is_append=is_append)
 
 

@@ -30,6 +30,7 @@ from numpy.typing import NDArray
 
 from splitbrain.checkers.registers.causal_order import graphs
 from splitbrain.checkers.transactions.accesses import Accesses
+from splitbrain.checkers.transactions.real_time import fits_real_time
 from splitbrain.core.columns import Booleans, Codes, Integers, order_by
 from splitbrain.core.history import OPEN, History
 from splitbrain.core.resource_limits import give_back_memory
@@ -139,13 +140,27 @@ class Collected:
         first[of] = rivals
         self.add(RWW, first[replaced[~was_read]], writer[~was_read], proof[~was_read])
 
-    def add_orders(self, found: Accesses, *, has_time: bool) -> None:
-        """Order the transactions of each process and, with `has_time`, add real-time order."""
+    def with_orders(self, found: Accesses, *, has_time: bool) -> Edges:
+        """Return the edges with the order of each process and, with `has_time`, real-time order.
+
+        Return no edges if real time shows that they have no cycle.
+        """
         self.add_processes(found)
         if has_time:
+            parts = zip(self._tails, self._heads, strict=True)
+            if fits_real_time(found.history, parts, self.nodes):
+                none = np.zeros(0, np.int32)
+                return Edges(
+                    tail=none,
+                    head=none,
+                    kind=np.zeros(0, np.int8),
+                    proof=none,
+                    transactions=self._transactions,
+                )
             self.add_realtime(
                 found.history, np.flatnonzero(~found.aborted), np.flatnonzero(found.committed)
             )
+        return self.joined()
 
     def add_processes(self, found: Accesses) -> None:
         """Order the transactions of each process that took effect."""
@@ -271,6 +286,8 @@ def cycles(edges: Edges) -> list[Cycle]:
 
 def _within_components(edges: Edges) -> Edges:
     """Return the edges within strongly connected components. Most histories have none."""
+    if not len(edges.tail):
+        return edges
     label = components(edges)
     return edges.take(label[edges.tail] == label[edges.head])
 

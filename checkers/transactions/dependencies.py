@@ -29,7 +29,7 @@ def dependencies(
     in_order_of_time: bool = False,
     has_time: bool = True,
 ) -> Edges:
-    """Return all edges of the dependency graph.
+    """Return the edges of the dependency graph, as `Collected.with_orders` does.
 
     proof: the index of an element in `Versions`, or `unseen` of an append.
 
@@ -38,25 +38,39 @@ def dependencies(
     has_time: whether the history has real-time order.
     """
     edges = Collected(len(found.history))
+    last = _add_seen(found, order, state, edges)
+    _add_unseen(found, order, edges, last, in_order_of_time=in_order_of_time)
+    return edges.with_orders(found, has_time=has_time)
+
+
+def _add_seen(found: Accesses, order: Versions, state: States, edges: Collected) -> Integers:
+    """Add the edges of the versions that reads show; return the reads of a key's last version."""
     reads = found.reads
     writer = np.where(order.is_sure, _txn_of(found, order.writer), NONE)
+    _add_replacements(order, writer, edges)
+
+    parts = [part for part, _ in found.in_parts()]
+    for part in parts:
+        saw = part.start + np.flatnonzero(state.before[part] > 0)
+        at = order.start[reads.key[saw]] + state.before[saw] - 1
+        edges.add(WR, writer[at], reads.txn[saw], at)
+
+    last = []
+    for part in parts:
+        first = part.start + np.flatnonzero(state.is_sound[part] & state.is_first[part])
+        at = order.start[reads.key[first]] + state.before[first]
+        replaced = at < order.start[reads.key[first] + 1]
+        edges.add(RW, reads.txn[first[replaced]], writer[at[replaced]], at[replaced])
+        last.append(first[~replaced])
+    return np.concatenate(last)
+
+
+def _add_replacements(order: Versions, writer: Integers, edges: Collected) -> None:
+    """Add the edges between the writers of consecutive versions. writer: of each version."""
     known = np.flatnonzero(writer >= 0)
-    key = order.key[known]
-    follows = key[1:] == key[:-1]
-    edges.add(WW, writer[known[:-1][follows]], writer[known[1:][follows]], known[1:][follows])
-
-    at = order.start[reads.key] + state.before
-    saw = np.flatnonzero(state.before > 0)
-    edges.add(WR, writer[at[saw] - 1], reads.txn[saw], at[saw] - 1)
-
-    first = np.flatnonzero(state.is_sound & state.is_first)
-    replaced = at[first] < order.start[reads.key[first] + 1]
-    missed = first[replaced]
-    edges.add(RW, reads.txn[missed], writer[at[missed]], at[missed])
-
-    _add_unseen(found, order, edges, first[~replaced], in_order_of_time=in_order_of_time)
-    edges.add_orders(found, has_time=has_time)
-    return edges.joined()
+    follows = np.diff(order.key[known]) == 0
+    later = known[1:][follows]
+    edges.add(WW, writer[known[:-1][follows]], writer[later], later)
 
 
 def unseen(entry: N) -> N:

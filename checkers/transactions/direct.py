@@ -9,7 +9,7 @@ misses another (Bailis et al., "Scalable atomic visibility with RAMP transaction
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain
+from itertools import chain, islice
 
 import numpy as np
 
@@ -27,7 +27,7 @@ from splitbrain.core.verdict import Anomaly
 LIMIT = 100
 """Limit on the anomalies of one name."""
 
-PAIRS_AT_ONCE = 1 << 17
+PAIRS_AT_ONCE = 1 << 15
 
 
 def direct_anomalies(found: Accesses, order: Versions, state: States) -> Iterator[Anomaly]:
@@ -62,7 +62,7 @@ class _Search:
         self.by_key = np.argsort(code, kind="stable")
         self.code = code[self.by_key]
         self.is_last = np.ones(len(code), np.bool_)
-        self.is_last[:-1] = np.diff(self.code) != 0
+        self.is_last[:-1] = self.code[1:] != self.code[:-1]
 
     def incompatible(self) -> Iterator[Anomaly]:
         """Yield pairs of reads neither of which is a prefix of the other."""
@@ -177,39 +177,54 @@ class _Search:
 
     def fractured(self) -> Iterator[Anomaly]:
         """Yield transactions that see one append of another and miss its append to a second key."""
+        return islice(self._fractured(), LIMIT)
+
+    def _fractured(self) -> Iterator[Anomaly]:
         reads, appends, order = self.found.reads, self.found.appends, self.order
-        some, position, source = self._sources(self.first[self.state.before[self.first] > 0])
-        writer = appends.txn[source]
-        table, last = self.code[self.is_last], self.by_key[self.is_last]
-        by_txn = self.first[np.argsort(reads.txn[self.first], kind="stable")]
-        low = np.searchsorted(reads.txn[by_txn], reads.txn[some])
-        count = np.searchsorted(reads.txn[by_txn], reads.txn[some], side="right") - low
-        ends, begin, found = np.cumsum(count), 0, 0
-        while begin < len(some) and found < LIMIT:
-            done = int(ends[begin]) - int(count[begin])
-            end = int(np.searchsorted(ends, done + PAIRS_AT_ONCE)) + 1
-            part = slice(begin, end)
-            begin = end
-            pair = np.repeat(np.arange(len(some))[part], count[part])
-            other = by_txn[indexes_of(low[part], count[part])]
-            is_other = reads.key[other] != reads.key[some[pair]]
-            is_other &= writer[pair] != reads.txn[other]
-            pair, other = pair[is_other], other[is_other]
-            wanted = writer[pair] * self.found.keys + reads.key[other]
-            slot = index_in(table, wanted)
-            shown_at = order.position[last[slot]]
-            end_of_read = order.start[reads.key[other]] + self.state.before[other]
-            missed = (slot >= 0) & ((shown_at < 0) | (shown_at >= end_of_read))
-            for at in np.flatnonzero(missed)[: LIMIT - found].tolist():
-                found += 1
+        # By transaction, a bit for each key that it appended to: most pairs then need no search.
+        bits = np.zeros(len(self.found.history), np.int64)
+        starts = np.flatnonzero(np.diff(appends.txn, prepend=-1))
+        bits[appends.txn[starts]] = np.bitwise_or.reduceat(_bit(appends.key), starts)
+        for one, position, writer, other in self._pairs_of_reads():
+            key = reads.key[other]
+            is_other = (key != reads.key[one]) & (writer != reads.txn[other])
+            pair = np.flatnonzero(is_other & (bits[writer] & _bit(key) != 0))
+            wanted = writer[pair] * self.found.keys + key[pair]
+            slot = np.searchsorted(self.code, wanted, side="right") - 1  # its last append there
+            last = self.by_key[slot]
+            shown_at = order.position[last]
+            end_of_read = order.start[key[pair]] + self.state.before[other[pair]]
+            missed = (self.code[slot] == wanted) & ((shown_at < 0) | (shown_at >= end_of_read))
+            for at, entry in zip(pair[missed].tolist(), last[missed].tolist(), strict=True):
                 yield self._anomaly(
                     "fractured-read",
                     "{1} saw {element} of {0} in key {key}, but not its {missed} in key {second}",
-                    (writer[pair[at]], reads.txn[other[at]]),
-                    position[pair[at]],
-                    missed=self.found.append(int(last[slot[at]]))[2],
+                    (writer[at], reads.txn[other[at]]),
+                    position[at],
+                    missed=self.found.append(entry)[2],
                     second=self.found.read(int(other[at]))[1],
                 )
+
+    def _pairs_of_reads(self) -> Iterator[tuple[Integers, Integers, Integers, Integers]]:
+        """Yield pairs of first reads by one transaction, some at a time.
+
+        The columns: a read, the index and the writer of its last element, and the other read.
+        """
+        txn = self.found.reads.txn
+        for part, _ in self.found.in_parts():
+            first = self.first[slice(*np.searchsorted(self.first, (part.start, part.stop)))]
+            some, position, source = self._sources(first[self.state.before[first] > 0])
+            writer = self.found.appends.txn[source]
+            low = np.searchsorted(txn[first], txn[some])
+            count = np.searchsorted(txn[first], txn[some], side="right") - low
+            ends, begin = np.cumsum(count), 0
+            while begin < len(some):
+                done = int(ends[begin]) - int(count[begin])
+                end = min(int(np.searchsorted(ends, done + PAIRS_AT_ONCE)) + 1, len(some))
+                pair = np.repeat(np.arange(begin, end), count[begin:end])
+                other = first[indexes_of(low[begin:end], count[begin:end])]
+                yield some[pair], position[pair], writer[pair], other
+                begin = end
 
     def _sources(self, read: Integers) -> tuple[Integers, Integers, Integers]:
         """Return reads whose last element has a known append, the element's index and the append's.
@@ -231,6 +246,11 @@ class _Search:
         if at is not None:
             values["key"], values["element"] = _element(self.found, self.order, int(at))
         return described(self.found.history, name, text, txns, **values)
+
+
+def _bit(key: Integers) -> Integers:
+    """Return one of 64 bits for each key."""
+    return 1 << (key & 63)
 
 
 def _longest_read(order: Versions, at: int) -> tuple[int, int]:

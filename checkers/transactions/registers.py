@@ -284,7 +284,7 @@ class Registers:
         return edges
 
     def in_likely_order(self, *, has_time: bool) -> Edges:
-        """Return all edges for a likely order of the writes, which is a guess.
+        """Return the edges for a likely order of the writes, which is a guess.
 
         A write and its reads took effect between the first completion and the last invocation among
         them, or, where all overlapped, between these two in reverse (Gibbons and Korach, 1997).
@@ -316,8 +316,7 @@ class Registers:
         read, following = read[inside], following[inside]
         is_next = key[following] == reads.key[read]
         edges.add(RW, reads.txn[read[is_next]], txn[following[is_next]], read[is_next])
-        edges.add_orders(self.found, has_time=has_time)
-        return edges.joined()
+        return edges.with_orders(self.found, has_time=has_time)
 
     def _other_reads(self) -> Pairs:
         """Return pairs of reads of one transaction, the second of which saw another one."""

@@ -57,8 +57,9 @@ class RwRegister(LevelChecker):
         registers = Registers(found, seen)
         has_time = evidence.facts.get(levels.REALTIME_FACT, True) is not False
         anomalies = list(registers.direct())
-        if not (anomalies or reasons or len(seen.unclear)) and self._is_proved(registers):
-            return self._valid_alone(history, has_time=has_time)
+        is_ruled_out = any(item.name in self.known_levels[self.consistency] for item in anomalies)
+        if not (is_ruled_out or reasons or len(seen.unclear)) and self._is_proved(registers):
+            return self._valid_alone(history, anomalies, has_time=has_time)
         guess = cycles(registers.in_likely_order(has_time=has_time))
         undecided: Sequence[str] = ()
         if guess or len(seen.internal) or len(seen.unclear):
@@ -81,12 +82,17 @@ class RwRegister(LevelChecker):
         seen = SEEN.get(self.consistency)
         return seen is not None and not cycles(registers.edges(seen(registers)))
 
-    def _valid_alone(self, history: History, *, has_time: bool) -> Verdict:
-        """Return the verdict if the checked level holds and others were not examined."""
+    def _valid_alone(
+        self, history: History, allowed: Sequence[Anomaly], *, has_time: bool
+    ) -> Verdict:
+        """Return the verdict if the checked level holds and others were not examined.
+
+        allowed: anomalies that single reads show, and that only stronger levels forbid.
+        """
         table = self.known_levels
         others = [name for name in table if not table[name] <= table[self.consistency]]
-        verdict = self.verdict(history, (), others, has_time=has_time, reasons=())
-        return replace(verdict, reasons=())
+        verdict = self.verdict(history, allowed, others, has_time=has_time, reasons=())
+        return verdict if allowed else replace(verdict, reasons=())
 
 
 def _cycles(registers: Registers, *, has_time: bool) -> Iterator[Anomaly]:
@@ -182,8 +188,7 @@ class _Updates:
         entry = self._registers.entries(writer, self._codes[version] // self._size)
         reads = (self._reader, self._version)
         edges.add_replaced(reads, (writer, version), unseen(entry), len(self._codes))
-        edges.add_orders(self._registers.found, has_time=has_time)
-        return edges.joined()
+        return edges.with_orders(self._registers.found, has_time=has_time)
 
     def reason(self, step: Step, first: str, second: str) -> str:
         found = self._registers.found

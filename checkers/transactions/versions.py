@@ -14,8 +14,8 @@ import numpy as np
 from splitbrain.checkers.transactions.accesses import Accesses, Appends, Reads
 from splitbrain.core.columns import Booleans, Integers, indexes_of, offsets_of, order_by
 
-BLOCK = 1 << 18
-"""Number of elements of reads that are compared at a time."""
+BLOCK = 1 << 16
+"""Number of elements that are compared at a time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,11 +105,14 @@ def _longest(found: Accesses) -> tuple[Integers, Integers, Integers]:
 def numbered(key: Integers, element: Integers) -> tuple[Integers, int]:
     """Number pairs of key and element, equal pairs alike; also return the count of numbers."""
     order = order_by((element, key))
-    differs = np.ones(len(order), np.bool_)
-    differs[1:] = (np.diff(key[order]) != 0) | (np.diff(element[order]) != 0)
-    codes = np.empty(len(order), np.int64)
-    codes[order] = np.cumsum(differs) - 1
-    return codes, int(differs.sum())
+    codes, count = np.empty(len(order), np.int64), min(len(order), 1)
+    codes[order[:1]] = 0
+    for first in range(1, len(order), BLOCK):
+        rows = order[first - 1 : first + BLOCK]
+        differs = (np.diff(key[rows]) != 0) | (np.diff(element[rows]) != 0)
+        codes[rows[1:]] = np.cumsum(differs) + (count - 1)
+        count += int(np.count_nonzero(differs))
+    return codes, count
 
 
 def looked_up(codes: Integers, count: int) -> tuple[Integers, Integers]:
@@ -155,21 +158,13 @@ class States:
 
 def states(found: Accesses, order: Versions) -> States:
     """Subtract from each read what its own transaction had appended before it."""
-    reads, appends = found.reads, found.appends
-    entries, first, count, by = _own_appends(reads, appends)
-    before = reads.length - count
-    wrong = before < 0
-    # The list must end with the transaction's own appends, in their order.
-    rows = np.flatnonzero(count > 0)
-    counts = count[rows]
-    entry = indexes_of(first[rows], counts)
-    wanted = indexes_of(order.start[reads.key[rows]] + before[rows], counts)
-    wrong[np.repeat(rows, counts)[order.position[entries[entry]] != wanted]] = True
-    # A second read must show the same state as the first.
-    same = (np.diff(reads.txn[by]) == 0) & (np.diff(reads.key[by]) == 0)
-    is_first = np.ones(len(by), np.bool_)
-    is_first[by[1:][same]] = False
-    wrong[by[1:][same & (np.diff(before[by]) != 0)]] = True
+    reads = found.reads
+    before = np.empty(len(reads.txn), np.int64)
+    wrong, is_first = np.empty((2, len(reads.txn)), np.bool_)
+    for part, appended in found.in_parts():
+        before[part], wrong[part], is_first[part] = _without_own(
+            reads.take(part), found.appends.take(appended), order.position[appended], order.start
+        )
     is_sure = np.ones(found.keys, np.bool_)
     is_sure[reads.key[order.conflicting]] = False
     is_sure = is_sure[reads.key]
@@ -179,6 +174,31 @@ def states(found: Accesses, order: Versions) -> States:
         internal=np.flatnonzero(wrong & is_sure),
         is_sound=is_sure & ~wrong,
     )
+
+
+def _without_own(
+    reads: Reads, appends: Appends, position: Integers, start: Integers
+) -> tuple[Integers, Booleans, Booleans]:
+    """Return the length of each read without its transaction's appends, and two masks.
+
+    They mark the reads that contradict their transaction, and its first read of each key.
+    position, start: as in `Versions`.
+    """
+    entries, first, count, by = _own_appends(reads, appends)
+    before = reads.length - count
+    wrong = before < 0
+    # The list must end with the transaction's own appends, in their order.
+    rows = np.flatnonzero(count > 0)
+    counts = count[rows]
+    entry = indexes_of(first[rows], counts)
+    wanted = indexes_of(start[reads.key[rows]] + before[rows], counts)
+    wrong[np.repeat(rows, counts)[position[entries[entry]] != wanted]] = True
+    # A second read must show the same state as the first.
+    same = (np.diff(reads.txn[by]) == 0) & (np.diff(reads.key[by]) == 0)
+    is_first = np.ones(len(by), np.bool_)
+    is_first[by[1:][same]] = False
+    wrong[by[1:][same & (np.diff(before[by]) != 0)]] = True
+    return before, wrong, is_first
 
 
 def _own_appends(reads: Reads, appends: Appends) -> tuple[Integers, Integers, Integers, Integers]:
@@ -193,7 +213,6 @@ def _own_appends(reads: Reads, appends: Appends) -> tuple[Integers, Integers, In
     txn, key = txn[by], key[by]
     starts = np.ones(len(by), np.bool_)
     starts[1:] = (txn[1:] != txn[:-1]) | (key[1:] != key[:-1])
-    del txn, key  # with millions of operations, these and the next columns set the peak of memory
     is_append = by < size
     passed = np.cumsum(is_append)
     at_start = np.maximum.accumulate(np.where(starts, passed - is_append, 0))

@@ -18,6 +18,7 @@ from brute_force import as_registers, random_history, register_levels_that_hold
 from histories import changed, disguised, merged, one_by_one, together, txn
 
 from splitbrain.checkers.transactions.levels import OF_READS, REGISTERS
+from splitbrain.checkers.transactions.registers import Registers
 from splitbrain.checkers.transactions.rw_register import RwRegister
 from splitbrain.checkers.transactions.search import ORDERS
 from splitbrain.core.evidence import from_history
@@ -135,6 +136,15 @@ def test_a_level_of_reads_is_decided_alone(level):
     assert not verdict.reasons
     assert verdict.stats["still_holds"] == [level]
     assert "serializable" in verdict.stats["undecided"]
+
+
+def test_read_committed_is_decided_alone_despite_unrepeatable_reads(monkeypatch):
+    monkeypatch.setattr(Registers, "seen_causally", None)
+    history = together(txn(("w", "x", 1)), txn(("r", "x", None), ("r", "x", 1)))
+    verdict = judge(history, "read-committed")
+    assert verdict.valid
+    assert verdict.stats["still_holds"] == ["read-committed"]
+    assert verdict.stats["ruled_out"] == [*REGISTERS][1:]
 
 
 def test_inferred_order_does_not_rule_out_read_committed():
