@@ -9,6 +9,7 @@ from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checkers.registers.models import model_named
 from splitbrain.checkers.registers.porcupine.process import Request, ask
 from splitbrain.core.evidence import Evidence, from_history
+from splitbrain.core.history import History
 
 PORCUPINE_LIMIT_S = 20.0
 PORCUPINE_MEMORY_MB = 4096
@@ -22,18 +23,20 @@ def _make_cas(case: Case) -> Evidence:
     return from_history(register_history(case, cas_share=0.3), initial=None)
 
 
+def porcupine_request(history: History, limit_s: float, memory_mb: int) -> Request:
+    """Return the request that makes Porcupine judge a history of registers."""
+    encoder = Encoder(model_named("cas-register", history))
+    return Request(
+        time_limit_ms=int(limit_s * 1000),
+        memory_limit_bytes=memory_mb * 1024 * 1024,
+        partitions=[encoder.encode(key, part, None).partition for key, part in history.by_key()],
+    )
+
+
 def _porcupine(evidence: Evidence) -> tuple[float, str]:
     """Return the time of the search alone, and its answer."""
     assert evidence.history is not None
-    encoder = Encoder(model_named("cas-register", evidence.history))
-    found = [encoder.encode(key, part, None) for key, part in evidence.history.by_key()]
-    request = Request(
-        time_limit_ms=int(PORCUPINE_LIMIT_S * 1000),
-        memory_limit_bytes=PORCUPINE_MEMORY_MB * 1024 * 1024,
-        partitions=[item.partition for item in found],
-        explain=False,
-    )
-    answers = ask(request)
+    answers = ask(porcupine_request(evidence.history, PORCUPINE_LIMIT_S, PORCUPINE_MEMORY_MB))
     kinds = {answer.answer for answer in answers.partitions}
     worst = next(kind for kind in ("illegal", "unknown", "ok") if kind in kinds)
     reasons = sorted({answer.reason for answer in answers.partitions if answer.reason})

@@ -1,0 +1,152 @@
+"""Writes valid histories to files, the same ones each time."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime, timedelta
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+PROCESSES, KEYS, LIST_LENGTH, TRANSACTION_LENGTH = 10, 10, 32, 4
+SESSIONS, REGISTERS = 50, 10_000
+"""Of transactions over registers, as in the measurements of AWDIT."""
+
+Fields = dict[str, Any]
+Steps = Iterator[Fields]
+"""Yields the fields of an invocation, then takes effect and yields those of the completion."""
+
+
+def registers(path: Path, size: int) -> None:
+    """Write reads and writes, half and half, in JSON lines."""
+    rng, values, written = random.Random(2), dict[int, int](), [0] * KEYS
+
+    def operation(_process: int) -> Steps:
+        key = rng.randrange(KEYS)
+        if rng.random() < 0.5:
+            written[key] += 1
+            fields = {"f": "write", "key": key, "value": written[key]}
+            yield fields
+            values[key] = fields["value"]
+            yield fields
+        else:
+            yield {"f": "read", "key": key, "value": None}
+            yield {"f": "read", "key": key, "value": values.get(key)}
+
+    _write_events(path, size, operation)
+
+
+def register_table(path: Path, size: int) -> None:
+    """Write the same as CSV, with an operation in each row, and dates as times."""
+    registers(path, size)
+    rows, begun = ["client,operation,key,value,start,end"], dict[int, str]()
+    for event in map(msgspec.json.decode, path.read_bytes().splitlines()):
+        moment = datetime(2026, 1, 1, tzinfo=UTC) + timedelta(microseconds=event["time"] // 1000)
+        if event["type"] == "invoke":
+            begun[event["process"]] = moment.isoformat()
+        else:
+            cells = [event[name] for name in ("process", "f", "key", "value")]
+            cells += [begun[event["process"]], moment.isoformat()]
+            rows.append(",".join("" if cell is None else str(cell) for cell in cells))
+    path.write_text("\n".join(rows), encoding="ascii")
+
+
+def appends(path: Path, size: int) -> None:
+    """Write transactions that append to lists and read them, in JSON lines."""
+    rng, lists = random.Random(2), dict[int, list[int]]()
+    keys, appended = list(range(KEYS)), [0] * KEYS
+
+    def operation(_process: int) -> Steps:
+        parts: list[list[Any]] = []
+        for _ in range(TRANSACTION_LENGTH):
+            slot, changes = rng.randrange(KEYS), rng.random() < 0.5
+            appended[slot] += changes
+            parts.append(
+                ["append", keys[slot], appended[slot]] if changes else ["r", keys[slot], None]
+            )
+            if appended[slot] == LIST_LENGTH:
+                keys[slot], appended[slot] = max(keys) + 1, 0
+        yield {"f": "txn", "value": parts}
+        for part in parts:
+            f, key, element = part
+            if f == "append":
+                lists[key] = [*lists.get(key, ()), element]
+            else:
+                part[2] = lists.get(key)
+        yield {"f": "txn", "value": parts}
+
+    _write_events(path, size, operation)
+
+
+def log(path: Path, size: int) -> None:
+    """Write sends and polls, half and half, in JSON lines. Each process polls every entry."""
+    rng, values, numbers = random.Random(2), count(), count()
+    entries, polled = list[tuple[int, int]](), [0] * PROCESSES
+
+    def operation(process: int) -> Steps:
+        if next(numbers) < size - 10 * PROCESSES and rng.random() < 0.5:  # the last ones poll
+            value = next(values)
+            yield {"f": "send", "value": value}
+            entries.append((len(entries), value))
+            yield {"f": "send", "value": len(entries) - 1}
+        else:
+            yield {"f": "poll", "value": None}
+            first, polled[process] = polled[process], len(entries)
+            yield {"f": "poll", "value": entries[first:]}
+
+    _write_events(path, size, operation)
+
+
+def _write_events(path: Path, size: int, operation: Callable[[int], Steps]) -> None:
+    """Write overlapping operations, each of which takes effect when it completes."""
+    rng, running, begun = random.Random(1), dict[int, Steps](), 0
+    with path.open("wb") as file:
+        for number in count():
+            process = rng.randrange(PROCESSES)
+            if process in running:
+                kind, fields = "ok", next(running.pop(process))
+            elif begun < size:
+                begun, running[process] = begun + 1, operation(process)
+                kind, fields = "invoke", next(running[process])
+            elif running:
+                continue
+            else:
+                return
+            event = {"process": process, "type": kind, "time": number * 1000, **fields}
+            file.write(msgspec.json.encode(event) + b"\n")
+
+
+def plume(path: Path, size: int) -> None:
+    """Write transactions over registers in Plume's text."""
+    with path.open("w", encoding="ascii") as file:
+        for session, transactions in enumerate(_sessions(size)):
+            for number, parts in transactions.items():
+                file.writelines(
+                    f"{f}({key},{value},{session},{number})\n" for f, key, value in parts
+                )
+
+
+def awdit(path: Path, size: int) -> None:
+    """Write the same in AWDIT's text, after a transaction that writes the initial values."""
+    initial = {-1: [("w", key, 0) for key in range(REGISTERS)]}
+    sessions = (
+        "---\n".join("".join(f"{f} {k} {v}\n" for f, k, v in parts) for parts in own.values())
+        for own in (initial, *_sessions(size))
+    )
+    path.write_text("===\n".join(sessions), encoding="ascii")
+
+
+def _sessions(size: int) -> list[dict[int, list[tuple[str, int, int]]]]:
+    """Return the transactions of each session by their number, which is their serial order."""
+    rng, values = random.Random(1), [0] * REGISTERS
+    sessions: list[dict[int, list[tuple[str, int, int]]]] = [{} for _ in range(SESSIONS)]
+    for number in range(size):
+        parts = rng.choice(sessions)[number] = []
+        for _ in range(TRANSACTION_LENGTH):
+            key, writes = rng.randrange(REGISTERS), rng.random() < 0.5
+            values[key] += writes
+            parts.append(("w" if writes else "r", key, values[key]))
+    return sessions
