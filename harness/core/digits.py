@@ -12,7 +12,7 @@ from splitbrain.core.columns import Booleans, Integers
 
 Letters = NDArray[np.uint8]
 
-PART_BYTES = 1 << 17
+PART_BYTES = 1 << 18
 """The best size of a text: temporary arrays then fit into the processor's cache."""
 
 _MOST_DIGITS = 19
@@ -55,8 +55,11 @@ def numbers_at(
 def _combined(fours: NDArray[np.uint16], last: Integers, length: Integers) -> Integers:
     """Return numbers from their groups of four digits; those of over 63 bits become negative."""
     items = fours.take(last).astype(np.int64)
-    is_longer = length > 4
-    if is_longer.any():
-        rows = slice(None) if is_longer.all() else np.flatnonzero(is_longer)
-        items[rows] += _combined(fours, last[rows] - 4, length[rows] - 4) * 10_000
+    longer = np.flatnonzero(length > 4)
+    last, length = last.take(longer), length.take(longer)
+    higher = np.zeros(len(longer), np.int64)
+    for digits in range(4, int(length.max(initial=0)), 4):
+        group = fours.take(last - digits, mode="clip") * (length > digits)
+        higher += group.astype(np.int64) * 10**digits
+    items[longer] += higher
     return items

@@ -7,6 +7,7 @@ which they appear show the meaning of the integers in all such lines.
 
 from __future__ import annotations
 
+import io
 import itertools
 from collections import defaultdict
 from collections.abc import Callable, Sequence
@@ -236,15 +237,15 @@ def integers_in(text: bytes, between: bytes) -> TextIntegers | None:
             return None
         items.append(part[0])
         starts.append(part[1] + before)
-        rests = part[2].split(b"\n")
-        lines.append(np.fromiter(map(index.__getitem__, rests), np.int64, len(rests) - 1))
+        rests = io.BytesIO(part[2])  # it finds line breaks much faster than `split`
+        lines.append(np.fromiter(map(index.__getitem__, rests), np.int64))
         begin, before = end, before + len(part[0])
     starts.append(np.array([before]))
     return TextIntegers(
         items=np.concatenate(items),
         starts=np.concatenate(starts),
         lines=np.concatenate(lines),
-        rests=list(index),
+        rests=[line[:-1] for line in index],
     )
 
 

@@ -57,8 +57,7 @@ def blocks(path: Path) -> Iterator[tuple[int, bytes]]:
     number = 1
     try:
         with require_file(path, FILE_LIMIT_BYTES).open("rb") as file:
-            while block := file.read(_BLOCK_BYTES):
-                block += _rest_of_line(file, path)
+            while block := _next_block(file, path):
                 if number == 1:
                     block = block.removeprefix(codecs.BOM_UTF8)
                 yield number, block
@@ -68,12 +67,16 @@ def blocks(path: Path) -> Iterator[tuple[int, bytes]]:
         raise UsageError(message) from error
 
 
-def _rest_of_line(file: IO[bytes], path: Path) -> bytes:
+def _next_block(file: IO[bytes], path: Path) -> bytes:
+    """Read a block up to the end of a line; that is found first, so that nothing is copied."""
+    begin = file.tell()
+    file.seek(begin + _BLOCK_BYTES)
     rest = file.readline(LINE_LIMIT_BYTES - _BLOCK_BYTES)
     if len(rest) == LINE_LIMIT_BYTES - _BLOCK_BYTES and not rest.endswith(b"\n"):
         message = f"a line of more than {LINE_LIMIT_BYTES // 1024**2} MB"
         raise MalformedHistoryError(message, path=path)
-    return rest
+    file.seek(begin)
+    return file.read(_BLOCK_BYTES + len(rest))
 
 
 def text_of(raw: bytes, path: Path, number: int) -> str:
