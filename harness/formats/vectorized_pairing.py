@@ -214,12 +214,13 @@ class _Quick:
         items, present = argument.items, argument.present & ~self._is("read")
         settles = settles & last.present & ~(present & (items == last.items))
         chosen = settles & ~present
-        argument = IntegerColumn(
-            np.where(chosen, last.items, np.where(present, items, 0)), present | chosen
-        )
         returns = returns & last.present
-        result = IntegerColumn(np.where(returns, last.items, 0), returns)
-        return argument, result, int((settles & present).sum())
+        # In place, since both columns are copies already.
+        np.multiply(items, present, out=items)
+        items[chosen] = last.items[chosen]
+        np.multiply(last.items, returns, out=last.items)
+        changed = int((settles & present).sum())
+        return IntegerColumn(items, present | chosen), IntegerColumn(last.items, returns), changed
 
     def _objects(
         self, settles: Booleans, returns: Booleans
@@ -277,7 +278,7 @@ class _Quick:
 
     def _sessions(self, own: Integers) -> Integers:
         given = _where(self._events.session, self._begun)
-        return np.where(given.present, given.items, own)
+        return own if given.is_blank else np.where(given.present, given.items, own)
 
     def _nodes(self) -> CodedColumn:
         column = self._events.node
@@ -297,9 +298,8 @@ class _Quick:
 
 def _following(process: Integers) -> Integers:
     """Return for each event the next one of its process, -1 for none."""
-    least = int(process.min())
-    if int(process.max()) - least < 1 << 16:  # NumPy sorts these by radix
-        process = (process - least).astype(np.uint16)
+    if int(process.max()) - int(process.min()) < 1 << 16:
+        process = process.astype(np.uint16)  # they still differ, and NumPy sorts these by radix
         order = np.argsort(process, kind="stable")
     else:
         order = order_by((process,))
@@ -365,8 +365,9 @@ def _where(column: IntegerColumn, rows: Integers) -> IntegerColumn:
     """Return the items of these rows; missing if the row is -1."""
     if column.is_blank:
         return blank(len(rows))
-    present = column.present[rows] & (rows >= 0)
-    return IntegerColumn(np.where(present, column.items[rows], 0), present)
+    items, present = column.items[rows], column.present[rows] & (rows >= 0)
+    items *= present
+    return IntegerColumn(items, present)
 
 
 def _settle(argument: Objects, last: Objects, rows: Integers) -> int:
