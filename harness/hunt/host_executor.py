@@ -94,7 +94,8 @@ class HostExecutor(Executor):
             experiment = self._hosts.placed(ready.experiment)
             is_drawn = plan.schedule is None and plan.resolved is None
             if is_drawn:
-                schedule = spaced(experiment.schedule, plan.time_limit_s)
+                needed = experiment.nemeses.keys() - experiment.optional
+                schedule = spaced(experiment.schedule, plan.time_limit_s, needed)
                 experiment = replace(experiment, schedule=schedule)
             placed = replace(ready, experiment=experiment)
             run = create_run(store, plan)

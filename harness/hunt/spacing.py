@@ -6,6 +6,8 @@ a fault every 100 ms would be missed for the most part.
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from msgspec import structs
 
 from splitbrain.core.fault import At, Fault, Schedule, reference_of
@@ -16,10 +18,11 @@ GAP_S = 1.0
 """Least time from one fault to the next."""
 
 
-def spaced(schedule: Schedule, time_limit_s: float) -> Schedule:
+def spaced(schedule: Schedule, time_limit_s: float, needed: Collection[str] = ()) -> Schedule:
     """Return the schedule with only as many faults as real nodes can inject in time.
 
     Faults whose targets depend on a fault that is left out depend on the one before it instead.
+    needed: kinds without which the run would be unknown; the first fault of each is kept.
     """
     most = max(1, int(time_limit_s / GAP_S))
     kept: dict[str, Fault] = {}
@@ -29,7 +32,8 @@ def spaced(schedule: Schedule, time_limit_s: float) -> Schedule:
         start = fault.start
         is_late = isinstance(start, At) and start.s < last_s + GAP_S
         follows_none = awaited_by(start) not in {None, *kept}
-        if len(kept) == most or is_late or follows_none:
+        is_needed = fault.kind in needed and all(one.kind != fault.kind for one in kept.values())
+        if follows_none or (not is_needed and (len(kept) >= most or is_late)):
             stands_for[fault.id] = next(reversed(kept), "")
             continue
         if isinstance(start, At):

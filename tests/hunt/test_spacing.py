@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from splitbrain import catalog
-from splitbrain.core.fault import After, At, DrawContext, reference_of
+from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule, reference_of
 from splitbrain.core.run import DRAWINGS
 from splitbrain.hunt.spacing import GAP_S, spaced
 from splitbrain.nemeses.drawing import draw
@@ -33,3 +33,11 @@ def test_spaced_schedules_have_few_faults_that_refer_to_each_other(drawing):
             assert reference is None or reference.fault in ids
             assert not isinstance(fault.start, After) or fault.start.fault in ids
     assert kinds == {*KINDS}
+
+
+def test_one_fault_of_each_kind_that_was_asked_for_is_kept():
+    kinds = ("kill", "disk", "disk", "pause")
+    close = Schedule(
+        tuple(Fault(id=f"f{n}", kind=kind, start=At(1 + n / 10)) for n, kind in enumerate(kinds))
+    )
+    assert [fault.id for fault in spaced(close, 10.0, {"kill", "disk"})] == ["f0", "f1"]
