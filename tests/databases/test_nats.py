@@ -20,10 +20,26 @@ def report(monkeypatch, json_server):
     return content
 
 
-@pytest.mark.parametrize(("view", "daemons"), [({"disabled": True}, ("nats",)), ({}, ())])
+@pytest.mark.parametrize(
+    ("view", "daemons"),
+    [
+        ({"disabled": True}, ("nats",)),
+        ({"errors": [{"error": "node write error: input/output error"}]}, ("nats",)),
+        ({"errors": [{"error": "not current"}]}, ()),
+        ({}, ()),
+    ],
+)
 def test_a_server_that_disabled_jetstream_is_restarted(report, view, daemons):
     report.update(view)
     assert Nats().to_restart(ONE, "n1") == daemons
+
+
+def test_a_server_that_does_not_answer_is_restarted(monkeypatch):
+    def paused(*_):
+        raise TimeoutError
+
+    monkeypatch.setattr(system, "_ask", paused)
+    assert Nats().to_restart(ONE, "n1") == ("nats",)
 
 
 @pytest.mark.parametrize(("leader", "primaries"), [("n1", ("n1",)), ("n2", ()), (None, ())])

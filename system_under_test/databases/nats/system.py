@@ -143,10 +143,15 @@ class Nats(Database):
         """Return the server if it stays out of service after its disk failed.
 
         Earlier releases disable JetStream then; later ones stop the streams that had a write error.
+        A server that does not answer, for example because it is paused, may have done so too.
         """
         address = topology.addresses[node]
-        health = _ask(address, "/healthz?details=true")
-        return ("nats",) if "write error" in str(health) or _ask(address).get("disabled") else ()
+        try:
+            health = _ask(address, "/healthz?details=true")
+            is_out = "write error" in str(health) or _ask(address).get("disabled")
+        except OSError:
+            is_out = True
+        return ("nats",) if is_out else ()
 
     @staticmethod
     def _no_common_leader(topology: Topology, views: Mapping[str, Any]) -> str | None:
