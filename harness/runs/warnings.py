@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from splitbrain.checkers.every_run.faults import missed_faults
 from splitbrain.checkers.every_run.stats import client_errors, most_frequent_error
+from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.controller_pause import paused_load_s
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
@@ -30,3 +31,6 @@ def _warnings(evidence: Evidence) -> Iterator[str]:
     missed = missed_faults(fault_lives(evidence.faults))
     if missed is not None:
         yield missed
+    final = final_phase(evidence)
+    if final is not None and final[1].settled is False:
+        yield f"the system did not settle after healing: {final[1].reason or 'no reason given'}"

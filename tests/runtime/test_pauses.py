@@ -73,3 +73,9 @@ def test_a_gap_between_ticks_is_reported() -> None:
     with detecting_pauses(report, now_ns=lambda: next(times)):
         assert is_noticed.wait(60)
     assert found == [(S // 4, 60 * S)]
+
+
+def test_system_that_did_not_settle_is_a_warning():
+    final = Phase(name="final", time_ns=0, settled=False, reason="n3 lacks some messages")
+    (warning,) = warnings_of(Evidence(phases=((1, final),)))
+    assert warning == "the system did not settle after healing: n3 lacks some messages"
