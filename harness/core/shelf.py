@@ -15,6 +15,13 @@ from typing import IO, TypeVar
 T = TypeVar("T")
 
 _ALIGNMENT = 64
+_maps = weakref.WeakSet[mmap.mmap]()
+
+
+def drop_mapped_pages() -> None:
+    """Let the kernel drop what was read of all shelves, which would count as memory in use."""
+    for mapped in [*_maps]:
+        mapped.madvise(mmap.MADV_DONTNEED)
 
 
 class Shelf:
@@ -64,9 +71,9 @@ class Shelf:
         if self._file is None or not any(span.stop > span.start for span in spans):
             return item
         length = max(span.stop for span in spans if span.stop > span.start)
-        view = memoryview(
-            mmap.mmap(self._file.fileno(), length, access=mmap.ACCESS_READ, offset=begin)
-        )
+        mapped = mmap.mmap(self._file.fileno(), length, access=mmap.ACCESS_READ, offset=begin)
+        _maps.add(mapped)
+        view = memoryview(mapped)
         found: T = pickle.loads(rest, buffers=[view[span] for span in spans])
         return found
 

@@ -8,6 +8,7 @@ from splitbrain.checkers.shared.compose import judging
 from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
 from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.run import RunResult
+from splitbrain.core.shelf import drop_mapped_pages
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Status, Verdict, unknown, verdict_to_value, worst
 from splitbrain.runs.lost_evidence import affecting, limited, with_missing_evidence
@@ -38,6 +39,7 @@ def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, V
     decisions = judging(checkers, with_gaps(evidence))
     for checker, (name, decide) in zip(checkers, decisions, strict=True):
         lost = affecting(missing, checker)
+        drop_mapped_pages()
         try:
             raise_noted()
             with no_collection():
