@@ -7,6 +7,9 @@ The long run is made of the short one (see tiled_run.py), in a temporary directo
 does what `splitbrain run` does once it has the files of the nodes, and must come first. Each step
 runs in its own process. "allocated" is the peak of its anonymous memory, sampled every 20 ms;
 "resident" also counts mapped files, whose pages the kernel drops when memory is short.
+
+--one-trace judges the trace of one node only. The verdict is then unknown and much time is saved,
+but the memory is the same: what is kept of the log of Raft is shared by all nodes.
 """
 
 from __future__ import annotations
@@ -30,6 +33,8 @@ from splitbrain.store.run_directory import RunDirectory, load_run
 
 STEPS = ("judge", "show", "check")
 SAMPLE_S = 0.02
+LINES_SHOWN = 30
+"""Of the report, if it is not valid."""
 
 
 def judge(path: Path) -> int:
@@ -38,13 +43,18 @@ def judge(path: Path) -> int:
     run.write_evidence(stored.evidence)
     outcome = RunOutcome(evidence=stored.evidence, schedule=stored.schedule)
     result = keep(run, judged(prepare(stored.plan), run, outcome))
+    for name, verdict in result.verdicts.items():
+        if not verdict.valid:
+            print(name, verdict.status, *verdict.reasons[:1])
     return int(result.status != "valid" or not (path / "coverage.json").exists())
 
 
 def measure(step: str, path: Path) -> None:
     """Run a step and print its figures."""
     program = [__file__, "--judge"] if step == "judge" else ["-m", "splitbrain", step]
-    child = subprocess.Popen([sys.executable, *program, path], stdout=subprocess.DEVNULL)
+    output = path.with_name(f"{step}.txt")
+    with output.open("wb") as file:
+        child = subprocess.Popen([sys.executable, *program, path], stdout=file)
     status_file, allocated_kb = Path(f"/proc/{child.pid}/status"), 0
     while not (ended := os.wait4(child.pid, os.WNOHANG))[0]:
         if found := re.search(r"RssAnon:\s*(\d+)", status_file.read_text()):
@@ -52,6 +62,8 @@ def measure(step: str, path: Path) -> None:
         time.sleep(SAMPLE_S)
     _, status, usage = ended
     child.returncode = os.waitstatus_to_exitcode(status)
+    if child.returncode:
+        print(*output.read_text().splitlines()[:LINES_SHOWN], sep="\n")
     print(
         f"{step}: {'valid' if child.returncode == 0 else f'exit status {child.returncode}'}, "
         f"{usage.ru_utime + usage.ru_stime:.0f} s, {allocated_kb * 1024 / 1e6:.0f} MB allocated, "
@@ -66,6 +78,7 @@ def main() -> None:
     parser.add_argument("run", type=Path, help="a valid run of raft or store")
     parser.add_argument("--operations", type=int, default=5_400_000, help="at least so many")
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=STEPS)
+    parser.add_argument("--one-trace", action="store_true")
     parser.add_argument("--judge", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--tile", nargs=2, help=argparse.SUPPRESS)
     options = parser.parse_args()
@@ -82,6 +95,8 @@ def main() -> None:
         # In another process, since the peak of a child begins with the memory of its parent.
         subprocess.run([sys.executable, __file__, source, "--tile", path, str(tiles)], check=True)
         print(f"{tiles * length:,} operations, {disk_bytes(path) / 1e9:.2f} GB", flush=True)
+        for trace in sorted(path.glob("traces/*"))[1:] if options.one_trace else ():
+            trace.unlink()
         for step in options.steps:
             measure(step, path)
 
