@@ -34,7 +34,7 @@ from splitbrain.store.run_directory import RunDirectory, load_run
 STEPS = ("judge", "show", "check")
 SAMPLE_S = 0.02
 LINES_SHOWN = 30
-"""Of the report, if it is not valid."""
+"""Of the report, if the step fails."""
 
 
 def judge(path: Path) -> int:
@@ -65,7 +65,7 @@ def measure(step: str, path: Path) -> None:
     if child.returncode:
         print(*output.read_text().splitlines()[:LINES_SHOWN], sep="\n")
     print(
-        f"{step}: {'valid' if child.returncode == 0 else f'exit status {child.returncode}'}, "
+        f"{step}: exit status {child.returncode}, "
         f"{usage.ru_utime + usage.ru_stime:.0f} s, {allocated_kb * 1024 / 1e6:.0f} MB allocated, "
         f"{usage.ru_maxrss * 1024 / 1e6:.0f} MB resident",
         flush=True,
