@@ -236,7 +236,7 @@ limited = adding(
         type=duration(0.1, 1e6),
         metavar="S",
         help="Time limit for reading a file and for each checker.  [default: 60 for searches, "
-        "otherwise 600]",
+        "otherwise 600, or 600 for each GB of a stored run]",
     ),
     click.option(
         "--memory-limit",
