@@ -77,7 +77,7 @@ def plans_of(options: PlanOptions, workloads: Sequence[str] = ()) -> Sequence[Pl
     plans = [make_plan(replace(options, workload=name)) for name in names]
     if options.cluster == "embedded":
         plans = [_for_this_machine(plan, given) for plan in plans]
-    promised = []
+    promised: list[Plan] = []
     for plan in plans:
         try:
             prepare(plan)  # reports errors before anything is started
