@@ -86,13 +86,14 @@ class Disk(UniformFault[DiskParameters]):
         are put into this layer by `pause`, which does not end one that another fault has paused.
         """
         super().heal(testbed, injection)
+        had_errors = self.read_parameters(injection.resolved.fault).shape != "slow"
         if injection.layer not in self._revived:
             for node in injection.resolved.nodes:
                 running = testbed.daemons.running(node)
                 for daemon, runs in running.items():
                     if not runs:
                         testbed.daemons.pause(injection.layer, [node], daemon)
-                for daemon in _disabled(testbed, node):
+                for daemon in _disabled(testbed, node) if had_errors else ():
                     if running.get(daemon):
                         testbed.daemons.terminate(injection.layer, [node], daemon)
             testbed.daemons.heal(injection.layer)

@@ -73,6 +73,7 @@ ORDINARY = {
         "9:S 02 Jan 2026 10:11:12.131 * MASTER aborted replication with an error: LOADING",
     ),
     "mongodb": (
+        r'{"s":"F",  "msg":"Writing fatal message","attr":{"message":"\n"}}',
         '{"s":"W",  "c":"REPL",     "id":21120,   "msg":"Oplog fetcher returned error"}',
         '{"s":"I",  "c":"ROLLBACK", "id":6984700, "msg":"Operations reverted by rollback"}',
     ),

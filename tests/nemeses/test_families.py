@@ -561,17 +561,18 @@ def test_disks_fail_by_the_parameters_and_dead_daemons_are_restarted(params, tro
     assert not where.disks.layers
 
 
-def test_a_daemon_that_its_disk_fault_disabled_is_restarted():
+@pytest.mark.parametrize(("shape", "restarted"), [("full", [(["n1"], "raft")]), ("slow", [])])
+def test_a_daemon_that_its_disk_fault_disabled_is_restarted(shape, restarted):
     """NATS runs on, but JetStream stays disabled until a restart; n3 cannot be asked."""
     disabled = {"n1": ("raft",), "n2": ()}
     nemesis, where = Disk(), a_testbed(to_restart=disabled.__getitem__)
-    wanted = fault("disk", ["n1", "n2", "n3"], shape="full")
+    wanted = fault("disk", ["n1", "n2", "n3"], shape=shape, slow_ms=5)
     injection = nemesis.inject(where, through_json(nemesis.resolve(wanted, view())))
     ended, healed = [], where.daemons.heal
     where.daemons.terminate = lambda layer, nodes, daemon=None: ended.append((nodes, daemon))
     where.daemons.heal = lambda layer: (ended.append("started again"), healed(layer))
     nemesis.heal(where, injection)
-    assert ended == [(["n1"], "raft"), "started again"]
+    assert ended == [*restarted, "started again"]
 
 
 @pytest.mark.parametrize(

@@ -46,6 +46,8 @@ TRANSACTION_LIMIT_S = 10
 """How long a transaction whose client is gone may block others; by default a minute."""
 ALREADY_INITIALIZED = 23
 """The code of the error for a node that is already a member."""
+_END_OF_BACKTRACE = r'"Writing fatal message","attr":\{"message":"\x5cn"'
+"""An empty fatal message, which may come seconds after those that say what happened."""
 
 WITH_STALE_READS: Mapping[str, str | None] = {
     "register": "eventual",
@@ -80,7 +82,7 @@ class MongoDb(Database):
     releases = CondaPackage("mongodb")
     default_release = "8.3.7"
     facts: ClassVar = {"recovery_bound_s": 30.0, "queue": "fifo-queue"}
-    log_lines = LogLines(alarming=(r'"s":"F"',))
+    log_lines = LogLines(alarming=(r'"s":"F"',), ordinary=(_END_OF_BACKTRACE,))
     goals: ClassVar = {
         "primary stepped down": "Invalidating sessions for stepdown",
         "operations rolled back": "Operations reverted by rollback",
@@ -174,6 +176,10 @@ class MongoDb(Database):
             if not answer.get(role):
                 return f"{node} is not ready to be a {role.removeprefix('isWritable').lower()}"
         return None
+
+    def to_restart(self, topology: Topology, node: str) -> Sequence[str]:  # noqa: ARG002
+        """Return the server: it ends at a write error, but may need seconds to log a backtrace."""
+        return (self.name,)
 
     def _ask_all(self, topology: Topology, limit_s: float) -> Mapping[str, Document]:
         """Return what each node that answers says of its role."""
