@@ -44,6 +44,6 @@ def read_log(path: Path, node: str, daemon: str) -> Log:
             text = file.read(TEXT_LIMIT_BYTES).decode(errors="surrogateescape")
             return Log(node=node, daemon=daemon, text=text, truncated=is_cut)
         file.seek(-PIECE_BYTES, os.SEEK_END)
-        first, _, lines = file.read(PIECE_BYTES).partition(b"\n")
-    text = (lines or first).decode(errors="surrogateescape")
+        end = file.read(PIECE_BYTES)
+    text = (end.partition(b"\n")[2] or end).decode(errors="surrogateescape")
     return Log(node=node, daemon=daemon, text=text, truncated=True, whole=StoredText(path))
