@@ -63,6 +63,11 @@ class _Bare(Embedded):
     def _prepare(self, node: str) -> None:
         """Leave the host as it booted."""
 
+    def _prepare_folder(self, plan, host_key, client_key) -> None:
+        """Mount no directory for the data of the harness."""
+        super()._prepare_folder(plan, host_key, client_key)
+        (plan.folder / "stores" / "data").rmdir()
+
 
 def names(project: Path) -> tuple[str, ...]:
     """Return the reference of each nemesis that the pages show."""

@@ -119,6 +119,11 @@ class BareHosts(Embedded):
     def _prepare(self, node: str) -> None:
         """Install nothing on the host."""
 
+    def _prepare_folder(self, plan, host_key, client_key) -> None:
+        """Mount no directory for the data of the harness."""
+        super()._prepare_folder(plan, host_key, client_key)
+        (plan.folder / "stores" / "data").rmdir()
+
 
 class ForeignHosts:
     """Three hosts and a jump host, with their own key and known_hosts.

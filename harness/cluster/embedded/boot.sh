@@ -50,8 +50,10 @@ while read -r kind path store source; do
 done < "$state/tree"
 # Databases keep their data outside the overlays. Before Linux 6.6 an overlay in memory accepts
 # O_DIRECT for an open file and then fails to read it, which ends MySQL.
-mkdir -p "$stores/data" "$root/var/lib/splitbrain"
-mount --bind "$stores/data" "$root/var/lib/splitbrain"
+if [ -d "$stores/data" ]; then
+    mkdir -p "$root/var/lib/splitbrain"
+    mount --bind "$stores/data" "$root/var/lib/splitbrain"
+fi
 for path in $(cd "$state/kept" 2>/dev/null && find . -type d -links 2); do
     mkdir -p "$root/$path"
     mount --bind "$state/kept/$path" "$root/$path"

@@ -260,7 +260,8 @@ def prepare_folder(plan: HostPlan, *, host_key: KeyPair, client_key: KeyPair, ho
 def _prepare_root(plan: HostPlan) -> None:
     """Create the parts from which the boot script assembles the host's root file system."""
     stores = plan.folder / "stores"
-    stores.mkdir()
+    (stores / "data").mkdir(parents=True)
+    (stores / "data").chmod(0o755)
     branches = whole_root() if plan.as_root else root_of_trees()
     prepare_stores(branches, stores)
     if not plan.as_root:
