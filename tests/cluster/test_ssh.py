@@ -97,9 +97,9 @@ def test_timeout_does_not_affect_other_calls(host):
 def test_paused_node_times_out(host):
     """Its kernel answers but its sshd does not: the call times out, and the next one connects."""
     pause = "pkill -STOP -x sshd; sleep 3; pkill -CONT -x sshd"
-    host.run(["sh", "-c", f"setsid sh -c '{pause}' >/dev/null 2>&1 </dev/null & sleep 0"])
+    start = ["sh", "-c", f"setsid sh -c '{pause}' >/dev/null 2>&1 </dev/null & sleep 0"]
     with pytest.raises(RemoteError, match="timed out after"):
-        _call_for_ever(host)
+        _call_for_a_minute(host, first=start)
     deadline = time.monotonic() + 30
     while True:
         try:
@@ -296,8 +296,11 @@ def test_dead_host_fails_at_once(wait_until):
             cluster.down()
 
 
-def _call_for_ever(host):
-    while True:
+def _call_for_a_minute(host, first):
+    """The first call has the same time limit, since the pause may begin before it returns."""
+    deadline = time.monotonic() + 60
+    host.run(first, timeout_s=1.0)
+    while time.monotonic() < deadline:
         host.run(["true"], timeout_s=1.0)
 
 
