@@ -8,8 +8,8 @@
 - "error": the share `error` (from 0 to 1) of writes and syncs fails with EIO.
 
 A daemon may exit when its disk fails; healing restarts those that are down, unless another fault
-holds them. If a system reports that a daemon runs on but stays disabled until a restart, healing
-restarts it.
+holds them. One that exits only after the healing is restarted by its node. If a system reports that
+a daemon runs on but stays disabled until a restart, healing restarts it.
 """
 
 from __future__ import annotations

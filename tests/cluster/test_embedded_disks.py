@@ -157,6 +157,40 @@ def test_expired_lease_heals_disks(writing, do):
     writing.disks.heal("x")
 
 
+def test_daemon_that_exits_after_disk_errors_were_healed_is_restarted_once(writing, wait_until):
+    host = writing.host("n1")
+
+    def crash():
+        """Kill the daemon as a crash would; return the file of its keeper's process."""
+        keeper = json.loads(host.run(["cat", "/run/splitbrain/keeper-w.json"]).stdout)["pid"]
+        host.run(["pkill", "-KILL", "-P", str(keeper)])
+        return f"/proc/{keeper}/cmdline"
+
+    def assert_stays_down(keeper):
+        wait_until(lambda: not host.run(["cat", keeper], check=False).stdout, "the keeper ends")
+        assert writing.daemons.running("n1") == {"w": False}
+
+    def restart():
+        writing.daemons.kill("restart", ["n1"])
+        writing.daemons.heal("restart")
+        wait_until(lambda: writing.daemons.starting(["n1"]) is None, "it is ready")
+
+    def restarts():
+        return host.run(["cat", "/var/log/splitbrain/w.log"]).stdout.count(b"was started again")
+
+    restart()
+    writing.disks.fail("slow", {"n1": DiskFault(slow_ms=1)})
+    writing.disks.heal("slow")
+    assert_stays_down(crash())
+    restart()
+    writing.disks.fail("full", {"n1": DiskFault(full=True)})
+    writing.disks.heal("full")
+    crash()
+    wait_until(lambda: restarts() == 1, "it is started again")
+    assert_stays_down(crash())
+    restart()
+
+
 def test_data_and_faults_survive_a_reboot(writing, do):
     writing.host("n1").run(["sh", "-c", f"echo kept > {DATA}/kept"])
     writing.disks.fail("x", {"n1": DiskFault(full=True)})

@@ -108,8 +108,14 @@ def _launch(spec: dict[str, Any]) -> int:
     with log_path(name).open("ab") as log:
         offset = log.tell()
     try:
-        restarted = _restarted(spec, offset) if spec["restarts"] else None
-        process = keeper.start(name, spec["argv"], environment, log_path(name), restarted)
+        process = keeper.start(
+            name,
+            spec["argv"],
+            environment,
+            log_path(name),
+            restarts=spec["restarts"],
+            restarted=_restarted(spec, offset),
+        )
     except OSError as error:
         message = f"the daemon {name} cannot be started: {spec['argv'][0]}: {error.strerror}"
         if error.errno == errno.ENOEXEC:

@@ -28,17 +28,20 @@ def start(
     argv: Sequence[str],
     environment: Mapping[str, str],
     log: Path,
-    restarted: Callable[[dict[str, int]], None] | None = None,
+    *,
+    restarts: bool,
+    restarted: Callable[[dict[str, int]], None],
 ) -> dict[str, int]:
     """Start a daemon under a keeper of its own; return its "pid" and "start_ticks".
 
     log: the file to which its output is appended.
-    restarted: called after each restart of a daemon that is to be restarted when it ends by itself;
-        None for no restarts.
+    restarts: whether it is restarted whenever it ends by itself.
+    restarted: called after each restart.
     """
     background.stop(_record(name))
     _status(name).unlink(missing_ok=True)
     _stays_down(name).unlink(missing_ok=True)
+    _restarts_once(name).unlink(missing_ok=True)
     read_end, write_end = os.pipe()
 
     def keep() -> None:
@@ -51,7 +54,8 @@ def start(
                 return
             json.dump(_process_id(child), pipe)
         _await_children(child, _status(name))
-        while restarted is not None:
+        while restarts or _restarts_once(name).exists():
+            _restarts_once(name).unlink(missing_ok=True)
             wait_until(_stays_down(name).exists, _RESTART_S, 0.05)
             with _restart_lock(name):
                 if _stays_down(name).exists():
@@ -80,6 +84,11 @@ def status(name: str) -> int | None:
     with contextlib.suppress(OSError, ValueError):
         return int(_status(name).read_text(encoding="ascii"))
     return None
+
+
+def restart_once(name: str) -> None:
+    """Have the daemon restarted if its current process ends by itself."""
+    _restarts_once(name).touch()
 
 
 def let_end(name: str) -> None:
@@ -129,6 +138,10 @@ def _record(name: str) -> Path:
 
 def _stays_down(name: str) -> Path:
     return paths.VOLATILE / f"stays-down-{name}"
+
+
+def _restarts_once(name: str) -> Path:
+    return paths.VOLATILE / f"restarts-once-{name}"
 
 
 def _status(name: str) -> Path:

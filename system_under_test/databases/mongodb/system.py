@@ -193,10 +193,6 @@ class MongoDb(Database):
                 return f"{node} is not ready to be a {role.removeprefix('isWritable').lower()}"
         return None
 
-    def to_restart(self, topology: Topology, node: str) -> Sequence[str]:  # noqa: ARG002
-        """Return the server: it ends at a write error, but may need seconds to log a backtrace."""
-        return (self.name,)
-
     def _ask_all(self, topology: Topology, limit_s: float) -> Mapping[str, Document]:
         """Return what each node that answers says of its role."""
         known = self._connections(topology)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar, Literal
 
@@ -156,7 +156,7 @@ class Postgres(Database):
         primary = () if node == topology.nodes[0] else (topology.addresses[topology.nodes[0]],)
         command = (f"{self.config}/start.sh", topology.addresses[node], *primary)
         # After a disk error the server may exit only when the fault is already healed.
-        return [replace(self.postgres_daemon(node, topology, *command), restarts=True)]
+        return [self.postgres_daemon(node, topology, *command)]
 
     def after_start(self, topology: Topology) -> None:
         make_schema(topology.addresses[topology.nodes[0]], topology.pace)

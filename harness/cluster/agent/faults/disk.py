@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from .. import background, fault_fs, fuse_protocol, paths
+from .. import background, daemon_records, fault_fs, fuse_protocol, keeper, paths
 from ..layers import Layers
 from ..tool import RefusedError, errors_as
 
@@ -90,10 +90,14 @@ COMMANDS = {"disk-reason": reason, "disk-arm": arm, "disk": fail}
 
 
 def _apply(layers: dict[str, Any]) -> None:
+    before, faults = paths.read_json(TABLE), _union(layers)
     if layers:
-        paths.write_whole(TABLE, json.dumps(_union(layers)))
+        paths.write_whole(TABLE, json.dumps(faults))
     else:
         TABLE.unlink(missing_ok=True)
+    if before and _errors(before) and not _errors(faults):
+        for name in daemon_records.started():  # one that met an error may take a while to exit
+            keeper.restart_once(name)
 
 
 _LAYERS = Layers(INTENT, _apply)
@@ -109,6 +113,12 @@ def _union(layers: dict[str, Any]) -> dict[str, Any]:
         "slow_ms": sum(fault["slow_ms"] for fault in faults),
         "error": 1.0 - math.prod(1.0 - fault["error"] for fault in faults),
     }
+
+
+def _errors(faults: dict[str, Any]) -> set[str]:
+    """Return the names of the errors that writes may end with."""
+    errors = {"full": "ENOSPC", "read_only": "EROFS", "error": "EIO"}
+    return {name for fault, name in errors.items() if faults[fault]}
 
 
 def uncover() -> None:
@@ -145,8 +155,7 @@ def _await_effect(folder: Path, faults: dict[str, Any]) -> dict[str, Any]:
 
     If it does not within `_FELT_LIMIT_S`, "unproved" says so.
     """
-    errors = {"full": "ENOSPC", "read_only": "EROFS", "error": "EIO"}
-    wanted = {name for fault, name in errors.items() if faults[fault]}
+    wanted = _errors(faults)
     deadline = time.monotonic() + _FELT_LIMIT_S
     while True:
         found = probe(folder)
