@@ -69,6 +69,9 @@ class KnownFinding(_KnownFailure):
     anomaly" or "checker: *"; a hunt reports these failures as known."""
     logged: str | None = None
     """A text that a daemon logs when the cause occurs; without it a failure counts as new."""
+    introduced_in: str | None = None
+    """The first release with the defect; in earlier ones a hunt reports such a failure as new. It
+    begins with a name, as in "PostgreSQL 18.4", if the system reports several versions."""
     repaired_in: str | None = None
     """The first release without the defect; from that one on, a hunt reports it as new."""
     is_certain: bool = True

@@ -28,7 +28,7 @@ def finding_of(
         finding
         for finding in catalog.findings()
         if finding.system == plan.system
-        and not _is_repaired(finding, evidence)
+        and _is_affected(finding, str(evidence.facts.get(VERSION, "")))
         and not _is_prevented(finding, plan)
         and _is_logged(finding, evidence)
         and _explains(finding, failure, plan, faults)
@@ -37,12 +37,23 @@ def finding_of(
     return found[0].name if found else None
 
 
-def _is_repaired(finding: KnownFinding, evidence: Evidence) -> bool:
-    """Return whether a release no longer has the defect of a finding."""
-    tested = _VERSION.search(str(evidence.facts.get(VERSION, "")))
-    if finding.repaired_in is None or tested is None:
-        return False
-    return [*map(int, tested[0].split("."))] >= [*map(int, finding.repaired_in.split("."))]
+def _is_affected(finding: KnownFinding, version: str) -> bool:
+    """Return whether a version may have the defect of a finding; an unknown one may."""
+    return (
+        _is_at_least(version, finding.introduced_in) is not False
+        and _is_at_least(version, finding.repaired_in) is not True
+    )
+
+
+def _is_at_least(version: str, release: str | None) -> bool | None:
+    """Compare a reported version with a release, as "3.4.42" or "PostgreSQL 18.4", if possible."""
+    if release is None:
+        return None
+    name, _, number = release.rpartition(" ")
+    tested = _VERSION.search(version.partition(name)[2] if name else version)
+    if tested is None:
+        return None
+    return [*map(int, tested[0].split("."))] >= [*map(int, number.split("."))]
 
 
 def _is_prevented(finding: KnownFinding, plan: Plan) -> bool:

@@ -259,6 +259,25 @@ def test_findings_do_not_explain_failures_of_repaired_releases(version, name):
     assert finding_of(STALE, plan, {"pause"}, Evidence(facts={VERSION: version})) == name
 
 
+@pytest.mark.parametrize(
+    ("system", "version", "is_known"),
+    [
+        ("postgres", "PostgreSQL 18.3", False),
+        ("postgres", "PostgreSQL 18.4", True),
+        ("postgres", "PostgreSQL 18.10", True),
+        ("patroni", "Patroni 4.1.5, PostgreSQL 15.18", False),
+        ("patroni", "Patroni 4.1.5, PostgreSQL 18.6", True),
+    ],
+)
+def test_findings_do_not_explain_failures_of_releases_before_the_defect(system, version, is_known):
+    text = "PANIC:  could not write file\nPostgreSQL is still starting up"
+    logs = (Log(node="n1", daemon=system, text=text),)
+    evidence = Evidence(facts={VERSION: version}, logs=logs)
+    plan = Plan(system=system, workload="set")
+    name = finding_of(Failure("recovery", "no-recovery"), plan, {"disk"}, evidence)
+    assert name == (f"{system}-stuck-in-recovery" if is_known else None)
+
+
 def test_findings_explain_only_failures_whose_cause_was_logged():
     plan = Plan(system="redis", workload="set")
     assert finding_of(Failure("set", "lost-element"), plan, {"partition"}, Evidence()) is None
