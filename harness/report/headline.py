@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
@@ -82,7 +83,8 @@ def about(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
     counts = "no history" if history is None else counts_text(history, glyphs)
     level = CheckedLevel.of_facts(result.evidence.facts)
     checked = "" if level is None else glyphs.text(level.text, REASON_LIMIT)
-    of_nodes = [f"{note.node}: {note.text}" for _, note in result.evidence.notes if note.node]
+    times = Counter(f"{note.node}: {note.text}" for _, note in result.evidence.notes if note.node)
+    of_nodes = [text if count == 1 else f"{text} ({count} times)" for text, count in times.items()]
     notes = [*result.notes, *of_nodes[:NOTES_SHOWN]]
     if len(of_nodes) > NOTES_SHOWN:
         notes.append(f"and {len(of_nodes) - NOTES_SHOWN} more notes, in run.log")

@@ -148,6 +148,14 @@ def test_empty_result(samples):
     assert "no history" in text
 
 
+def test_equal_notes_are_shown_once(samples):
+    valid = samples.found_valid()
+    notes = tuple((n, Note(text="a reply came late", time_ns=n, node="n1")) for n in range(7))
+    text = shown(samples, replace(valid, evidence=replace(valid.evidence, notes=notes)))
+    assert text.count("a reply came late") == 1
+    assert "n1: a reply came late (7 times)" in text
+
+
 def test_first_notes_of_nodes_are_shown(samples):
     def noted(number):
         text = f"the daemon raft had died by itself{NASTY if number == 1 else ''}"
