@@ -20,6 +20,7 @@ LOST_OR_STALE = (
     "monotonic-writes: monotonic-writes-violation",
     "writes-follow-reads: writes-follow-reads-violation",
     "regular: stale-read",
+    "sequential: no-sequential-order",
     *(
         f"{checker}: {name}"
         for checker in ("causal", "sequential")
