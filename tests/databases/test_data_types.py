@@ -130,7 +130,7 @@ UNSUPPORTED = {
     "hazelcast": {*TYPES} - {check_register, check_set, check_queue, check_lock},
     "kafka": {*TYPES} - {check_log, check_queue},
     "cassandra": {*TYPES} - {check_register, check_set, check_cart, check_counter},
-    "etcd": {check_cart, check_identifiers, check_queue, check_log},
+    "etcd": {check_cart, check_identifiers, check_queue},
     "redis": set(),
     "postgres": {check_cart},
     "zookeeper": {check_cart, check_counter, check_identifiers, check_bank, check_log},

@@ -12,7 +12,7 @@ import http.client
 import json
 import math
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, cast
@@ -76,6 +76,11 @@ class Gateway:
         if response.status == http.HTTPStatus.OK and "error" not in answer:
             return answer
         raise error_of(answer)
+
+    def stream(self, path: str, body: Mapping[str, Any]) -> Iterator[bytes]:
+        """Send a request, and return the lines of its answer, which are read as they arrive."""
+        self._http.request("POST", path, json.dumps(body))
+        return iter(self._http.getresponse())
 
     def close(self) -> None:
         with contextlib.suppress(OSError):
@@ -206,18 +211,12 @@ class Sets(EtcdClient):
     """Sets, whose elements are keys under the prefix of the set."""
 
     def add(self, gateway: Gateway, key: Value, element: Value) -> Reply:
-        name = base64.b64encode(_prefix(key) + encoded(element).encode()).decode()
-        answer = self.change(gateway, PUT, {"key": name, "value": encoded(element)})
+        body = {"key": element_key(key, element), "value": encoded(element)}
+        answer = self.change(gateway, PUT, body)
         return Ok(version=revision(answer))
 
     def read(self, gateway: Gateway, key: Value, _: Value) -> Reply:
-        first = _prefix(key)
-        body = {
-            "key": base64.b64encode(first).decode(),
-            "range_end": base64.b64encode(first[:-1] + bytes([first[-1] + 1])).decode(),
-            "serializable": self._serializable,
-        }
-        answer = gateway.post(RANGE, body)
+        answer = gateway.post(RANGE, {**element_range(key), "serializable": self._serializable})
         elements = [decoded(pair["value"]) for pair in answer.get("kvs", ())]
         return Ok(elements, version=revision(answer))
 
@@ -278,8 +277,15 @@ class Transactions(EtcdClient):
         return Fail(_CONFLICT) if written is None else Ok(done, version=written)
 
 
-def _prefix(key: Value) -> bytes:
-    return encoded(key).encode() + b"/"
+def element_key(key: Value, element: Value) -> str:
+    """Return the encoded key of an element, under the prefix of its collection."""
+    return base64.b64encode(f"{encoded(key)}/{encoded(element)}".encode()).decode()
+
+
+def element_range(key: Value) -> Mapping[str, str]:
+    """Return the fields of a request for all elements of a collection; "0" follows "/"."""
+    first, end = (base64.b64encode(f"{encoded(key)}{last}".encode()).decode() for last in "/0")
+    return {"key": first, "range_end": end}
 
 
 def _balance(name: str, entry: _Entry) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from splitbrain.system_under_test.databases.shared.known_finding import known_finding
+from splitbrain.system_under_test.schedules import fault, schedule
 
 _finding = partial(known_finding, system="etcd", source="https://jepsen.io/analyses/etcd-3.4.3")
 
@@ -52,6 +53,22 @@ FINDINGS = (
         rate_hz=3000.0,
         interval_s=1.5,
         source="https://github.com/etcd-io/etcd/issues/20418",
+    ),
+    _finding(
+        "etcd-watch-replays",
+        "a watch delivers old events again when its node catches up from a snapshot, until 3.4.25 "
+        "and 3.5.8",
+        "log",
+        "log: int-nonmonotonic-poll nonmonotonic-poll",
+        repaired_in="3.4.25",
+        # A snapshot is sent only to a member that lags by 5,000 entries.
+        schedule=schedule(fault("cut", "partition", 2.0, 30.0, shape="one")),
+        options={"snapshot_count": 100},
+        parameters={"concurrent_keys": 1, "ops_per_key": 100_000, "sends": 2},
+        time_limit_s=42.0,
+        concurrency=30,
+        rate_hz=1000.0,
+        source="https://github.com/etcd-io/etcd/issues/15271",
     ),
     _finding(
         "etcd-registers-control",

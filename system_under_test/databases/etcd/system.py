@@ -20,6 +20,7 @@ from splitbrain.system_under_test.client.every_node import (
 )
 from splitbrain.system_under_test.client.home import program
 from splitbrain.system_under_test.databases.etcd.client import DATA_TYPES, PORT, Gateway, Locks
+from splitbrain.system_under_test.databases.etcd.logs import Logs
 from splitbrain.system_under_test.databases.etcd.members import PEER_PORT, change, members
 from splitbrain.system_under_test.databases.shared.database import Database, LevelsBySetting
 
@@ -53,12 +54,15 @@ class Etcd(Database):
     election_ms: int = 1000
     snapshot_count: Annotated[int, Meta(ge=0)] = 0
     """After how many entries a member takes a snapshot; 0: etcd's default."""
+    catchup_entries: Annotated[int, Meta(ge=0)] = 0
+    """By how many entries a member may lag before it is sent a snapshot, from etcd 3.6 on; 0:
+    etcd's default."""
     compaction_s: Annotated[int, Meta(ge=0)] = 0
     """How long old revisions are kept; 0: they are never compacted."""
 
     name = "etcd"
     documentation = "https://etcd.io/docs/v3.5/learning/api_guarantees/"
-    clients = DATA_TYPES
+    clients = (*DATA_TYPES, Logs)
     packages = ("etcd-server",)
     releases = GoModule("etcd", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3/etcdmain")
     facts: ClassVar = {"recovery_bound_s": 15.0}
@@ -75,7 +79,12 @@ class Etcd(Database):
 
     def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:  # noqa: ARG002
         """Return settings with which elections, snapshots and compactions are frequent."""
-        return {"election_ms": (500,), "snapshot_count": (20, 500), "compaction_s": (1, 3)}
+        return {
+            "election_ms": (500,),
+            "snapshot_count": (20, 500),
+            "catchup_entries": (5, 50, 200),
+            "compaction_s": (1, 3),
+        }
 
     def install(self, host: Host, topology: Topology) -> None:  # noqa: ARG002
         self.install_script(host, __package__, "start.sh")
@@ -97,6 +106,8 @@ class Etcd(Database):
             options["snapshot-count"] = self.snapshot_count
         if self.compaction_s:
             options["auto-compaction-retention"] = f"{self.compaction_s}s"
+        # Older releases ignore a variable that they do not know, but refuse such an option.
+        catchup = {"ETCD_SNAPSHOT_CATCHUP_ENTRIES": str(self.catchup_entries)}
         etcd = program(self.home, ("etcd",), "/usr/bin/etcd")
         arguments = (f"--{name}={value}" for name, value in options.items())
         return [
@@ -105,6 +116,7 @@ class Etcd(Database):
                 *(f"{self.config}/start.sh", etcd, self.data, *arguments),
                 port=PORT,
                 ports=(PORT, PEER_PORT),
+                env=catchup if self.catchup_entries else {},
                 restarts=True,  # etcd exits when its node is removed, and starts when it is added
             )
         ]

@@ -1,0 +1,149 @@
+"""Logs that are read through etcd's watches, the way Kubernetes reads its objects.
+
+A client watches from the revision after the last that it saw. If that one is compacted, it lists
+the keys instead, and watches from the revision of the list.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any, cast
+
+from splitbrain.core.client import Fail, Ok, Reply
+from splitbrain.core.crash import client_error_text
+from splitbrain.core.value import Value
+from splitbrain.system_under_test.databases.etcd.client import (
+    FAILURES,
+    RANGE,
+    TXN,
+    EtcdClient,
+    EtcdError,
+    Gateway,
+    decoded,
+    element_key,
+    element_range,
+    encoded,
+    error_of,
+    revision,
+)
+
+WATCH = "/v3/watch"
+MOST_WATCHES = 8
+"""How many watches a client keeps open."""
+
+KeyValue = Mapping[str, Any]
+
+
+class CompactedError(Exception):
+    """The revision that a watch would deliver next is compacted."""
+
+
+class Watch:
+    """An open watch of the entries of a log, from the revision `start` on."""
+
+    def __init__(self, gateway: Gateway, key: Value, start: int) -> None:
+        self.gateway = gateway
+        request = {**element_range(key), "start_revision": max(1, start)}  # 0 would mean now
+        self._lines = gateway.stream(WATCH, {"create_request": request})
+
+    def until(self, last: int) -> Sequence[KeyValue]:
+        """Return what the watch delivers up to a revision, and what comes in the same response.
+
+        Raises: CompactedError, or as `Gateway.post`.
+        """
+        found: list[KeyValue] = []
+        for line in self._lines:
+            answer = json.loads(line)
+            if "result" not in answer:
+                raise error_of(answer)
+            result = answer["result"]
+            if result.get("compact_revision"):
+                raise CompactedError
+            if result.get("canceled"):
+                message = f"the watch was cancelled: {result.get('cancel_reason')}"
+                raise EtcdError(message)
+            found += (event["kv"] for event in result.get("events", ()))
+            if found and _offset(found[-1]) >= last:
+                return found
+        message = "the watch ended"
+        raise EtcdError(message)
+
+
+class Logs(EtcdClient):
+    """Logs: an entry is a key under the prefix of its log, and its offset is its revision.
+
+    Each send also writes the key of the log itself, whose revision tells polls where the log ends.
+    That key is always read linearizably.
+    """
+
+    def __init__(self, addresses: Mapping[str, str], *, serializable: bool) -> None:
+        super().__init__(addresses, serializable=serializable)
+        self._limit_s = 1.0
+        self._is_cut_off = False
+        self._next: dict[str, int] = {}
+        self._watches: dict[str, Watch] = {}
+
+    def limit(self, connection: Gateway, timeout_s: float) -> None:
+        self._limit_s = timeout_s
+        super().limit(connection, timeout_s)
+
+    def send(self, gateway: Gateway, key: Value, value: Value) -> Reply:
+        """Append a value. Ask a node that seems cut off first: a timeout would end the session."""
+        if self._is_cut_off and isinstance(failed := self._last(gateway, key), Fail):
+            return failed
+        names = (element_key(key, value), encoded(key))
+        puts = [{"requestPut": {"key": name, "value": encoded(value)}} for name in names]
+        return Ok(revision(self.change(gateway, TXN, {"success": puts})))
+
+    def poll(self, gateway: Gateway, key: Value, offset: Value) -> Reply:
+        name, last = encoded(key), self._last(gateway, key)
+        if isinstance(last, Fail):
+            return last
+        start = self._next.get(name, 0) if offset is None else cast("int", offset)
+        if start != self._next.get(name):
+            self._cancel(name)
+        try:
+            watch = self._watch(key, start)
+            found = watch.until(last) if last >= start else ()
+            self._next[name] = _offset(found[-1]) + 1 if found else start
+        except CompactedError:
+            self._cancel(name)
+            answer = gateway.post(RANGE, {**element_range(key), "min_mod_revision": start})
+            found = sorted(answer.get("kvs", ()), key=_offset)
+            self._next[name] = revision(answer) + 1
+        return Ok([[_offset(pair), decoded(pair["value"])] for pair in found])
+
+    def close(self) -> None:
+        for name in [*self._watches]:
+            self._cancel(name)
+        super().close()
+
+    def _last(self, gateway: Gateway, key: Value) -> int | Fail:
+        """Return the offset of a log's last entry, -1 if there is none, or why it is not known."""
+        try:
+            answer = gateway.post(RANGE, {"key": encoded(key)})
+        except FAILURES as error:
+            self._is_cut_off = True
+            super().close()  # the watches stay open, also while their node catches up afterwards
+            return Fail(client_error_text(error))
+        self._is_cut_off = False
+        return max(map(_offset, answer.get("kvs", ())), default=-1)
+
+    def _watch(self, key: Value, start: int) -> Watch:
+        """Return the open watch of a log, or a new one in place of the least recently used."""
+        name = encoded(key)
+        watch = self._watches.pop(name, None)
+        self._watches[name] = watch = watch or Watch(self.connect(self._limit_s), key, start)
+        if len(self._watches) > MOST_WATCHES:
+            self._cancel(next(iter(self._watches)))
+        watch.gateway.limit(self._limit_s)
+        return watch
+
+    def _cancel(self, name: str) -> None:
+        if name in self._watches:
+            self._watches.pop(name).gateway.close()
+
+
+def _offset(pair: KeyValue) -> int:
+    return int(pair["mod_revision"])
