@@ -1,4 +1,4 @@
-"""Clock faults affect a database written in Go: its log has the skewed times."""
+"""Runs of etcd: clock faults affect a program written in Go, and removed members come back."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.system_under_test.databases.etcd.client import Gateway
 
 pytestmark = [
     pytest.mark.embedded,
@@ -61,3 +62,31 @@ def test_a_jump_is_in_the_log_of_every_etcd_and_it_stays_linearizable(tmp_path: 
         times = log_times(result, node)
         gaps = [later - earlier for earlier, later in itertools.pairwise(times)]
         assert any(AN_HOUR - TOLERANCE < gap < AN_HOUR + TOLERANCE for gap in gaps), (node, times)
+
+
+def test_member_comes_back_although_the_answers_to_its_changes_are_lost(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    post, lost = Gateway.post, []
+
+    def without_answer(gateway, path, body):
+        answer = post(gateway, path, body)
+        if path.endswith(("/member/remove", "/member/add")):
+            lost.append(path.rpartition("/")[2])
+            raise TimeoutError
+        return answer
+
+    monkeypatch.setattr(Gateway, "post", without_answer)
+    removed = Fault(id="out", kind="membership", start=At(1.0), duration_s=2.0, target=["n3"])
+    plan = Plan(
+        system="etcd",
+        workload="register",
+        nemeses=("membership",),
+        schedule=Schedule((removed,)),
+        node_count=3,
+        time_limit_s=15.0,
+    )
+    result = execute(plan, store=tmp_path, monitor=NullMonitor())
+    assert lost == ["remove", "add"]
+    assert [event.state for _, event in result.evidence.faults][-1] == "healed"
+    assert result.status is Status.VALID, result.verdicts

@@ -23,6 +23,8 @@ SEVERE = (
         ("zookeeper", f"{SEVERE}java.lang.NullPointerException: {NO_SOCKET}", False),
         ("etcd", "panic: failed to find local ID bc07c0d2317b056e in cluster ca04ab1596b4", False),
         ("etcd", '{"level":"panic","msg":"failed to find local ID in cluster members"}', False),
+        ("etcd", '{"level":"fatal","msg":"listener failed","error":"server is stopping"}', False),
+        ("etcd", '{"level":"fatal","msg":"listener failed","error":"too many open files"}', True),
         ("postgres", "PANIC:  could not locate a valid checkpoint record", True),
         ("patroni", "PANIC:  WAL contains references to invalid pages", True),
         ("postgres", "LOG:  server process (PID 71) was terminated by signal 11: x", True),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, TypeVar
 
@@ -16,19 +16,19 @@ _REMOVE, _TRANSFER = "/v3/cluster/member/remove", "/v3/maintenance/transfer-lead
 _NEWEST = {"linearizable": True}
 """Without it, etcd 3.5 and later answer from the node's own state, which may be old."""
 _LIMIT_S = 3.0
-# The removed node waits without data, whether or not its etcd learned of the removal.
 _LEAVE = 'touch "$1/removed"; kill -KILL $(cat "$1/pid" || pgrep -x etcd); true'
-_RETURN = 'printf %s "$2" >"$1/joined" && rm -rf "$3"/* && rm -f "$1/removed"'
+"""Makes a removed node wait, whether or not its etcd learned of the removal."""
+_JOIN = f"""[ -e "$1/added-$4" ] && exit; {_LEAVE}
+printf %s "$2" >"$1/joined" && rm -rf "$3"/* && rm -f "$1/removed" && touch "$1/added-$4"
+"""
+"""Starts a node without data, once for each member id."""
 T = TypeVar("T")
+Member = Mapping[str, Any]
 
 
 def members(topology: Topology) -> Mapping[str, str]:
     """Return the member ids by node; empty while a member is joining, or when no node answers."""
-    try:
-        listed = _ask_any(topology, topology.nodes, lambda gateway: gateway.post(_LIST, _NEWEST))
-    except FAILURES:
-        return {}
-    ids = {item.get("name", ""): str(item["ID"]) for item in listed["members"]}
+    ids = _ids(_listed(topology))
     return {} if "" in ids else ids
 
 
@@ -37,29 +37,60 @@ def change(
 ) -> str | None:
     """Request a membership change; return why it was refused, or None.
 
+    A member that was added and has not started is started first: an earlier request may have taken
+    effect without an answer.
+
     paths: the directories of the configuration and of the data.
     """
-    config, data = paths
-    known = members(topology)
+    listed = _listed(topology)
+    known = _ids(listed)
     if not known or leader is None:
         return "no node can list the members"
     try:
+        if "" in known:
+            _start_added(topology, listed, paths)
+            return "a member is joining"
         if action == "transfer":
             target = {"targetID": known.get(node, "0")}
             _ask_any(topology, [leader], lambda gateway: gateway.post(_TRANSFER, target))
         elif action == "remove":
-            member = {"ID": known[node]}
+            member = {"ID": known.get(node, "0")}
             others = [name for name in known if name != node]
             _ask_any(topology, others, lambda gateway: gateway.post(_REMOVE, member))
-            topology.host(node).run(["sh", "-c", _LEAVE, "leave", config])
+            topology.host(node).run(["sh", "-c", _LEAVE, "leave", paths[0]])
         else:
             peer = {"peerURLs": [_peer(topology, node)]}
-            _ask_any(topology, [leader], lambda gateway: gateway.post(_ADD, peer))
-            cluster = ",".join(f"{name}={_peer(topology, name)}" for name in (*known, node))
-            topology.host(node).run(["sh", "-c", _RETURN, "return", config, cluster, data])
+            answer = _ask_any(topology, [leader], lambda gateway: gateway.post(_ADD, peer))
+            _start_added(topology, answer["members"], paths)
     except (*FAILURES, HarnessError) as error:
         return str(error) or type(error).__name__
     return None
+
+
+def _listed(topology: Topology) -> Sequence[Member]:
+    """Return the members as etcd describes them; empty when no node answers."""
+    try:
+        answer = _ask_any(topology, topology.nodes, lambda gateway: gateway.post(_LIST, _NEWEST))
+    except FAILURES:
+        return ()
+    return [*answer["members"]]
+
+
+def _ids(listed: Sequence[Member]) -> Mapping[str, str]:
+    """Return the member ids by name, which is empty for a member that has not started."""
+    return {member.get("name", ""): str(member["ID"]) for member in listed}
+
+
+def _start_added(topology: Topology, listed: Sequence[Member], paths: tuple[str, str]) -> None:
+    """Start the nodes of the members that have no name yet."""
+    config, data = paths
+    nodes = {_peer(topology, node): node for node in topology.nodes}
+    by_node = {nodes[member["peerURLs"][0]]: member for member in listed}
+    cluster = ",".join(f"{node}={_peer(topology, node)}" for node in by_node)
+    for node, member in by_node.items():
+        if not member.get("name"):
+            arguments = (config, cluster, data, str(member["ID"]))
+            topology.host(node).run(["sh", "-c", _JOIN, "join", *arguments])
 
 
 def _peer(topology: Topology, node: str) -> str:

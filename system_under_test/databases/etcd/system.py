@@ -30,6 +30,8 @@ _FATAL = r'^\S+ \S+ C \| |"level":"(?:fatal|panic)"'
 _REMOVED = r"\bfailed to find local ID (?:\w+ )?in cluster\b"
 """How a member may exit that was just removed, if its status is requested at that moment: a
 harmless defect of etcd (https://github.com/etcd-io/etcd/issues/21966)."""
+_STOPPING = r'"msg":"listener failed","error":"server is stopping"'
+"""How a member exits that learns of its removal while it starts."""
 
 WITH_STALE_READS: Mapping[str, str | None] = {
     "register": "eventual",
@@ -66,7 +68,7 @@ class Etcd(Database):
     packages = ("etcd-server",)
     releases = GoModule("etcd", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3/etcdmain")
     facts: ClassVar = {"recovery_bound_s": 15.0}
-    log_lines = LogLines(alarming=(_FATAL,), ordinary=(_REMOVED,))
+    log_lines = LogLines(alarming=(_FATAL,), ordinary=(_REMOVED, _STOPPING))
     goals: ClassVar = {
         "leader changed": {"match": "became leader", "count": 2},
         "leader lost": "lost leader",
