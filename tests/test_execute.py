@@ -332,6 +332,20 @@ def test_settling_has_a_time_limit_of_its_own(
     assert [phase.settled for _, phase in phases if phase.name == "final"] == [True]
 
 
+@pytest.mark.parametrize(("bound_s", "is_late"), [(0.01, True), (600.0, False)])
+def test_settling_after_the_recovery_bound_is_a_warning(
+    memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bound_s, is_late
+) -> None:
+    facts = {"recovery_bound_s": bound_s, "initial": None}
+    monkeypatch.setattr(memory.MemorySystem, "facts", facts)
+    monkeypatch.setattr(memory.MemorySystem, "settle_limit_s", 900.0, raising=False)
+    answers = iter([None, "n1 is behind", "n1 is behind"])  # the first is before the load
+    monkeypatch.setattr(memory.MemorySystem, "unsettled", lambda *_: next(answers, None))
+    warnings = result_as_json(carry_out(PLAN, tmp_path)).get("warnings", ())
+    late = "the system settled only after its recovery bound: n1 is behind"
+    assert (late in warnings) == is_late
+
+
 def test_the_time_until_each_node_was_ready_is_reported(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

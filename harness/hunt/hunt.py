@@ -116,6 +116,8 @@ class Hunt:
     faults: Counter[str] = field(default_factory=Counter)
     """The number of faults that took effect in these runs, by kind."""
     unknown_reasons: dict[UnknownReason, list[int]] = field(default_factory=dict)
+    unsettled: dict[UnknownReason, list[int]] = field(default_factory=dict)
+    """The seeds of runs without a failure in which the system settled late or not at all."""
     not_reproduced: list[KnownFailure] = field(default_factory=list)
     ended: str | None = None
     """Why it ended, in a few words."""
@@ -206,6 +208,9 @@ class Hunt:
             self.interrupted, self.ended = True, "interrupted"
         if result.unknown_reason is not None:
             self.unknown_reasons.setdefault(result.unknown_reason, []).append(result.plan.seed)
+        if result.unsettled is not None and not result.failures:
+            reason = UnknownReason("", result.unsettled)
+            self.unsettled.setdefault(reason, []).append(result.plan.seed)
 
     def take(self, result: TrialResult) -> FoundFailure | None:
         """Count a run; return its failure if it is of a new kind."""
@@ -261,6 +266,7 @@ class Hunt:
             "failures": [found.to_value() for found in self.failures],
             "known_and_gone": [str(known.file) for known in self.not_reproduced],
             "unknown_reasons": reasons_to_value(self.unknown_reasons),
+            "unsettled": reasons_to_value(self.unsettled),
             "coverage": self.coverage.summary().to_value(),
         }
 

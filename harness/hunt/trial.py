@@ -33,6 +33,7 @@ from splitbrain.runs.failures import (
 )
 from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
+from splitbrain.runs.warnings import settling_warning
 from splitbrain.runtime.lifecycle import RunOutcome
 from splitbrain.shrinking.stored_run import shrink
 from splitbrain.store.run_copy import RunCopy
@@ -60,6 +61,8 @@ class TrialResult:
     findings: Mapping[Failure, str] = field(default_factory=dict)
     """The known finding that explains a failure, for those that have one."""
     unknown_reason: UnknownReason | None = None
+    unsettled: str | None = None
+    """Why the system settled late or not at all."""
     coverage: RunCoverage = field(default_factory=RunCoverage)
     version: str | None = None
     """As the system reports it."""
@@ -145,6 +148,7 @@ def _trial_result(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> Trial
         findings={failure: name for failure, name in found.items() if name is not None},
         reasons=reasons_of(result),
         unknown_reason=unknown_reason_of(result),
+        unsettled=settling_warning(result.evidence),
         coverage=_coverage_of(result, goals),
         version=version or None,
         operations=len(result.evidence.history or ()),

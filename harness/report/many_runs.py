@@ -182,7 +182,10 @@ class HuntReport(ProgressLine):
             for file in summary["known_and_gone"]:
                 _show_heading(console, Status.VALID, f"known, and did not fail this time: {file}")
             for group in summary["unknown_reasons"][:UNKNOWN_SHOWN_HUNT]:
-                _show_unknown(console, group)
+                _show_unknown(console, group, [_seeds_text(group)])
+            for group in summary.get("unsettled", ())[:UNKNOWN_SHOWN_HUNT]:
+                _show_heading(console, Status.UNKNOWN, f"slow to settle in {len(group['seeds']):,}")
+                _show_lines(console, [group["reason"], _seeds_text(group)])
             coverage = CoverageSummary.from_value(summary["coverage"])
             console.print()
             console.print(coverage_report(coverage, glyphs_for(console)))
@@ -216,14 +219,18 @@ def _counts_text(counts: Mapping[str, int]) -> str:
 
 def _commands(group: Mapping[str, Any], command: str) -> Iterator[str]:
     """Yield the seeds of a group, and the command that repeats the first."""
-    seeds = group["seeds"]
-    more = f" and {len(seeds) - SEEDS_SHOWN} more" if len(seeds) > SEEDS_SHOWN else ""
-    yield f"seeds   {', '.join(map(str, seeds[:SEEDS_SHOWN]))}{more}"
+    yield _seeds_text(group)
     yield _command(group, command)
 
 
 def _command(group: Mapping[str, Any], command: str) -> str:
     return f"again   {command} --seed {group['seeds'][0]}"
+
+
+def _seeds_text(group: Mapping[str, Any]) -> str:
+    seeds = group["seeds"]
+    more = f" and {len(seeds) - SEEDS_SHOWN} more" if len(seeds) > SEEDS_SHOWN else ""
+    return f"seeds   {', '.join(map(str, seeds[:SEEDS_SHOWN]))}{more}"
 
 
 def _show_seeds(console: Console, failure: Mapping[str, Any], *, most: int) -> None:

@@ -17,6 +17,17 @@ def warnings_of(evidence: Evidence) -> tuple[str, ...]:
     return tuple(_warnings(evidence))
 
 
+def settling_warning(evidence: Evidence) -> str | None:
+    """Return why the system settled late or not at all after healing, or None."""
+    final = final_phase(evidence)
+    if final is None:
+        return None
+    reason = final[1].reason
+    if final[1].settled is False:
+        return f"the system did not settle after healing: {reason or 'no reason given'}"
+    return reason and f"the system settled only after its recovery bound: {reason}"
+
+
 def _warnings(evidence: Evidence) -> Iterator[str]:
     history = evidence.history
     if history is not None:
@@ -31,6 +42,6 @@ def _warnings(evidence: Evidence) -> Iterator[str]:
     missed = missed_faults(fault_lives(evidence.faults))
     if missed is not None:
         yield missed
-    final = final_phase(evidence)
-    if final is not None and final[1].settled is False:
-        yield f"the system did not settle after healing: {final[1].reason or 'no reason given'}"
+    unsettled = settling_warning(evidence)
+    if unsettled is not None:
+        yield unsettled

@@ -307,10 +307,10 @@ class Lifecycle:
         if self._control.stopped:
             return
         self._phase("settle", limit_s=self._settle_limit_s())
-        reason = self._settle("it did not settle")
-        self._is_sound = reason is None and self._is_sound
+        is_settled, reason = self._settle("it did not settle")
+        self._is_sound = is_settled and self._is_sound
         self._control.check()
-        self._phase("final", limit_s=FINAL_LIMIT_S, settled=reason is None, reason=reason)
+        self._phase("final", limit_s=FINAL_LIMIT_S, settled=is_settled, reason=reason)
         self._finish(load)
 
     def _before_main(self) -> None:
@@ -432,20 +432,24 @@ class Lifecycle:
             )
         )
 
-    def _settle(self, why: str) -> str | None:
-        """Wait until the system has settled; return the reason if it does not in time."""
+    def _settle(self, why: str) -> tuple[bool, str | None]:
+        """Wait until the system has settled; return whether it has, and why not.
+
+        If it has, the reason is the last one that it gave after its recovery bound, if any.
+        """
         if not isinstance(self._system, Settled):
-            return None
-        limit_s = self._settle_limit_s()
-        deadline = self._now_s() + limit_s
+            return True, None
+        limit_s, late = self._settle_limit_s(), None
+        deadline, bound_s = self._now_s() + limit_s, self._now_s() + self._recovery_bound_s()
         while True:
             began_s = self._now_s()
             reason = self._system.unsettled(self._cluster.topology)
             if reason is None or self._control.stopped:
-                return reason
+                return reason is None, reason or late
             if self._now_s() > deadline:
                 self._note("warning", f"{why} within {limit_s:g} s: {reason}")
-                return reason
+                return False, reason
+            late = reason if began_s > bound_s else None
             pause_s = pause_after(self._now_s() - began_s, SETTLE_POLL_S)
             self._timing.wait(self._control, pause_s)
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import shutil
 from dataclasses import replace
+from io import StringIO
 from itertools import islice
 from pathlib import Path
 
 import pytest
+from rich.console import Console
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import VERSION, Evidence, Log
@@ -20,6 +22,7 @@ from splitbrain.hunt.explained import finding_of
 from splitbrain.hunt.hunt import SHRINK_SHARE, Hunt, hunt
 from splitbrain.hunt.plans import KnownFailure, folder_of, known_failures, remember
 from splitbrain.hunt.trial import StoredFailure, TrialResult, shrink_stored
+from splitbrain.report.many_runs import HuntReport
 from splitbrain.runs.failures import Failure, UnknownReason
 
 PLAN = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=3.0)
@@ -163,6 +166,19 @@ def test_unknown_reasons_have_their_seeds(tmp_path):
         found.take(tried(seed, status=Status.UNKNOWN, unknown_reason=unknown_reason))
     (reason,) = found.to_value()["unknown_reasons"]
     assert reason["seeds"] == [3, 4]
+
+
+def test_runs_that_were_slow_to_settle_are_listed_unless_they_failed(tmp_path):
+    found = begun(tmp_path)
+    found.take(tried(1))
+    found.take(tried(2, unsettled="n3 lacks some messages"))
+    found.take(tried(3, STALE, unsettled="n3 lacks some messages"))
+    found.take(tried(4, status=Status.UNKNOWN, unsettled="n1 lacks some messages"))
+    console = Console(file=StringIO(), width=100)
+    HuntReport(console, None, quiet=False).show(found.to_value(), None)
+    assert (
+        "slow to settle in 2\n  n3 lacks some messages\n  seeds   2, 4\n" in console.file.getvalue()
+    )
 
 
 def test_known_failures_run_first_and_fixed_ones_are_listed(tmp_path):
