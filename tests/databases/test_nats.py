@@ -10,6 +10,7 @@ import pytest
 
 from splitbrain.core.client import Ok
 from splitbrain.core.host import Topology
+from splitbrain.system_under_test.client.names import name_of
 from splitbrain.system_under_test.databases.nats import client, system
 from splitbrain.system_under_test.databases.nats.system import Nats
 
@@ -74,12 +75,14 @@ def test_a_consumer_has_settled_when_its_leader_says_so(report, leader, reason):
     ],
     ids=["ahead", "other numbers", "lost one", "behind"],
 )
-def test_a_large_set_is_read_from_one_replica(monkeypatch, replica, found):
+@pytest.mark.parametrize("counted", [0, 3])
+def test_a_large_set_is_read_from_one_replica(monkeypatch, replica, found, counted):
     """After a loss, replicas may number the same messages differently."""
     monkeypatch.setattr(client, "POLLED", 2)
     leader = [Mock(seq=number, data=b"%d" % (6 + number)) for number in (1, 2, 3)]
     js = AsyncMock(get_msg=AsyncMock(side_effect=leader))
     js.get_last_msg.return_value = leader[-1]
+    js.stream_info.return_value.state.subjects = {f"set.{name_of('key')}": counted}
     sets = client.Sets(ONE.addresses, {})
     sets.server = AsyncMock(new_inbox=Mock())
 
@@ -94,3 +97,4 @@ def test_a_large_set_is_read_from_one_replica(monkeypatch, replica, found):
     js.add_consumer = add_consumer
     with pytest.raises(TimeoutError) if found is None else nullcontext():
         assert asyncio.run(sets.read(js, "key", None)) == Ok(found)
+    assert js.get_msg.call_count == (0 if counted else 2)

@@ -108,9 +108,12 @@ class Sets(JetStreamClient):
     async def read(self, js: JetStreamContext, key: Value, _: Value) -> Reply:
         """Return the elements; a request for each takes too long if there are many."""
         subject, elements = _subject("set", key), []
+        counts = (await js.stream_info(STREAM, subjects_filter=subject)).state.subjects or {}
+        if counts.get(subject, 0) >= POLLED:
+            return Ok(await self._consume(js, subject))
         async for _number, element in _messages(js, subject, 1):
             elements.append(element)
-            if len(elements) == POLLED:
+            if len(elements) == POLLED:  # it has grown meanwhile
                 return Ok(await self._consume(js, subject))
         return Ok(elements)
 
