@@ -80,10 +80,11 @@ def _leader(view: ClusterView) -> Iterable[str]:
 
 
 def _one_follower(view: ClusterView) -> Iterable[str]:
-    leading = set(_primaries(view))
-    followers = [node for node in view.nodes if node not in leading]
+    leading = _primaries(view)
+    # Where queues or partitions have leaders, every node may lead some; the first leads most.
+    followers = [node for node in view.nodes if node not in leading] or [*leading][1:]
     if not followers:
-        message = "every node considers itself leader: there is no follower"
+        message = "the only node considers itself leader: there is no follower"
         raise NobodyToHitError(message)
     return [view.rng.choice(followers)]
 

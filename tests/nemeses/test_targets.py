@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from splitbrain.core.errors import HarnessError, NobodyToHitError, UsageError
@@ -44,7 +46,12 @@ def test_without_a_leader_such_targets_match_no_node(target):
 
 def test_no_follower_and_no_minority():
     with pytest.raises(NobodyToHitError, match="no follower"):
-        targets.resolve("one-follower", view(*NODES))
+        targets.resolve("one-follower", replace(view("n1"), nodes=("n1",)))
+
+
+def test_a_follower_is_any_but_the_first_leader_if_every_node_leads_something():
+    found = {targets.resolve("one-follower", view(*NODES, seed=seed)) for seed in range(50)}
+    assert found == {(node,) for node in NODES[1:]}
     with pytest.raises(HarnessError, match="no minority") as caught:
         targets.resolve("minority", view(nodes=("n1", "n2")))
     assert not isinstance(caught.value, NobodyToHitError), "waiting would not help"
