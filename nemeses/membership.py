@@ -12,11 +12,10 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor, wait
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
-from typing import Any, Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -25,6 +24,7 @@ from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.nemeses.attempts import Attempts
 from splitbrain.nemeses.node_fault import NodeFault, detail_of, pinned, required
 from splitbrain.nemeses.slots import in_turn
 
@@ -36,7 +36,6 @@ ANSWER_S, TURN_S = 0.5, 1.0
 """How long injecting and healing wait for the system before other faults get their turn."""
 ATTEMPT_S = 2.5
 """How long healing sends requests before other membership faults may send theirs."""
-T = TypeVar("T")
 
 
 class MembershipParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,7 +54,7 @@ class Membership(NodeFault[MembershipParameters]):
     def __init__(self) -> None:
         self._out: dict[str, frozenset[str]] = {}
         self._before: dict[str, tuple[str, ...]] = {}
-        self._attempts = _Attempts()
+        self._attempts = Attempts()
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
         gentle = ["one"] + ["minority"] * (len(shape.nodes) >= 5)
@@ -134,38 +133,6 @@ class Membership(NodeFault[MembershipParameters]):
         if not work.resume():
             message = f"the members are not all back: {work.reason}"
             raise NotHealedYetError(message)
-
-
-@dataclass(slots=True)
-class _Attempts:
-    """Makes attempts one after the other in a thread, so that the scheduler does not wait for them.
-
-    A request may wait for a node that only the scheduler can resume or reconnect.
-    """
-
-    _thread: ThreadPoolExecutor | None = None
-    _open: dict[tuple[str, str], Future[Any]] = field(default_factory=dict)
-
-    def result(
-        self, key: tuple[str, str], attempt: Callable[[], T], limit_s: float, later: type[Exception]
-    ) -> T:
-        """Start an attempt unless one with this key is pending, and return its result.
-
-        Raises: what the attempt raises, or `later` if it does not end in time.
-        """
-        self._thread = self._thread or ThreadPoolExecutor(1, "membership")
-        if key not in self._open:
-            self._open[key] = self._thread.submit(attempt)
-        if not wait([self._open[key]], limit_s).done:
-            message = "the system has not answered"
-            raise later(message)
-        result: T = self._open.pop(key).result()
-        return result
-
-    def drop(self, key: tuple[str, str]) -> None:
-        """Forget an attempt; if it has begun, it still ends before the next one."""
-        if key in self._open:
-            self._open.pop(key).cancel()
 
 
 class _Found(Enum):

@@ -9,18 +9,22 @@ this fault: request it by name.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 from msgspec import structs
 
-from splitbrain.core.errors import HarnessError
+from splitbrain.core.errors import HarnessError, StillInjectingError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
+from splitbrain.nemeses.attempts import Attempts
 from splitbrain.nemeses.node_fault import NodeFault, detail_of, pinned, require_ready, required
 from splitbrain.nemeses.slots import slots
+
+_POLL_S = 0.1
 
 
 class UpgradeParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,6 +44,7 @@ class Upgrade(NodeFault[UpgradeParameters]):
         self.newest: str | None = None
         self.releases: dict[str, System] = {}
         """The system with the programs of each release, by version; set before the run."""
+        self._attempts = Attempts()
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
         """Draw one upgrade for each node, so that releases are mixed for some time."""
@@ -58,8 +63,15 @@ class Upgrade(NodeFault[UpgradeParameters]):
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
         """Upgrade the nodes; the proof is the version that each reports before and after.
 
-        Raises: HarnessError when daemons of the new release do not get ready.
+        Raises: StillInjectingError until then, since a node may need one that another fault holds;
+        HarnessError when daemons of the new release do not get ready.
         """
+        attempt = partial(self._inject, testbed, resolved)
+        return self._attempts.result(
+            (resolved.fault.id, "inject"), attempt, _POLL_S, StillInjectingError
+        )
+
+    def _inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
         upgrade = required(testbed.upgrade, self.lack)
         release = detail_of(resolved, "release", str)
         if release not in self.releases:

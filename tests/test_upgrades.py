@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -10,12 +11,13 @@ from typing import Any
 import pytest
 
 from splitbrain.core.errors import UsageError
-from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.prepare import prepare
+from splitbrain.runtime.upgrade import Upgrades
 
 SYSTEM = f"{Path(__file__).parent}/testdata/plugins/released.py:Released"
 PLAN = Plan(system=SYSTEM, workload="register", node_count=2, time_limit_s=8.0, release="1.0")
@@ -49,6 +51,34 @@ def test_nodes_keep_their_data_and_stay_upgraded(tmp_path: Path) -> None:
     assert active.proof == {"n1": versions, "n2": versions, "stays": True}
     assert found[-1].state == "healed"
     assert result.verdicts["linearizable"].status is Status.VALID
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize("duration_s", [2.0, None])
+def test_other_faults_are_healed_while_an_upgrade_waits_for_their_nodes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, duration_s: float | None
+) -> None:
+    upgrade_node = Upgrades.__call__
+
+    def needing_n2(upgrades: Upgrades, *arguments: Any) -> Any:
+        deadline_s = time.monotonic() + 60
+        while not all(upgrades.cluster.daemons.running("n2").values()):
+            assert time.monotonic() < deadline_s, "n2 is still paused"
+            time.sleep(0.05)
+        return upgrade_node(upgrades, *arguments)
+
+    monkeypatch.setattr(Upgrades, "__call__", needing_n2)
+    faults = (
+        Fault(id="pause", kind="pause", start=At(0.5), duration_s=duration_s, target=["n2"]),
+        Fault(
+            id="up", kind="upgrade", start=After("pause"), target=["n1"], params={"release": "2.0"}
+        ),
+        Fault(id="kill", kind="kill", start=After("pause", 0.5), duration_s=0.1, target=["n1"]),
+    )
+    *found, _ = events(replace(PLAN, schedule=Schedule(faults), time_limit_s=4.0), tmp_path)
+    order = [(event.fault, event.state) for event in found if event.state != "planned"]
+    assert order.index(("pause", "healing")) < order.index(("up", "active"))
+    assert all(fault != "kill" for fault, _ in order[: order.index(("up", "active"))])
 
 
 @pytest.mark.embedded

@@ -55,6 +55,10 @@ class NotInjectedYetError(HarnessError):
     """A fault cannot be injected while others last: no member can be removed without a leader."""
 
 
+class StillInjectingError(HarnessError):
+    """An injection goes on in the background: other faults may be healed, but none may start."""
+
+
 class NotHealedYetError(HarnessError):
     """A fault cannot be healed while others last: a member cannot join while it is partitioned."""
 

@@ -25,6 +25,7 @@ from splitbrain.core.errors import (
     NotHealedYetError,
     NotInjectedYetError,
     NotReadyYetError,
+    StillInjectingError,
     StoreError,
 )
 from splitbrain.core.facets import Testbed
@@ -210,11 +211,7 @@ class ActiveSchedule:
 
     def _advance(self, entry: _ScheduledFault) -> None:
         now = self.elapsed_s()
-        if entry.state == FaultState.HEALING and entry.heal_at_s is None:  # it failed
-            entry.heal_at_s = now + HEAL_AGAIN_S
-        is_on = entry.state in (FaultState.ACTIVE, FaultState.HEALING)
-        if is_on and entry.heal_at_s is not None and now >= entry.heal_at_s:
-            self._heal(entry)
+        self._heal_if_due(entry, now)
         if entry.state == FaultState.PLANNED and entry.due_s is None:
             try:
                 entry.due_s = self._due(entry, now)
@@ -230,6 +227,13 @@ class ActiveSchedule:
                 entry.due_s = now + RETRY_S
             else:
                 self._inject(entry)
+
+    def _heal_if_due(self, entry: _ScheduledFault, now: float) -> None:
+        if entry.state == FaultState.HEALING and entry.heal_at_s is None:  # it failed
+            entry.heal_at_s = now + HEAL_AGAIN_S
+        is_on = entry.state in (FaultState.ACTIVE, FaultState.HEALING)
+        if is_on and entry.heal_at_s is not None and now >= entry.heal_at_s:
+            self._heal(entry)
 
     def _due(self, entry: _ScheduledFault, now: float) -> float | None:
         start = entry.fault.start
@@ -272,8 +276,7 @@ class ActiveSchedule:
             if entry.injection is None and not self._begin(entry):
                 return
             assert entry.injection is not None
-            nemesis = self.nemeses[entry.fault.kind]
-            entry.injection = nemesis.inject(self.testbed, entry.injection.resolved)
+            entry.injection = self._injected(entry, entry.injection.resolved)
         except NotInjectedYetError as later:  # what blocks it may wait for this very thread
             enough = self._wait(entry, str(later), INJECT_PATIENCE_S)
             if enough is not None:
@@ -289,6 +292,16 @@ class ActiveSchedule:
             if entry.fault.duration_s is not None:
                 entry.heal_at_s = entry.active_s + entry.fault.duration_s
             self._write(entry, FaultState.ACTIVE, proof=entry.injection.proof or NO_PROOF)
+
+    def _injected(self, entry: _ScheduledFault, resolved: ResolvedFault) -> Injection:
+        """Inject a fault. While that goes on, heal the others, whose nodes it may wait for."""
+        while True:
+            with contextlib.suppress(StillInjectingError):
+                return self.nemeses[entry.fault.kind].inject(self.testbed, resolved)
+            for other in self._entries:
+                if self._ended and other.state == FaultState.ACTIVE:
+                    other.heal_at_s = 0.0
+                self._heal_if_due(other, self.elapsed_s())
 
     def _begin(self, entry: _ScheduledFault) -> bool:
         """Resolve the fault's targets and journal them; return whether that was possible."""

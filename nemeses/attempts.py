@@ -1,0 +1,42 @@
+"""Steps of a nemesis that may take long, and therefore run in a thread."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class Attempts:
+    """Makes attempts one after the other in a thread, so that the scheduler does not wait for them.
+
+    A request may wait for a node that only the scheduler can resume or reconnect.
+    """
+
+    _thread: ThreadPoolExecutor | None = None
+    _open: dict[tuple[str, str], Future[Any]] = field(default_factory=dict)
+
+    def result(
+        self, key: tuple[str, str], attempt: Callable[[], T], limit_s: float, later: type[Exception]
+    ) -> T:
+        """Start an attempt unless one with this key is pending, and return its result.
+
+        Raises: what the attempt raises, or `later` if it does not end in time.
+        """
+        self._thread = self._thread or ThreadPoolExecutor(1, "nemesis")
+        if key not in self._open:
+            self._open[key] = self._thread.submit(attempt)
+        if not wait([self._open[key]], limit_s).done:
+            message = "the system has not answered"
+            raise later(message)
+        result: T = self._open.pop(key).result()
+        return result
+
+    def drop(self, key: tuple[str, str]) -> None:
+        """Forget an attempt; if it has begun, it still ends before the next one."""
+        if key in self._open:
+            self._open.pop(key).cancel()
