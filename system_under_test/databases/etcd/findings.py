@@ -61,13 +61,13 @@ FINDINGS = (
         "log",
         "log: int-nonmonotonic-poll nonmonotonic-poll",
         repaired_in="3.4.25",
-        # A snapshot is sent only to a member that lags by 5,000 entries.
-        schedule=schedule(fault("cut", "partition", 2.0, 30.0, shape="one")),
+        # A snapshot is sent only to a member that lags by 5,000 entries: 85 sends a second.
+        schedule=schedule(fault("cut", "partition", 2.0, 60.0, shape="one")),
         options={"snapshot_count": 100},
-        parameters={"concurrent_keys": 1, "ops_per_key": 100_000, "sends": 2},
-        time_limit_s=42.0,
-        concurrency=30,
-        rate_hz=1000.0,
+        parameters={"concurrent_keys": 1, "ops_per_key": 100_000},
+        time_limit_s=75.0,
+        concurrency=18,
+        rate_hz=400.0,
         source="https://github.com/etcd-io/etcd/issues/15271",
     ),
     _finding(
