@@ -98,6 +98,12 @@ def test_the_newest_release_is_the_default(tmp_path: Path) -> None:
     assert {fault.params["release"] for fault in drawn} == {"3.0"}
 
 
+def test_releases_are_listed_once_for_many_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    releases = prepare(upgrade()).experiment.system.releases
+    monkeypatch.setattr(type(releases), "versions", lambda _: ("1.0", "2.0"))
+    assert [*prepare(upgrade()).experiment.nemeses["upgrade"].releases] == ["3.0"]
+
+
 @pytest.mark.parametrize(
     ("plan", "reason"),
     [

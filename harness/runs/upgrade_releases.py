@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from splitbrain import catalog
@@ -23,6 +23,8 @@ progress = logging.getLogger("splitbrain.progress")
 
 _FINAL = re.compile(r"\d+(\.\d+)*")
 """A version that is no preview."""
+_listed: dict[tuple[str, str], Sequence[str]] = {}
+"""Versions by origin and program. A hunt needs them for each run, and Maven takes long."""
 
 
 def with_upgrades(
@@ -81,9 +83,10 @@ def _named(plan: Plan) -> set[str | None]:
 def _newest(plan: Plan, system: System) -> str:
     """Return the newest release, or the newest in the cache if its source cannot be reached."""
     source = releases_of(system)
+    key = source.origin, source.program
     try:
         with machine_network():
-            known = source.versions()
+            known = _listed[key] = _listed.get(key) or source.versions()
     except SetupError:
         known = fetched_versions(source)
         if not known:
