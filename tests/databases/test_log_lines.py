@@ -117,6 +117,13 @@ def test_a_broker_that_is_stopped_while_it_starts_has_not_crashed(prefix, reason
     assert is_quiet("rabbitmq", text) is is_ordinary
 
 
+@pytest.mark.parametrize(("reason", "is_ordinary"), [("exit:terminating", True), ("badarg", False)])
+def test_a_failed_boot_is_judged_by_its_logged_copy_if_the_two_are_mixed(reason, is_ordinary):
+    message = ("", "BOOT FAILED", "===========", "Exception during startup:", "", reason, "")
+    logged = [f"2026-01-02 10:11:12.13+00:00 [error] <0.144.0> {line}" for line in message]
+    assert is_quiet("rabbitmq", "\n".join((*message[:5], *logged, *message[5:]))) is is_ordinary
+
+
 def is_quiet(system, line):
     """Return whether the checker of logs accepts a line of a system."""
     lines = catalog.system(system, {}, seed=0).log_lines

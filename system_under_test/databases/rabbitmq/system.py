@@ -49,6 +49,8 @@ CRASHES = (
 """How a broker logs that it cannot start, and how Erlang's runtime reports a fatal error."""
 STOPPED_WHILE_STARTING = r"\bBOOT FAILED\b(?:.*\n){4}.*\bexit:terminating\b"
 """What a broker logs that is asked to end before it has started."""
+LOGGED_AGAIN = r"^BOOT FAILED(?:.*\n){1,5}.*\[error\] .* BOOT FAILED\b"
+"""The same failure on standard error, cut off by its copy in the log, which has the reason."""
 SCRIPTS = ("sbin", "lib/rabbitmq/sbin", "lib/rabbitmq/bin")
 """Where the scripts are: in RabbitMQ's own archives, in conda-forge's package, and in Debian's."""
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -79,7 +81,7 @@ class RabbitMQ(Database):
     packages = ("rabbitmq-server",)
     releases = CondaPackage("rabbitmq-server")
     facts: ClassVar = {"recovery_bound_s": 90.0, "queue": "total-queue"}
-    log_lines = LogLines(alarming=CRASHES, ordinary=(STOPPED_WHILE_STARTING,))
+    log_lines = LogLines(alarming=CRASHES, ordinary=(STOPPED_WHILE_STARTING, LOGGED_AGAIN))
     goals: ClassVar = {"queue leader changed": {"match": "detected a new leader", "count": 2}}
     _has_locks = False
 
