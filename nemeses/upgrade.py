@@ -63,8 +63,8 @@ class Upgrade(NodeFault[UpgradeParameters]):
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
         """Upgrade the nodes; the proof is the version that each reports before and after.
 
-        Raises: StillInjectingError until then, since a node may need one that another fault holds;
-        HarnessError when daemons of the new release do not get ready.
+        Raises: StillInjectingError while the upgrade is in progress, so that other faults are
+        healed meanwhile; HarnessError when daemons of the new release do not get ready.
         """
         attempt = partial(self._inject, testbed, resolved)
         return self._attempts.result(

@@ -118,8 +118,8 @@ class Phase(_Record, frozen=True, kw_only=True, tag="phase"):
     settled: bool | None = None
     """Whether the system had settled, if that was checked."""
     reason: str | None = None
-    """Why it had not, at the end or else after its recovery bound; for the phase "done": why the
-    run ended early."""
+    """Why it had not settled, or why it settled only after its recovery bound. For the phase
+    "done": why the run ended early."""
     expected: Any = None
     """For the phase "setup": the evidence that the run must leave, see `ExpectedEvidence`."""
 

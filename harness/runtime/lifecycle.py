@@ -433,9 +433,9 @@ class Lifecycle:
         )
 
     def _settle(self, why: str) -> tuple[bool, str | None]:
-        """Wait until the system has settled; return whether it has, and why not.
+        """Wait until the system has settled; return whether it did, and the reason for a delay.
 
-        If it has, the reason is the last one that it gave after its recovery bound, if any.
+        The reason is None if the system settled within its recovery bound.
         """
         if not isinstance(self._system, Settled):
             return True, None

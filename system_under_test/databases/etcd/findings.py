@@ -61,7 +61,7 @@ FINDINGS = (
         "log",
         "log: int-nonmonotonic-poll nonmonotonic-poll",
         repaired_in="3.4.25",
-        is_certain=False,  # a busy machine sends too few
+        is_certain=False,  # a busy machine may not reach 5,000 entries
         # A snapshot is sent only to a member that lags by 5,000 entries: 85 sends a second.
         schedule=schedule(fault("cut", "partition", 2.0, 60.0, shape="one")),
         options={"snapshot_count": 100},

@@ -163,7 +163,6 @@ class Kafka(Database):
 
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:  # noqa: ARG002
         argv = (*self._java(), "kafka.Kafka", f"{self.config}/server.properties")
-        # A broker exits after a disk error, and may do so only when the fault is already healed.
         return [self.daemon(topology, *argv, port=PORT, ready_s=300.0)]
 
     def _java(self) -> Sequence[str]:

@@ -155,7 +155,6 @@ class Postgres(Database):
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         primary = () if node == topology.nodes[0] else (topology.addresses[topology.nodes[0]],)
         command = (f"{self.config}/start.sh", topology.addresses[node], *primary)
-        # After a disk error the server may exit only when the fault is already healed.
         return [self.postgres_daemon(node, topology, *command)]
 
     def after_start(self, topology: Topology) -> None:
