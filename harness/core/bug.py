@@ -72,8 +72,9 @@ class KnownFinding(_KnownFailure):
     introduced_in: str | None = None
     """The first release with the defect; in earlier ones a hunt reports such a failure as new. It
     begins with a name, as in "PostgreSQL 18.4", if the system reports several versions."""
-    repaired_in: str | None = None
-    """The first release without the defect; from that one on, a hunt reports it as new."""
+    repaired_in: tuple[str, ...] = ()
+    """The first release without the defect in each series, oldest first, as ("3.4.25", "3.5.8").
+    From these on, and in all later series, a hunt reports such a failure as new."""
     is_certain: bool = True
     """Whether this version certainly has the defect. Otherwise either result is accepted."""
     nemeses: tuple[str, ...] = ()

@@ -39,10 +39,13 @@ def finding_of(
 
 def _is_affected(finding: KnownFinding, version: str) -> bool:
     """Return whether a version may have the defect of a finding; an unknown one may."""
-    return (
-        _is_at_least(version, finding.introduced_in) is not False
-        and _is_at_least(version, finding.repaired_in) is not True
-    )
+    if _is_at_least(version, finding.introduced_in) is False:
+        return False
+    for release in reversed(finding.repaired_in):
+        series = release.rpartition(".")[0]
+        if _is_at_least(version, series):
+            return not _is_at_least(version, release)
+    return True
 
 
 def _is_at_least(version: str, release: str | None) -> bool | None:

@@ -41,10 +41,12 @@ FINDINGS = (
     ),
     _finding(
         "etcd-pauses",
-        "reads are stale after short pauses, from 3.4.20 until 3.4.42; rarely observed",
+        "reads are stale after short pauses, from 3.4.20 until 3.4.42, 3.5.28 and 3.6.9; rarely "
+        "observed",
         "register",
         "linearizable: stale-read",
-        repaired_in="3.4.42",
+        introduced_in="3.4.20",
+        repaired_in=("3.4.42", "3.5.28", "3.6.9"),
         is_certain=False,
         nemeses=("pause",),
         parameters={"reads": 6, "writes": 4, "cas": 0},
@@ -60,7 +62,7 @@ FINDINGS = (
         "and 3.5.8",
         "log",
         "log: int-nonmonotonic-poll nonmonotonic-poll",
-        repaired_in="3.4.25",
+        repaired_in=("3.4.25", "3.5.8"),
         is_certain=False,  # a busy machine may not reach 5,000 entries
         # A snapshot is sent only to a member that lags by 5,000 entries: 85 sends a second.
         schedule=schedule(fault("cut", "partition", 2.0, 60.0, shape="one")),

@@ -103,7 +103,7 @@ FINDINGS = (
         "it is checked before the servers agree on the messages",
         "register",
         "linearizable: lost-update",
-        repaired_in="2.9.21",
+        repaired_in=("2.9.21",),
         parameters={"consistency": "linearizable"},
         time_limit_s=8.0,
         source="https://github.com/nats-io/nats-server/issues/4320",

@@ -97,7 +97,7 @@ FINDINGS = (
         "new epoch's number, and before writing the transactions that it received with it",
         "set",
         "set: lost-element",
-        repaired_in="3.9.2",
+        repaired_in=("3.9.2",),
         schedule=EPOCH_WITHOUT_HISTORY,
         time_limit_s=80.0,
         rate_hz=20.0,
