@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import errno
 import os
+import pickle
 import random
 import tracemalloc
 from collections import Counter
 from dataclasses import replace
 
+import msgspec
 import numpy as np
 import pytest
 from page_runs import busy
@@ -18,10 +20,13 @@ from splitbrain import catalog
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checkers.registers.regular import Regular
 from splitbrain.checkers.replicas import buckets, trace
+from splitbrain.checkers.replicas.convergence import Convergence
+from splitbrain.checkers.replicas.dump import Dumps
 from splitbrain.checkers.shared import key_batches
 from splitbrain.core import history as history_module
 from splitbrain.core import parquet
-from splitbrain.core.errors import MalformedHistoryError
+from splitbrain.core.encoded_dumps import EncodedDumps
+from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.evidence import Evidence, from_history
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import History, history_parts
@@ -43,8 +48,11 @@ from splitbrain.runs.simulate import simulate
 from splitbrain.store import dump_file, long_history, trace_file
 from splitbrain.store.history_cache import read_columns
 from splitbrain.store.run_directory import RunDirectory, load_run
+from splitbrain.system_under_test.reference.node.store import core as store_core
+from splitbrain.system_under_test.reference.store.system import StoreSystem
 
 SIMULATED = Plan(system="raft", workload="register", cluster="sim", time_limit_s=2.0, seed=1)
+STORE = replace(SIMULATED, system="store", workload="quorum-register", rate_hz=50.0)
 
 
 @pytest.fixture
@@ -163,7 +171,12 @@ def test_batches_without_reads_are_unknown_only_if_all_are(make_pieces_small):
         assert checker.check(from_history(history.take(one_read))).status is Status.VALID
 
 
-IN_BUCKETS = ("durability", "quorum", "siblings", "vector-clocks")
+def encoded(dumps):
+    encode = msgspec.json.encode
+    return EncodedDumps({node: msgspec.Raw(encode(dump)) for node, dump in dumps.items()})
+
+
+IN_BUCKETS = ("convergence", "durability", "quorum", "ring", "siblings", "vector-clocks")
 STORE_BUGS = [bug for bug in catalog.bugs() if bug.checker in IN_BUCKETS]
 
 
@@ -179,7 +192,8 @@ def test_buckets_give_the_same_verdicts_on_planted_bugs(make_pieces_small, bug):
     result = simulate(plan)
     make_pieces_small()
     checkers = [checker for checker in prepare(plan).checkers if checker.name in IN_BUCKETS]
-    for name, verdict in judge_all(checkers, result.evidence).items():
+    evidence = replace(result.evidence, dumps=encoded(result.evidence.dumps))
+    for name, verdict in judge_all(checkers, evidence).items():
         assert gist(verdict) == gist(result.verdicts[name])
     assert trace.Traces.shared(result.evidence.traces.values()).buckets > 1
 
@@ -212,14 +226,74 @@ def test_stored_traces_in_pieces_show_the_same(tmp_path, make_pieces_small):
 
 
 def test_long_dumps_stay_encoded_and_are_judged_alike(tmp_path, monkeypatch):
-    plan = replace(SIMULATED, system="store", workload="quorum-register", rate_hz=50.0)
-    plain = simulate(plan)
+    plain = simulate(STORE)
     monkeypatch.setattr(dump_file, "SHORT_BYTES", 10)
-    result = execute(plan, store=tmp_path, monitor=NullMonitor())
+    result = execute(STORE, store=tmp_path, monitor=NullMonitor())
     assert result.verdicts == plain.verdicts
     for evidence in (result.evidence, load_run(result.path).evidence):
-        assert isinstance(evidence.dumps, dump_file.EncodedDumps)
+        assert isinstance(evidence.dumps, EncodedDumps)
         assert evidence.dumps == plain.evidence.dumps
+        assert pickle.loads(pickle.dumps(evidence.dumps)) == plain.evidence.dumps
+
+
+@pytest.mark.parametrize("dump", [b"[" * 2000 + b"]" * 2000, b'{"cells": [["\xff"]]}', b'{"a": [1'])
+def test_malformed_long_dumps_are_refused(tmp_path, monkeypatch, dump):
+    monkeypatch.setattr(dump_file, "SHORT_BYTES", 10)
+    path = execute(STORE, store=tmp_path, monitor=NullMonitor()).path
+    (path / "dumps.json").write_bytes(b'{"n1": %b}' % dump)
+    with pytest.raises(UsageError, match=r"dumps\.json is not JSON"):
+        load_run(path)
+
+
+@pytest.mark.parametrize("junk", [None, [], {"cells": [{"key": 1}], "hints": [], "members": []}])
+def test_long_dump_in_unknown_format_is_unknown(junk):
+    evidence = simulate(STORE).evidence
+    verdict = Convergence().check(replace(evidence, dumps=encoded({**evidence.dumps, "n1": junk})))
+    assert verdict.status is Status.UNKNOWN
+    assert "n1" in verdict.reasons[0]
+
+
+@pytest.mark.parametrize("level", ["strong", "causal"])
+def test_store_sends_many_cells_in_parts(monkeypatch, level):
+    def in_order(dump):
+        return {**dump, "cells": sorted(dump["cells"], key=lambda cell: cell["key"])}
+
+    plan = replace(STORE, workload="sessions", parameters={"level": level})
+    plain = simulate(plan)
+    monkeypatch.setattr(store_core, "CELLS_IN_DUMP", 1)
+    result = simulate(plan)
+    assert isinstance(result.evidence.dumps, EncodedDumps)
+    assert result.verdicts == plain.verdicts
+    for node, dump in plain.evidence.dumps.items():
+        assert in_order(result.evidence.dumps[node]) == in_order(dump)
+
+
+def test_dump_that_lacks_a_part_is_missing(monkeypatch):
+    ask_all = StoreSystem.ask_all
+
+    def without_n1(self, topology, question, **more):
+        answers = ask_all(self, topology, question, **more)
+        return {n: answer for n, answer in answers.items() if (n, question) != ("n1", "cells 3")}
+
+    monkeypatch.setattr(store_core, "CELLS_IN_DUMP", 0)
+    monkeypatch.setattr(StoreSystem, "ask_all", without_n1)
+    result = simulate(STORE)
+    assert result.status is Status.UNKNOWN
+    assert "n1 left no dump" in result.verdicts["convergence"].reasons
+
+
+def test_cells_of_long_dumps_are_not_held_as_objects():
+    dumps = simulate(STORE).evidence.dumps
+    dump = next(dump for dump in dumps.values() if dump["cells"])
+    cells = [{**dump["cells"][0], "key": key} for key in range(5000)]
+    long = encoded({node: {**dump, "cells": cells} for node in dumps})
+    tracemalloc.start()
+    try:
+        assert len(Dumps.of(long).cells) == len(cells)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < sum(map(len, long.encoded.values()))
 
 
 def test_goals_keep_no_records(tmp_path):

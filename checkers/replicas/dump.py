@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Generic, Literal, TypeVar
 
 import msgspec
 
+from splitbrain.core.encoded_dumps import EncodedDumps
 from splitbrain.core.value import Value, canonical
+
+C = TypeVar("C")
 
 Natural = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -90,13 +93,47 @@ class _CausalState(msgspec.Struct):
     applied: dict[str, Any]
 
 
-class _Dump(msgspec.Struct):
-    cells: list[Cell]
+class _Dump(msgspec.Struct, Generic[C]):
+    cells: list[C]
     hints: list[dict[str, Any]]
     members: tuple[str, ...]
     ring: Any = None
     sequential: _SequentialState | None = None
     causal: _CausalState | None = None
+
+
+_decode_cell = msgspec.json.Decoder(Cell).decode
+
+
+def _decoded(node: str, cell: Cell | msgspec.Raw) -> Cell:
+    found = cell if isinstance(cell, Cell) else _decode_cell(cell)
+    found.node = node
+    return found
+
+
+class _Cells(Mapping[KeyAtLevel, Mapping[str, Cell]]):
+    """The cells of all replicas. Those of long dumps are decoded whenever they are used."""
+
+    def __init__(self) -> None:
+        self._held: dict[KeyAtLevel, dict[str, Cell | msgspec.Raw]] = {}
+
+    def add(self, node: str, cells: Sequence[Cell | msgspec.Raw]) -> None:
+        """Add all cells of a node, or none. Raises: ValidationError if they are malformed."""
+        own = {_decoded(node, cell).name: cell for cell in cells}
+        if len(own) < len(cells):
+            message = "duplicate key"
+            raise msgspec.ValidationError(message)
+        for name, cell in own.items():
+            self._held.setdefault(name, {})[node] = cell
+
+    def __getitem__(self, name: KeyAtLevel) -> Mapping[str, Cell]:
+        return {node: _decoded(node, cell) for node, cell in self._held[name].items()}
+
+    def __iter__(self) -> Iterator[KeyAtLevel]:
+        return iter(self._held)
+
+    def __len__(self) -> int:
+        return len(self._held)
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +143,7 @@ class Dumps:
     rings, members: by node.
     """
 
-    cells: dict[KeyAtLevel, dict[str, Cell]] = field(default_factory=dict)
+    cells: Mapping[KeyAtLevel, Mapping[str, Cell]]
     """By level and key, then by node."""
     hints: dict[str, list[dict[str, Any]]] = field(default_factory=dict)
     """As objects, by the node that holds them."""
@@ -122,14 +159,16 @@ class Dumps:
     @classmethod
     def of(cls, dumps: Mapping[str, Value], nodes: Iterable[str] = ()) -> Dumps:
         """Read the dumps by node. nodes: nodes known from elsewhere, which must have a dump too."""
-        result = cls()
+        cells = _Cells()
+        result = cls(cells)
         for node in sorted(dumps):
-            dump = dumps[node]  # one at a time, since long ones are decoded on use
-            if not isinstance(dump, dict):
-                result.missing.append(f"{node} left no dump")
-                continue
             try:
-                result._add(node, msgspec.convert(dump, _Dump))
+                dump = _dump_of(dumps, node)
+                if dump is None:
+                    result.missing.append(f"{node} left no dump")
+                    continue
+                cells.add(node, dump.cells)
+                result._add(node, dump)
             except msgspec.ValidationError as error:
                 result.missing.append(f"the dump of {node}: {error}")
         named = {name for names in result.members.values() for name in names} | set(nodes)
@@ -138,14 +177,7 @@ class Dumps:
             result.missing.append("no node left a dump")
         return result
 
-    def _add(self, node: str, dump: _Dump) -> None:
-        own = {cell.name: cell for cell in dump.cells}
-        if len(own) < len(dump.cells):
-            message = "duplicate key"
-            raise msgspec.ValidationError(message)
-        for name, cell in own.items():
-            cell.node = node
-            self.cells.setdefault(name, {})[node] = cell
+    def _add(self, node: str, dump: _Dump[Any]) -> None:
         self.members[node] = dump.members
         self.hints[node] = dump.hints
         if isinstance(dump.ring, dict):
@@ -179,6 +211,15 @@ class Dumps:
         """Return the replicas of a key, as most of its holders list them; () if unknown."""
         lists = [cell.replicas for cell in self.cells.get(name, {}).values()]
         return max(sorted(set(lists)), key=lists.count, default=())
+
+
+def _dump_of(dumps: Mapping[str, Value], node: str) -> _Dump[Cell] | _Dump[msgspec.Raw] | None:
+    """Read the dump of a node; None if it left none. Raises: ValidationError."""
+    if isinstance(dumps, EncodedDumps):
+        found: _Dump[msgspec.Raw] | None
+        found = msgspec.json.decode(dumps.encoded[node], type=_Dump[msgspec.Raw] | None)
+        return found
+    return msgspec.convert(dumps[node], _Dump[Cell]) if isinstance(dumps[node], dict) else None
 
 
 def dot_name(dot: Dot) -> str:

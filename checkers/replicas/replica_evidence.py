@@ -46,13 +46,14 @@ class ReplicaEvidence:
     def parts(self, history: History | None = None) -> Iterator[KeyEvidence]:
         """Yield the evidence of some keys at a time, with their part of a history."""
         count = self.traces.buckets
-        cells: list[dict[KeyAtLevel, dict[str, Cell]]] = [{} for _ in range(count)]
-        for name, own in self.dumps.cells.items():
-            cells[bucket_of(name[1], count)][name] = own
+        names: list[list[KeyAtLevel]] = [[] for _ in range(count)]
+        for name in self.dumps.cells:
+            names[bucket_of(name[1], count)].append(name)
         for bucket, operations in enumerate(_histories(history, count)):
             writes = self.traces.writes(bucket)
+            cells = {name: self.dumps.cells[name] for name in names[bucket]}
             yield KeyEvidence(
-                dumps=replace(self.dumps, cells=cells[bucket]),
+                dumps=replace(self.dumps, cells=cells),
                 traces=self.traces,
                 nodes=self.nodes,
                 complete=self.complete,

@@ -87,16 +87,18 @@ class Ring(DataclassChecker):
                 ({"first difference": _difference(points, wanted)},),
             )
             _check_balance(points, members, vnodes, bits, findings)
-        cells = [cell for cell in dumps.all_cells() if cell.level != "causal"]
-        for cell in cells:
-            _check_replicas(cell, ring, members, n, findings)
+        cells = 0
+        for cell in dumps.all_cells():
+            if cell.level != "causal":
+                cells += 1
+                _check_replicas(cell, ring, members, n, findings)
         is_simple = evidence.facts.get("replication") == "simple"
         return findings.verdict(
-            len(cells) + len(rings if is_simple else points),
+            cells + len(rings if is_simple else points),
             "there are neither points nor keys: there was nothing to check",
             nodes=len(members),
             points=len(points),
-            keys=len({cell.name for cell in cells}),
+            keys=sum(level != "causal" for level, _ in dumps.cells),
             shares={node: round(part, 4) for node, part in shares(points, bits).items()},
         )
 

@@ -11,7 +11,7 @@ acknowledged or has seen.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from splitbrain.checkers.replicas.dump import Cell, Dot, Dumps, KeyAtLevel, Seen, dot_name
@@ -45,22 +45,20 @@ class Siblings(DataclassChecker):
         findings = Findings(reasons=[*replicas.missing])
         for keys in replicas.parts(evidence.history):
             _check_keys(keys, evidence.facts, findings)
-        cells = _with_siblings(replicas.dumps)
+        most = [max(len(cell.versions) for cell in own) for own in _with_siblings(replicas.dumps)]
         return findings.verdict(
-            len(cells),
+            len(most),
             "no key keeps siblings: there was nothing to compare",
-            keys=len(cells),
-            most=max((len(cell.versions) for own in cells for cell in own), default=0),
+            keys=len(most),
+            most=max(most, default=0),
         )
 
 
-def _with_siblings(dumps: Dumps) -> Sequence[Sequence[Cell]]:
-    """Return the cells of each key that keeps siblings."""
-    return [
-        [*own.values()]
-        for own in dumps.cells.values()
-        if not all(cell.keeps_one for cell in own.values())
-    ]
+def _with_siblings(dumps: Dumps) -> Iterator[Sequence[Cell]]:
+    """Yield the cells of each key that keeps siblings."""
+    for own in dumps.cells.values():
+        if not all(cell.keeps_one for cell in own.values()):
+            yield [*own.values()]
 
 
 def _check_keys(keys: KeyEvidence, facts: Mapping[str, Value], findings: Findings) -> None:

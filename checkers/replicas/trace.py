@@ -218,10 +218,11 @@ class Traces:
         self._records = {trace.node: trace.records for trace in traces}
         self._highest: dict[str, Acked] = {}
         files = (getattr(trace.records, "path", None) for trace in traces)
-        folder = next((file.parent for file in files if file is not None), None)
-        self._by_key = Buckets[Acked](self.buckets, folder)
-        self._by_dot = Buckets[Acked](self.buckets, folder)
-        self._cells = Buckets[_CellRecord](self.buckets, folder)
+        self.folder = next((file.parent for file in files if file is not None), None)
+        """For temporary files."""
+        self._by_key = Buckets[Acked](self.buckets, self.folder)
+        self._by_dot = Buckets[Acked](self.buckets, self.folder)
+        self._cells = Buckets[_CellRecord](self.buckets, self.folder)
         self._only: Writes | None = None
 
     @classmethod

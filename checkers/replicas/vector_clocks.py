@@ -7,10 +7,10 @@ has seen what it holds; and of concurrent versions, none is in the past of anoth
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
-from splitbrain.checkers.replicas.buckets import bucket_of
+from splitbrain.checkers.replicas.buckets import Buckets
 from splitbrain.checkers.replicas.dump import Cell, Dot, Version, dot_name
 from splitbrain.checkers.replicas.replica_evidence import (
     ReplicaEvidence,
@@ -32,20 +32,19 @@ class VectorClocks(DataclassChecker):
 
     def check(self, evidence: Evidence) -> Verdict:
         replicas = ReplicaEvidence.of(evidence)
-        traces, cells = replicas.traces, [*replicas.dumps.all_cells()]
+        traces, versions = replicas.traces, 0
         findings = Findings(reasons=[*replicas.missing])
-        for cell in cells:
+        held = Buckets[tuple[Version, Cell]](traces.buckets, traces.folder)
+        for cell in replicas.dumps.all_cells():
             _check_cell(cell, findings)
-        held: list[list[tuple[Version, Cell]]] = [[] for _ in range(traces.buckets)]
-        for cell in cells:
+            versions += len(cell.versions)
             for version in cell.versions:
-                held[bucket_of(dot_name(version.dot), traces.buckets)].append((version, cell))
-        for bucket, versions_held in enumerate(held):
+                held.add(dot_name(version.dot), (version, cell))
+        for bucket in range(traces.buckets):
             acked = [*traces.acked_by_dot(bucket)]
-            _check_duplicates(traces, acked, versions_held, findings)
+            _check_duplicates(traces, acked, held.records(bucket), findings)
             _check_contexts(traces, acked, findings)
         _check_restarts(traces, findings)
-        versions = sum(len(cell.versions) for cell in cells)
         return findings.verdict(
             versions + traces.acknowledged,
             "there is no version, and no write was acknowledged: there were no clocks",
@@ -88,7 +87,7 @@ def _check_contexts(traces: Traces, acked: Sequence[Acked], findings: Findings) 
 def _check_duplicates(
     traces: Traces,
     acked: Sequence[Acked],
-    held: Sequence[tuple[Version, Cell]],
+    held: Iterable[tuple[Version, Cell]],
     findings: Findings,
 ) -> None:
     """Check that each dot identifies one key and one value."""

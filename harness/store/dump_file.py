@@ -1,42 +1,29 @@
-"""The dumps of replicas on disk. Long ones stay encoded: objects need ten times the memory."""
+"""The dumps of replicas on disk. Long ones stay encoded, in a mapped temporary file."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+from pickle import PickleBuffer
 
 import msgspec
 
+from splitbrain.core.encoded_dumps import EncodedDumps
+from splitbrain.core.shelf import Shelf
 from splitbrain.core.value import Value
 from splitbrain.store.reading import JSON_LIMIT_BYTES, decode_json, read_regular
 
 DUMPS = "dumps.json"
 SHORT_BYTES = 4 * 1024 * 1024
 
-
-class EncodedDumps(Mapping[str, Value]):
-    """Dumps by node, each of which is decoded whenever it is used."""
-
-    def __init__(self, encoded: Mapping[str, bytes]) -> None:
-        self._encoded = encoded
-
-    def __getitem__(self, node: str) -> Value:
-        found: Value = msgspec.json.decode(self._encoded[node])
-        return found
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._encoded)
-
-    def __len__(self) -> int:
-        return len(self._encoded)
+_parts_of = msgspec.json.Decoder(dict[str, msgspec.Raw] | list[msgspec.Raw]).decode
 
 
 def encode_dumps(dumps: Mapping[str, Value]) -> bytes:
     """Return the content of the file; a long one has no indentation, which would triple it."""
-    encode = msgspec.json.encode
-    data = encode({node: msgspec.Raw(encode(dump)) for node, dump in dumps.items()})
-    return (msgspec.json.format(data, indent=2) if len(data) <= SHORT_BYTES else data) + b"\n"
+    data = msgspec.json.encode({**(dumps.encoded if isinstance(dumps, EncodedDumps) else dumps)})
+    return msgspec.json.format(data, indent=2) + b"\n" if len(data) <= SHORT_BYTES else data
 
 
 def long_dumps(run: Path) -> EncodedDumps | None:
@@ -47,11 +34,23 @@ def long_dumps(run: Path) -> EncodedDumps | None:
     path = run / DUMPS
     if not path.is_file() or path.stat().st_size <= SHORT_BYTES:
         return None
-    data = read_regular(path, JSON_LIMIT_BYTES)
+    data = memoryview(Shelf(run).mapped(PickleBuffer(read_regular(path, JSON_LIMIT_BYTES))))
     with suppress(ValueError, RecursionError):
-        raw = msgspec.json.decode(data, type=dict[str, msgspec.Raw])
-        encoded = {node: bytes(dump) for node, dump in raw.items()}
+        encoded = msgspec.json.decode(data, type=dict[str, msgspec.Raw])
         for dump in encoded.values():
-            decode_json(dump)
+            _require_value(dump, levels=2)  # its fields, and their items
         return EncodedDumps(encoded)
     return None
+
+
+def _require_value(data: msgspec.Raw, levels: int) -> None:
+    """Check JSON without holding all of its objects: the outer levels are split into parts.
+
+    Raises: ValueError as `decode_json` does.
+    """
+    if not levels or memoryview(data)[0] not in b"{[":
+        decode_json(bytes(data))
+        return
+    parts = _parts_of(data)
+    for part in parts.values() if isinstance(parts, dict) else parts:
+        _require_value(part, levels - 1)

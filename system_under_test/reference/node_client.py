@@ -138,7 +138,7 @@ class AsksNodes:
         """
         if self._asker is not None:
             return self._asker(question)
-        usual_s = DUMP_TIMEOUT_S if question == "dump" else ADMIN_TIMEOUT_S
+        usual_s = DUMP_TIMEOUT_S if question.startswith(("dump", "cells")) else ADMIN_TIMEOUT_S
         limit_s = usual_s if enough is None else LEADER_LIMIT_S
 
         def ask(node: str) -> Mapping[str, Value]:

@@ -60,13 +60,13 @@ class NodeService:
 
     def admin(self, name: str) -> Mapping[str, Json]:
         """Answer an admin request. Raises: RequestError for an unknown one."""
-        word, *nodes = name.split() or [""]
-        answer = self._admin.get(" ".join([word, *("NODE" for _ in nodes)]))
-        if answer is None:
-            raise RequestError(
-                code="unknown-operation", detail=f"admin is one of {', '.join(self._admin)}"
-            )
-        return answer(self.core, *nodes)
+        word, *arguments = name.split() or [""]
+        for form, answer in self._admin.items():
+            if form.split()[0] == word and form.count(" ") == len(arguments):
+                return answer(self.core, *arguments)
+        raise RequestError(
+            code="unknown-operation", detail=f"admin is one of {', '.join(self._admin)}"
+        )
 
 
 def require_operation(request: Mapping[str, Json], operations: Collection[str]) -> str:

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import cast
 
+import msgspec
+
 from splitbrain.core.client import ClientCoreFactory
+from splitbrain.core.encoded_dumps import EncodedDumps
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
 from splitbrain.core.operation import STORE, Vocabulary
@@ -126,12 +129,33 @@ class StoreSystem(ReplicatedSystem[Options]):
 
         return make
 
+    def dump(self, topology: Topology) -> Mapping[str, Value]:
+        """Return the state of each replica that answers. Long ones come in parts."""
+        dumps = {node: {**answer} for node, answer in self.ask_all(topology, "dump").items()}
+        parts = max((cast("int", dump.pop("parts", 0)) for dump in dumps.values()), default=0)
+        if not parts:
+            return {**dumps}
+        cells: dict[str, list[msgspec.Raw]] = {node: [] for node in dumps}
+        for part in range(parts):
+            answers = self.ask_all(topology, f"cells {part}")
+            # A dump without one of its parts would look like lost writes.
+            cells = {node: own for node, own in cells.items() if "cells" in answers.get(node, ())}
+            for node, own in cells.items():
+                own.extend(map(_encoded, cast("Sequence[Value]", answers[node]["cells"])))
+        return EncodedDumps(
+            {node: _encoded({**dumps[node], "cells": cells.pop(node)}) for node in [*cells]}
+        )
+
     def pending_work(
         self, topology: Topology, statuses: Mapping[str, Mapping[str, Value]]
     ) -> str | None:
         """Return which node holds hints or open requests, or where replicas differ."""
         differing = (_difference(node, topology.nodes[0], statuses) for node in topology.nodes)
         return next((line for line in differing if line is not None), None)
+
+
+def _encoded(value: object) -> msgspec.Raw:
+    return msgspec.Raw(msgspec.json.encode(value))
 
 
 def _difference(node: str, first: str, statuses: Mapping[str, Mapping[str, Value]]) -> str | None:

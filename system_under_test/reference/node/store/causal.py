@@ -15,6 +15,7 @@ of all applied writes of the key, the one with the greatest (stamp, dot); that o
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from ..canonical import Json, parse
@@ -222,11 +223,11 @@ class Causal:
 
     # -- admin requests
 
-    def shown_cells(self) -> list[Json]:
-        """Return the cells, sorted by the text of their keys."""
+    def shown_cells(self, is_wanted: Callable[[str], bool]) -> list[Json]:
+        """Return the cells of some keys, sorted by the text of their keys."""
         members: list[Json] = list(self._outbox.options.members)
         return [
             {"level": "causal", "key": parse(key), "conflict": None, "replicas": members}
-            | cell.dump()
-            for key, cell in sorted(self.cells.items())
+            | self.cells[key].dump()
+            for key in sorted(filter(is_wanted, self.cells))
         ]

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
+from zlib import crc32
 
 from ..canonical import Json
 from ..effects import Effect, Event, PeerStatus, Persisted, Received, Requested, Stop, Tick
@@ -42,6 +43,10 @@ from .peers import Peers
 from .policy import Policy
 from .replica import Replica
 from .storage import Stored
+
+CELLS_IN_DUMP = 10_000
+"""More cells are sent in parts, since a frame has a limited size."""
+PARTS = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,14 +246,24 @@ class StoreCore:
         }
 
     def dump(self) -> dict[str, Json]:
-        held = self.replica.dump()
-        cells = held["cells"]
-        assert isinstance(cells, list)
+        """Return what this node holds; of many cells only the number of parts to ask for."""
+        is_long = len(self.causal.cells) + len(self.replica.cells) > CELLS_IN_DUMP
         return {
-            **held,
-            "cells": [*self.causal.shown_cells(), *cells],
+            **({"parts": PARTS} if is_long else self._cells(lambda _: True)),
+            **self.replica.dump(),
             "causal": {"applied": dict(self.causal.applied)},
             "sequential": self.sequencer.dump(),
             "members": list(self.options.members),
             "status": self.peers.statuses(),
         }
+
+    def cells(self, part: str) -> dict[str, Json]:
+        """Return one part of the cells. A key stays in its part, whatever changes meanwhile."""
+        if part not in map(str, range(PARTS)):
+            raise RequestError(code="unknown-operation", detail=f"PART is 0 to {PARTS - 1}")
+        number = int(part)
+        return self._cells(lambda key: crc32(key.encode(errors="surrogatepass")) % PARTS == number)
+
+    def _cells(self, is_wanted: Callable[[str], bool]) -> dict[str, Json]:
+        cells = [*self.causal.shown_cells(is_wanted), *self.replica.shown_cells(is_wanted)]
+        return {"cells": cells}

@@ -16,6 +16,6 @@ PROTOCOL = Protocol(
     core=StoreCore,
     messages=MESSAGES,
     decode_request=request_of,
-    admin={"status": StoreCore.status, "dump": StoreCore.dump},
+    admin={"status": StoreCore.status, "dump": StoreCore.dump, "cells PART": StoreCore.cells},
     stall_ns=lambda options: 4 * options.suspect_ns,
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from ..canonical import Json, parse
 from .cell import EMPTY, Cell, digest
@@ -152,12 +152,15 @@ class Replica:
 
     # -- admin requests and trace
 
+    def shown_cells(self, is_wanted: Callable[[str], bool]) -> list[Json]:
+        """Return the cells of some keys, sorted by level and the text of their keys."""
+        names = sorted(name for name in self.cells if is_wanted(name[1]))
+        return [self._shown(*name, self.cells[name]) for name in names]
+
     def dump(self) -> dict[str, Json]:
+        """Return the hints and the ring."""
         options = self._outbox.options
         return {
-            "cells": [
-                self._shown(level, key, cell) for (level, key), cell in sorted(self.cells.items())
-            ],
             "hints": [
                 {"for": owner} | self._shown(level, key, cell)
                 for (owner, level, key), cell in sorted(self.hints.items())
