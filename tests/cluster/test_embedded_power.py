@@ -20,6 +20,7 @@ from splitbrain.core.system import DaemonSpec
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.system_under_test.schedules import fault, schedule
 
 EMBEDDED = [
     pytest.mark.embedded,
@@ -295,6 +296,26 @@ os.replace("/var/lib/new", "/var/lib/old")
         assert result.status is Status.VALID, result.verdicts
         faults = [event for _, event in result.evidence.faults or () if event.state == "active"]
         assert len(faults) >= 3
+
+    @pytest.mark.thorough
+    def test_new_data_directory_under_fuse_survives_a_power_cut(self, tmp_path):
+        """PostgreSQL is set up without fsync, and FUSE does not pass syncfs on."""
+        plan = Plan(
+            system="postgres",
+            workload="set",
+            schedule=schedule(
+                fault("cut", "power", 0.5, 0.5),
+                fault("slow", "disk", 6.0, 3.0, shape="slow", slow_ms=1),
+            ),
+            node_count=1,
+            time_limit_s=12.0,
+            rate_hz=50.0,
+            cluster_options={"disk": "ext4"},
+        )
+        result = execute(plan, store=tmp_path, monitor=NullMonitor())
+        (log,) = result.evidence.logs
+        assert "database system was not properly shut down" in log.text
+        assert result.status is not Status.INVALID, result.verdicts
 
     def test_power_fault_on_disks_in_memory_is_rejected(self, tmp_path):
         file = tmp_path / "cut.py"

@@ -127,7 +127,8 @@ class Nats(Database):
             message = f"cannot create the stream: {reason}"
             raise SetupError(message)
         for node in topology.nodes:
-            topology.host(node).run(["sync", "--file-system", self.data])
+            # With disk faults only the parent reaches the disk: FUSE ignores syncfs.
+            topology.host(node).run(["sync", "--file-system", self.data, f"{self.data}/.."])
 
     def client_options(self, kind: type[Any], topology: Topology) -> Mapping[str, Any]:  # noqa: ARG002
         return {"positions": {}}

@@ -19,7 +19,9 @@ if [ ! -e made ]; then
             sleep 0.2
         done
     fi
-    sync -f .  # only this filesystem: other hosts may share the machine
+    # Only these file systems, since other hosts may share the machine. With disk faults this
+    # directory is on FUSE, which ignores syncfs; its parent is on the file system beneath.
+    sync -f . ..
     touch made
 fi
 exec postgres -D "$data" -c "config_file=$config/postgresql.conf" \
