@@ -67,6 +67,8 @@ class KnownFinding(_KnownFailure):
     consequences: tuple[str, ...] = ()
     """What the same cause leads to in other workloads and under other faults, each as "checker:
     anomaly" or "checker: *"; a hunt reports these failures as known."""
+    helping_options: tuple[str, ...] = ()
+    """The names of options that only make the failure likely; a hunt's run need not have them."""
     logged: str | None = None
     """A text that a daemon logs when the cause occurs; without it a failure counts as new."""
     introduced_in: str | None = None

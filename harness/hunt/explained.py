@@ -70,7 +70,8 @@ def _is_prevented(finding: KnownFinding, plan: Plan) -> bool:
 
 
 def _has_options(options: Mapping[str, Value], finding: KnownFinding) -> bool:
-    return all(options.get(name) == value for name, value in finding.options.items())
+    needed = finding.options.keys() - finding.helping_options
+    return all(options.get(name) == finding.options[name] for name in needed)
 
 
 def _is_logged(finding: KnownFinding, evidence: Evidence) -> bool:

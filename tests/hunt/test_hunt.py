@@ -332,6 +332,16 @@ def test_duplicate_ids_of_patroni_are_known_unless_they_were_stored():
     assert finding_of(twice, stored, {"stop"}, Evidence()) is None
 
 
+def test_findings_explain_runs_without_the_options_that_only_make_them_likely():
+    plan = Plan(system="postgres", workload="unique-ids")
+    stored = replace(plan, options={"stored_ids": True})
+    log = Log(node="n1", daemon="postgres", text="LOG:  automatic recovery in progress")
+    twice, crashed = Failure("unique-ids", "duplicate-id"), Evidence(logs=(log,))
+    assert finding_of(twice, plan, {"disk"}, crashed) == "postgres-duplicate-ids"
+    assert finding_of(twice, plan, {"disk"}, Evidence()) is None
+    assert finding_of(twice, stored, {"disk"}, crashed) is None
+
+
 def test_findings_on_clusters_do_not_explain_failures_of_a_single_node():
     plan = Plan(system="redis", workload="set", node_count=1)
     assert finding_of(Failure("set", "lost-element"), plan, {"kill"}, FAILOVER) is None

@@ -47,6 +47,7 @@ _IDS: dict[str, Any] = {
 _IDS_AT_CRASHES: dict[str, Any] = {
     **_IDS,
     "schedule": schedule(*(fault(f"crash-{n}", "kill", 2.0 + 3 * n, 0.2, "all") for n in range(5))),
+    "helping_options": ("settings",),
     "node_count": 1,
     "time_limit_s": 17.0,
     "rate_hz": 300.0,
@@ -111,6 +112,7 @@ FINDINGS = (
             "mixed_commits": True,
             "settings": VISIBLE_ORDERS,
         },
+        helping_options=("settings",),
         parameters={"consistency": "snapshot-isolation", "reads": 14},
         node_count=2,
         time_limit_s=15.0,
@@ -140,6 +142,8 @@ FINDINGS = (
         "a sequence returns a committed number again after a crash: only every 33rd `nextval` "
         "writes to the log, and the others do not wait until that is on disk",
         found_as="unique-ids: duplicate-id",
+        consequences=("unique-ids: duplicate-id",),
+        logged="automatic recovery in progress",
         options={"settings": _LATE_LOG},
         **_IDS_AT_CRASHES,
     ),
