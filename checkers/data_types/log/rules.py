@@ -141,7 +141,7 @@ class Rules:
         order = order_by((self.known.sent,))
         row = sent.row[order]
         key = record.key[row]
-        window = key * (int(record.begin.max()) + 1)
+        window = key * (int(record.begin.max(initial=0)) + 1)
         begun = np.maximum.accumulate(record.begin[row] + window)
         before = np.concatenate([[-1], begun[:-1]])[: len(row)]
         for at in np.flatnonzero(record.end[row] + window < before).tolist():
