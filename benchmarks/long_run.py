@@ -37,9 +37,16 @@ LINES_SHOWN = 30
 """Of the report, if the step fails."""
 
 
+class _RunOnHosts(RunDirectory):
+    """A run whose journal is not read for a hash, which only the simulator computes."""
+
+    def journal_bytes(self) -> bytes:
+        return b""
+
+
 def judge(path: Path) -> int:
     """Store, judge and report a run as `execute` does; return 0 if it is valid."""
-    run, stored = RunDirectory(path), load_run(path)
+    run, stored = _RunOnHosts(path), load_run(path)
     run.write_evidence(stored.evidence)
     outcome = RunOutcome(evidence=stored.evidence, schedule=stored.schedule)
     result = keep(run, judged(prepare(stored.plan), run, outcome))
