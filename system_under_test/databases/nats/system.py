@@ -126,9 +126,7 @@ class Nats(Database):
         if reason := wait_until_settled(missing, START_LIMIT_S * topology.pace):
             message = f"cannot create the stream: {reason}"
             raise SetupError(message)
-        for node in topology.nodes:
-            # With disk faults only the parent reaches the disk: FUSE ignores syncfs.
-            topology.host(node).run(["sync", "--file-system", self.data, f"{self.data}/.."])
+        self.sync_data(topology)
 
     def client_options(self, kind: type[Any], topology: Topology) -> Mapping[str, Any]:  # noqa: ARG002
         return {"positions": {}}

@@ -16,6 +16,16 @@ _AVAILABILITY = "https://www.rabbitmq.com/docs/quorum-queues#availability"
 _finding = partial(
     known_finding, system="rabbitmq", source="https://aphyr.com/posts/315-call-me-maybe-rabbitmq"
 )
+_without_power = partial(
+    _finding,
+    workload="queue",
+    schedule=schedule(fault("outage", "power", 3.0, 0.0, "all")),
+    cluster_options={"disk": "ext4"},
+    node_count=1,
+    time_limit_s=30.0,
+    rate_hz=30.0,
+    source="https://www.rabbitmq.com/docs/reliability",
+)
 
 FINDINGS = (
     _finding(
@@ -76,5 +86,18 @@ FINDINGS = (
         concurrency=30,
         rate_hz=50.0,
         source=_AVAILABILITY,
+    ),
+    _without_power(
+        "rabbitmq-empty-feature-flags",
+        "a new broker never boots again after a power cut: its file of feature flags was not "
+        "synced, and is empty",
+        found_as="logs: crash-in-log",
+        consequences=("logs: crash-in-log", "recovery: no-recovery"),
+        logged="try_to_read_enabled_feature_flags_list",
+    ),
+    _without_power(
+        "rabbitmq-synced-control",
+        "with `sync_after_start=true` it boots, and has all confirmed messages",
+        options={"sync_after_start": True},
     ),
 )

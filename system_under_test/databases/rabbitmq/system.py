@@ -72,6 +72,8 @@ class RabbitMQ(Database):
     """`net_ticktime`, after which they notice it."""
     wal_kb: Annotated[int, Meta(ge=0)] = 0
     """`raft.wal_max_size_bytes`, at which the log is written to segments; 0: RabbitMQ's default."""
+    sync_after_start: bool = False
+    """Whether the disks are synced before the load, as if the cluster had been running for long."""
 
     name = "rabbitmq"
     documentation = "https://www.rabbitmq.com/docs/reliability"
@@ -91,8 +93,8 @@ class RabbitMQ(Database):
         return () if Path(str(self.home), "bin/erl").exists() else ("erlang-nox",)
 
     def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:  # noqa: ARG002
-        """Return settings with which segments are written often, and partitions noticed soon."""
-        return {"wal_kb": (64,), "tick_s": (5,)}
+        """Return frequent segments, partitions that are noticed soon, and synced disks."""
+        return {"wal_kb": (64,), "tick_s": (5,), "sync_after_start": (True,)}
 
     def install(self, host: Host, topology: Topology) -> None:
         address = topology.addresses[host.node]
@@ -137,11 +139,13 @@ class RabbitMQ(Database):
         return [self.daemon(topology, server, port=PORT, ready_s=240.0, env=environment)]
 
     def after_start(self, topology: Topology) -> None:
-        """Set the policy that mirrors classic queues, if they are selected.
+        """Sync the disks, and set the policy that mirrors classic queues, if these are selected.
 
         Raises: UsageError when the brokers are too new for that, SetupError when they do not answer
         in time.
         """
+        if self.sync_after_start:
+            self.sync_data(topology)
         if self.queue != "mirrored":
             return
         address = next(iter(topology.addresses.values()))

@@ -77,6 +77,12 @@ class Database:
         """The directory for configuration files and scripts on a host."""
         return f"/etc/splitbrain/{self.name}"
 
+    def sync_data(self, topology: Topology) -> None:
+        """Write the data directory of each node to its disk."""
+        for node in topology.nodes:
+            # With disk faults only the parent reaches the disk: FUSE ignores syncfs.
+            topology.host(node).run(["sync", "--file-system", self.data, f"{self.data}/.."])
+
     def write_config(self, host: Host, name: str, lines: Iterable[str]) -> None:
         """Write a configuration file on a host."""
         host.put("".join(f"{line}\n" for line in lines).encode(), f"{self.config}/{name}")
