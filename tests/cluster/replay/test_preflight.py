@@ -81,6 +81,7 @@ def test_slow_systems_are_announced_before_the_machine_is_made(
         message = "no machine is made"
         raise SetupError(message)
 
+    monkeypatch.setattr(preflight, "require_programs", lambda: None)
     monkeypatch.setattr(Replay, "precheck", lambda _: None)
     monkeypatch.setattr(Replay, "require_packages", lambda *_: None)
     monkeypatch.setattr("splitbrain.runs.emulated.ensure_image", make_no_image)
