@@ -72,8 +72,7 @@ class Machine:
 def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     found = Machine()
     monkeypatch.setattr("splitbrain.runs.emulated.EmulatedLifecycle", found)
-    for module in ("preflight", "cluster"):  # this machine needs no QEMU
-        monkeypatch.setattr(f"splitbrain.cluster.replay.{module}.require_programs", lambda: None)
+    monkeypatch.setattr("splitbrain.cluster.replay.preflight.require_programs", lambda: None)
     return found
 
 

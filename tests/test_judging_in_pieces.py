@@ -192,9 +192,9 @@ def test_buckets_give_the_same_verdicts_on_planted_bugs(make_pieces_small, bug):
     result = simulate(plan)
     make_pieces_small()
     checkers = [checker for checker in prepare(plan).checkers if checker.name in IN_BUCKETS]
-    evidence = replace(result.evidence, dumps=encoded(result.evidence.dumps))
-    for name, verdict in judge_all(checkers, evidence).items():
-        assert gist(verdict) == gist(result.verdicts[name])
+    for dumps in (result.evidence.dumps, encoded(result.evidence.dumps)):
+        for name, verdict in judge_all(checkers, replace(result.evidence, dumps=dumps)).items():
+            assert gist(verdict) == gist(result.verdicts[name])
     assert trace.Traces.shared(result.evidence.traces.values()).buckets > 1
 
 

@@ -131,15 +131,17 @@ class AsksNodes:
         question: str,
         *,
         enough: Callable[[Mapping[str, Value]], bool] | None = None,
+        timeout_s: float | None = None,
     ) -> Mapping[str, Mapping[str, Value]]:
         """Ask every node the same question; nodes that do not answer are left out.
 
         enough: whether an answer suffices, after which the others get only a little more time.
+        timeout_s: by default `ADMIN_TIMEOUT_S`, and `DUMP_TIMEOUT_S` for the question `dump`.
         """
         if self._asker is not None:
             return self._asker(question)
-        usual_s = DUMP_TIMEOUT_S if question.startswith(("dump", "cells")) else ADMIN_TIMEOUT_S
-        limit_s = usual_s if enough is None else LEADER_LIMIT_S
+        usual_s = DUMP_TIMEOUT_S if question == "dump" else ADMIN_TIMEOUT_S
+        limit_s = timeout_s or (usual_s if enough is None else LEADER_LIMIT_S)
 
         def ask(node: str) -> Mapping[str, Value]:
             deadline_s = time.monotonic() + limit_s * topology.pace

@@ -9,7 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from one_node import require_packages
 
+from splitbrain import catalog
 from splitbrain.cluster.embedded import disk
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.cluster.embedded.disk import Canary, disk_reason
@@ -300,6 +302,7 @@ os.replace("/var/lib/new", "/var/lib/old")
     @pytest.mark.thorough
     def test_new_data_directory_under_fuse_survives_a_power_cut(self, tmp_path):
         """PostgreSQL is set up without fsync, and FUSE does not pass syncfs on."""
+        require_packages(catalog.system("postgres", {}, seed=0))
         plan = Plan(
             system="postgres",
             workload="set",

@@ -116,13 +116,6 @@ def test_every_checker_judges_a_bare_history():
         splitbrain.judge(history, "nothing")
 
 
-def test_a_history_without_operations_leaves_nothing_to_judge():
-    from splitbrain import catalog
-
-    for name in catalog.names("checker"):
-        assert splitbrain.judge(History.of([]), name).status is splitbrain.Status.UNKNOWN, name
-
-
 @pytest.mark.parametrize(
     ("items", "plain"),
     [

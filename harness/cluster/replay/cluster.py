@@ -7,7 +7,7 @@ import hashlib
 from collections.abc import Sequence
 
 from splitbrain.cluster.embedded.cluster import Embedded
-from splitbrain.cluster.replay.preflight import require_programs
+from splitbrain.cluster.replay import preflight
 
 
 class Replay(Embedded):
@@ -30,7 +30,7 @@ class Replay(Embedded):
 
     def precheck(self) -> None:
         """Check that an emulated machine can be made here. Raises: SetupError if not."""
-        require_programs()
+        preflight.require_programs()
 
     def entered(self) -> contextlib.AbstractContextManager[None]:
         """Do nothing: no network leads into the machine."""

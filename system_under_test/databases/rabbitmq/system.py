@@ -93,7 +93,7 @@ class RabbitMQ(Database):
         return () if Path(str(self.home), "bin/erl").exists() else ("erlang-nox",)
 
     def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:  # noqa: ARG002
-        """Return frequent segments, partitions that are noticed soon, and synced disks."""
+        """Return settings for a small WAL, quick failure detection and a sync after the start."""
         return {"wal_kb": (64,), "tick_s": (5,), "sync_after_start": (True,)}
 
     def install(self, host: Host, topology: Topology) -> None:

@@ -15,6 +15,7 @@ from splitbrain.core.operation import STORE, Vocabulary
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.reference.node.store.bugs import BUGS
 from splitbrain.system_under_test.reference.node.store.config import Conflict, Level, Options
+from splitbrain.system_under_test.reference.node_client import DUMP_TIMEOUT_S
 from splitbrain.system_under_test.reference.store.client import Sessions, StoreClient
 from splitbrain.system_under_test.reference.system import ReplicatedSystem, SystemOptions
 
@@ -137,7 +138,7 @@ class StoreSystem(ReplicatedSystem[Options]):
             return {**dumps}
         cells: dict[str, list[msgspec.Raw]] = {node: [] for node in dumps}
         for part in range(parts):
-            answers = self.ask_all(topology, f"cells {part}")
+            answers = self.ask_all(topology, f"cells {part}", timeout_s=DUMP_TIMEOUT_S)
             # A dump without one of its parts would look like lost writes.
             cells = {node: own for node, own in cells.items() if "cells" in answers.get(node, ())}
             for node, own in cells.items():

@@ -62,7 +62,6 @@ def test_options_that_need_the_running_journal_are_refused(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ):
     monkeypatch.setattr(preflight, "require_programs", lambda: None)
-    monkeypatch.setattr("splitbrain.cluster.replay.cluster.require_programs", lambda: None)
     line = ["run", "--cluster", "replay", "--stop-on-violation", "--store", str(tmp_path / "store")]
     assert run_command(line) == 254
     assert "too late for --stop-on-violation; leave it out" in capsys.readouterr().err
@@ -82,7 +81,6 @@ def test_slow_systems_are_announced_before_the_machine_is_made(
         raise SetupError(message)
 
     monkeypatch.setattr(preflight, "require_programs", lambda: None)
-    monkeypatch.setattr(Replay, "precheck", lambda _: None)
     monkeypatch.setattr(Replay, "require_packages", lambda *_: None)
     monkeypatch.setattr("splitbrain.runs.emulated.ensure_image", make_no_image)
     run_command(["run", "--cluster", "replay", "--system", system, "--store", str(tmp_path)])
