@@ -37,7 +37,7 @@ def watches(monkeypatch):
 
     def recorded(gateway, *request):
         lines = stream(gateway, *request)
-        opened.append(gateway._http.sock)
+        opened.append(gateway._http.socket)
         return lines
 
     monkeypatch.setattr(Gateway, "stream", recorded)

@@ -22,6 +22,7 @@ from splitbrain.core.operation import OPENING_BALANCES
 from splitbrain.core.value import Value, canonical
 from splitbrain.system_under_test.client.connected_client import Meaning
 from splitbrain.system_under_test.client.database_client import DatabaseClient, SessionLocks
+from splitbrain.system_under_test.databases.etcd.http_connection import HttpConnection
 from splitbrain.system_under_test.databases.shared.data_types import (
     CounterClient,
     perform_in_memory,
@@ -57,34 +58,29 @@ class Gateway:
     """Sends one request at a time. Raises: OSError when it cannot connect."""
 
     def __init__(self, address: str, timeout_s: float) -> None:
-        self._http = http.client.HTTPConnection(address, PORT, timeout=timeout_s)
-        self._http.connect()
-        self._http.auto_open = 0  # reconnecting is up to the client
+        self._http = HttpConnection(address, PORT, timeout_s)
 
     def limit(self, timeout_s: float) -> None:
-        assert self._http.sock is not None
-        self._http.sock.settimeout(timeout_s)
+        self._http.socket.settimeout(timeout_s)
 
     def post(self, path: str, body: Mapping[str, Any]) -> dict[str, Any]:
         """Send a request, and return the answer.
 
         Raises: EtcdError for an error answer, OSError or HTTPException when the connection breaks.
         """
-        self._http.request("POST", path, json.dumps(body))
-        response = self._http.getresponse()
-        answer: dict[str, Any] = json.loads(response.read())
-        if response.status == http.HTTPStatus.OK and "error" not in answer:
+        status, text = self._http.post(path, json.dumps(body).encode())
+        answer: dict[str, Any] = json.loads(text)
+        if status == http.HTTPStatus.OK and "error" not in answer:
             return answer
         raise error_of(answer)
 
     def stream(self, path: str, body: Mapping[str, Any]) -> Iterator[bytes]:
         """Send a request, and return the lines of its answer, which are read as they arrive."""
-        self._http.request("POST", path, json.dumps(body))
-        return iter(self._http.getresponse())
+        return self._http.lines(path, json.dumps(body).encode())
 
     def close(self) -> None:
         with contextlib.suppress(OSError):
-            self._http.close()
+            self._http.socket.close()
 
 
 def error_of(answer: Mapping[str, Any]) -> EtcdError:

@@ -1,0 +1,83 @@
+"""An HTTP connection for many small requests.
+
+The standard library's spends more time on the headers of a request than the harness needs for the
+whole operation, and on embedded hosts the database lacks that time.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from http.client import CannotSendRequest, HTTPException, RemoteDisconnected
+
+from httptools import HttpParserError, HttpResponseParser
+
+_RECEIVED_BYTES = 65536
+
+
+class _Response:
+    """Collects what the parser finds in one response."""
+
+    def __init__(self) -> None:
+        self.pieces: list[bytes] = []
+        self.on_body = self.pieces.append
+        self.is_complete = False
+
+    def on_message_complete(self) -> None:
+        self.is_complete = True
+
+
+class HttpConnection:
+    """Sends one POST at a time, and never reconnects. Raises: OSError when it cannot connect."""
+
+    def __init__(self, address: str, port: int, timeout_s: float) -> None:
+        self.socket = socket.create_connection((address, port), timeout_s)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._host = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+        self._is_ready = True
+
+    def post(self, path: str, body: bytes) -> tuple[int, bytes]:
+        """Send a request; return the status and the body of its response.
+
+        Raises: OSError or HTTPException when the connection breaks or the response is incomplete.
+        """
+        parser, response = self._send(path, body)
+        while not response.is_complete:
+            self._receive(parser)
+        self._is_ready = True
+        return parser.get_status_code(), b"".join(response.pieces)
+
+    def lines(self, path: str, body: bytes) -> Iterator[bytes]:
+        """Send a last request; return the lines of its response, which are read as they arrive."""
+        return self._lines(*self._send(path, body))
+
+    def _lines(self, parser: HttpResponseParser, response: _Response) -> Iterator[bytes]:
+        rest = b""
+        while not response.is_complete:
+            self._receive(parser)
+            *lines, rest = b"".join((rest, *response.pieces)).split(b"\n")
+            response.pieces.clear()
+            yield from lines
+        if rest:
+            yield rest
+
+    def _send(self, path: str, body: bytes) -> tuple[HttpResponseParser, _Response]:
+        if not self._is_ready:  # a late response would be taken for that of this request
+            message = "the response to the last request was not read"
+            raise CannotSendRequest(message)
+        self._is_ready = False
+        head = f"POST {path} HTTP/1.1\r\nHost: {self._host}\r\nContent-Length: {len(body)}\r\n\r\n"
+        self.socket.sendall(head.encode() + body)
+        response = _Response()
+        return HttpResponseParser(response), response
+
+    def _receive(self, parser: HttpResponseParser) -> None:
+        received = self.socket.recv(_RECEIVED_BYTES)
+        if not received:
+            message = "the server closed the connection"
+            raise RemoteDisconnected(message)
+        try:
+            parser.feed_data(received)
+        except HttpParserError as error:
+            message = f"the response is not HTTP: {error}"
+            raise HTTPException(message) from error
