@@ -1,25 +1,24 @@
 """Anti-entropy: compares replicas by hash trees, and repairs differences (Dynamo 4.7).
 
-The tree has two levels: a root over `LEAVES` leaves, each the hash of the cells whose keys belong
-to it. One node sends its root; if the roots differ the other sends its leaves; if leaves differ,
-both send all their cells in these. Only keys that both nodes replicate are compared.
+One node sends the root of its tree (hash_tree.py); if the roots differ the other sends its leaves;
+if leaves differ, both send all their cells in these. Of a large leaf they compare the slices, and
+send the cells of those that differ. Only keys that both nodes replicate are compared.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
-from functools import lru_cache
+from collections.abc import Collection, Sequence
 
 from .cell import EMPTY
-from .messages import Cells, Leaves, Root
+from .hash_tree import LEAVES, slices_of
+from .messages import Cells, Leaves, Root, Slices
 from .outbox import StoreOutbox
 from .peers import Peers
 from .replica import Replica
-from .storage import CellKey
 
-LEAVES = 64
-"""The number of leaves of the tree."""
+CELLS_IN_LEAF = 16
+"""Maximum number of cells in a leaf that is sent whole."""
 
 LEAVES_AT_A_TIME = 8
 """Maximum number of leaves repaired in one exchange."""
@@ -31,6 +30,7 @@ class AntiEntropy:
     def __init__(self, outbox: StoreOutbox, replica: Replica, peers: Peers) -> None:
         self._outbox = outbox
         self._replica = replica
+        self._tree = replica.tree
         self._peers = peers
         self._turn = 0
         self.due_ns: int | None = None
@@ -58,18 +58,28 @@ class AntiEntropy:
             self._outbox.send(sender, Leaves(leaves=tuple(leaves)))
 
     def on_leaves(self, sender: str, message: Leaves) -> None:
-        """Send the cells in the leaves that differ, and ask for those of the other node."""
-        own = self._leaves(sender)
-        if len(message.leaves) != LEAVES:
+        """Exchange the cells of the leaves that differ; of a large leaf compare slices first."""
+        differing = self._differing(sender, range(LEAVES), self._leaves(sender), message.leaves)
+        if not differing:
             return
-        self._confirm(sender, [i for i in range(LEAVES) if own[i] == message.leaves[i]])
-        differing = [i for i in range(LEAVES) if own[i] != message.leaves[i]]
-        if differing:
-            # Start at a different leaf each time: one that keeps changing must not block those
-            # after it.
-            first = self._turn % len(differing)
-            chosen = (differing[first:] + differing[:first])[:LEAVES_AT_A_TIME]
-            self._send_cells(sender, chosen, answer=True)
+        # Start at another leaf each time: one that keeps changing must not block those after it.
+        first = self._turn % len(differing)
+        small = []
+        for leaf in (differing[first:] + differing[:first])[:LEAVES_AT_A_TIME]:
+            if self._tree.size(leaf) <= CELLS_IN_LEAF:
+                small.append(leaf)
+            else:
+                self._outbox.send(sender, Slices(leaf=leaf, slices=self._slices(sender, leaf)))
+        if small:
+            self._send_cells(sender, small, answer=True)
+
+    def on_slices(self, sender: str, message: Slices) -> None:
+        """Exchange the cells of the slices that differ."""
+        if message.leaf >= LEAVES:
+            return
+        own = self._slices(sender, message.leaf)
+        if differing := self._differing(sender, slices_of(message.leaf), own, message.slices):
+            self._send_cells(sender, differing, answer=True)
 
     def on_cells(self, sender: str, message: Cells) -> None:
         """Merge the other node's cells, and send this node's if it asked for them."""
@@ -80,11 +90,10 @@ class AntiEntropy:
                 continue  # no tombstone is needed here: this replica may have deleted its own
             if self._replica.holds(key):
                 self._replica.store(level, key, cell)
-        for cell_key in self._shared_keys(sender):
-            if leaf_of(cell_key) in message.leaves:
-                own = self._replica.cells[cell_key]
-                if own.is_tombstone and theirs.get(cell_key, own) == own:
-                    self._replica.confirm(cell_key, sender)
+        for cell_key in self._tree.among(sender, set(message.leaves), self._replica.tombstones):
+            own = self._replica.cells[cell_key]
+            if theirs.get(cell_key, own) == own:
+                self._replica.confirm(cell_key, sender)
         if message.answer:
             self._send_cells(sender, message.leaves, answer=False)
 
@@ -92,48 +101,34 @@ class AntiEntropy:
         """Return the root hash of all cells that this node and another both replicate."""
         return root_of(self._leaves(node))
 
-    def _send_cells(self, node: str, leaves: Sequence[int], *, answer: bool) -> None:
-        wanted = set(leaves)
-        cells = tuple(
-            (*cell_key, self._replica.cells[cell_key])
-            for cell_key in self._shared_keys(node)
-            if leaf_of(cell_key) in wanted
-        )
-        self._outbox.send(node, Cells(leaves=tuple(leaves), cells=cells, answer=answer))
-
-    def _shared_keys(self, node: str) -> list[CellKey]:
-        """Return the cells that this node and another both replicate."""
-        return [
-            cell_key
-            for cell_key in self._replica.cells
-            if node in self._replica.replicas(cell_key[1]) and self._replica.holds(cell_key[1])
-        ]
+    def _send_cells(self, node: str, buckets: Sequence[int], *, answer: bool) -> None:
+        keys = self._tree.keys(node, set(buckets))
+        cells = tuple((*cell_key, self._replica.cells[cell_key]) for cell_key in keys)
+        self._outbox.send(node, Cells(leaves=tuple(buckets), cells=cells, answer=answer))
 
     def _leaves(self, node: str) -> list[int]:
-        leaves = [0] * LEAVES
-        for cell_key in self._shared_keys(node):
-            if not self._replica.is_leaving(cell_key):
-                digest = self._replica.digests[cell_key]
-                leaves[leaf_of(cell_key)] ^= digest
-        return leaves
+        return self._tree.leaves(node, without=self._replica.leaving())
 
-    def _confirm(self, node: str, leaves: Sequence[int]) -> None:
-        """Record that a node has the same tombstones in these leaves."""
-        wanted = set(leaves)
-        for cell_key in self._shared_keys(node):
-            cell = self._replica.cells[cell_key]
-            if cell.is_tombstone and leaf_of(cell_key) in wanted:
-                self._replica.confirm(cell_key, node)
+    def _slices(self, node: str, leaf: int) -> tuple[int, ...]:
+        return tuple(self._tree.slices(node, leaf, without=self._replica.leaving()))
+
+    def _differing(
+        self, node: str, buckets: range, own: Sequence[int], theirs: Sequence[int]
+    ) -> list[int]:
+        """Return the buckets whose hashes differ, and confirm the tombstones in the others."""
+        if len(theirs) != len(own):
+            return []
+        equal = {bucket for at, bucket in enumerate(buckets) if own[at] == theirs[at]}
+        self._confirm(node, equal)
+        return [bucket for bucket in buckets if bucket not in equal]
+
+    def _confirm(self, node: str, buckets: Collection[int]) -> None:
+        """Record that a node has the same tombstones in these buckets."""
+        for cell_key in self._tree.among(node, buckets, self._replica.tombstones):
+            self._replica.confirm(cell_key, node)
 
 
 def root_of(leaves: Sequence[int]) -> int:
     """Return the hash of all leaves."""
     content = b"".join(leaf.to_bytes(8, "big") for leaf in leaves)
     return int.from_bytes(hashlib.blake2b(content, digest_size=8).digest(), "big")
-
-
-@lru_cache(maxsize=65536)
-def leaf_of(cell_key: CellKey) -> int:
-    """Return the leaf that a key belongs to."""
-    level, key = cell_key
-    return hashlib.blake2b(f"{level}/{key}".encode(), digest_size=1).digest()[0] % LEAVES

@@ -35,6 +35,7 @@ from .messages import (
     PutAck,
     Request,
     Root,
+    Slices,
     request_of,
 )
 from .order import Sequencer
@@ -85,6 +86,7 @@ class StoreCore:
             Forwarded: self._on_forwarded,
             Root: self.anti_entropy.on_root,  # type: ignore[dict-item]
             Leaves: self.anti_entropy.on_leaves,  # type: ignore[dict-item]
+            Slices: self.anti_entropy.on_slices,  # type: ignore[dict-item]
             Cells: self.anti_entropy.on_cells,  # type: ignore[dict-item]
             CausalWrites: self.causal.on_writes,  # type: ignore[dict-item]
             CausalHave: self.causal.on_have,  # type: ignore[dict-item]

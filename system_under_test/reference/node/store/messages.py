@@ -86,8 +86,16 @@ class Leaves:
 
 
 @named_value
+class Slices:
+    """The hashes of the slices of a large leaf that differs."""
+
+    leaf: int
+    slices: tuple[int, ...]
+
+
+@named_value
 class Cells:
-    """The sender's cells in the leaves that differ."""
+    """The sender's cells in the leaves or slices that differ."""
 
     leaves: tuple[int, ...]
     cells: tuple[tuple[Level, str, Cell], ...]
@@ -128,6 +136,7 @@ Message = (
     | Forwarded
     | Root
     | Leaves
+    | Slices
     | Cells
     | CausalWrites
     | CausalHave

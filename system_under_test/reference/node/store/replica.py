@@ -8,6 +8,7 @@ from ..canonical import Json, parse
 from .cell import EMPTY, Cell, digest
 from .clocks import Dot
 from .config import Level
+from .hash_tree import HashTree
 from .outbox import StoreOutbox
 from .policy import Policy
 from .storage import CellKey, Stored
@@ -24,15 +25,16 @@ class Replica:
         self._me = outbox.options.node
         self.cells: dict[CellKey, Cell] = dict(stored.cells)
         self.hints: dict[tuple[str, Level, str], Cell] = dict(stored.hints)
-        self.digests = {
-            cell_key: digest(cell_key[1], cell) for cell_key, cell in self.cells.items()
-        }
-        self._tombstones: dict[CellKey, int] = {}
+        self.tree = HashTree(lambda key: self.replicas(key) if self.holds(key) else ())
+        self.tombstones: dict[CellKey, int] = {}
+        self._oldest_ns = outbox.now_ns
+        """No tombstone is from before this time."""
         self._confirmed: dict[CellKey, set[str]] = {}
         self._actors: dict[tuple[str, Level, str], str] = {}
         for cell_key, cell in self.cells.items():
+            self.tree.put(cell_key, digest(cell_key[1], cell))
             if cell.is_tombstone:
-                self._tombstones[cell_key] = outbox.now_ns
+                self.tombstones[cell_key] = outbox.now_ns
 
     def trace_all(self) -> None:
         """Write the content of the disk to the trace."""
@@ -68,15 +70,15 @@ class Replica:
         if merged_cell == before:
             return before
         self.cells[cell_key] = merged_cell
-        self.digests[cell_key] = digest(key, merged_cell)
+        self.tree.put(cell_key, digest(key, merged_cell))
         if self._policy.persists:
             self._outbox.persist(["cell", str(level), key, merged_cell.to_json()])
         self._trace(level, key, merged_cell, None)
         self._confirmed.pop(cell_key, None)
         if merged_cell.is_tombstone:
-            self._tombstones[cell_key] = self._outbox.now_ns
+            self.tombstones[cell_key] = self._outbox.now_ns
         else:
-            self._tombstones.pop(cell_key, None)
+            self.tombstones.pop(cell_key, None)
         return merged_cell
 
     def holding(self, level: Level, key: str) -> Cell:
@@ -120,28 +122,32 @@ class Replica:
 
     # -- tombstones
 
-    def is_leaving(self, cell_key: CellKey) -> bool:
-        """Return whether a cell is a tombstone, and no replica has another version of the key.
+    def leaving(self) -> set[CellKey]:
+        """Return the tombstones of keys of which no replica has another version.
 
         Such cells are no longer compared: some replicas have already deleted theirs, or never had
         one.
         """
-        return cell_key in self._tombstones and self._all_confirmed(cell_key)
+        return set(filter(self._all_confirmed, self.tombstones))
 
     def confirm(self, cell_key: CellKey, node: str) -> None:
         """Record that another replica has the same tombstone, or no cell at all."""
-        if cell_key in self._tombstones:
+        if cell_key in self.tombstones:
             self._confirmed.setdefault(cell_key, set()).add(node)
 
     def delete_tombstones(self) -> None:
-        for cell_key, since_ns in list(self._tombstones.items()):
-            age_ns = self._outbox.now_ns - since_ns
-            if not self._policy.may_delete_tombstone(
-                age_ns, confirmed=self._all_confirmed(cell_key)
-            ):
+        now_ns, may_delete = self._outbox.now_ns, self._policy.may_delete_tombstone
+        if not may_delete(now_ns - self._oldest_ns, confirmed=True):
+            return
+        self._oldest_ns = min(self.tombstones.values(), default=now_ns)
+        for cell_key, since_ns in list(self.tombstones.items()):
+            age_ns = now_ns - since_ns
+            is_old = may_delete(age_ns, confirmed=True)
+            if not (is_old and may_delete(age_ns, confirmed=self._all_confirmed(cell_key))):
                 continue
             level, key = cell_key
-            for table in (self.cells, self.digests, self._tombstones, self._confirmed):
+            self.tree.remove(cell_key)
+            for table in (self.cells, self.tombstones, self._confirmed):
                 table.pop(cell_key, None)
             self._outbox.persist(["bury", str(level), key])
             self._outbox.trace("buried", level=str(level), key=parse(key))

@@ -1,0 +1,109 @@
+"""The hashes that anti-entropy compares, kept up to date with each change of a cell.
+
+Each key belongs to one of `LEAVES` leaves, and within that to one of as many slices. Both are
+buckets with a number: the leaves come first, then the slices of each leaf. The hash of a bucket is
+the XOR of the digests of its cells. It is kept for each other node, over the keys that both hold.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import count
+
+from .storage import CellKey
+
+LEAVES = 64
+
+
+@dataclass(slots=True)
+class _Entry:
+    number: int
+    """Entries are numbered in the order in which they were added."""
+    slice: int
+    nodes: Sequence[str]
+    digest: int = 0
+
+
+class HashTree:
+    """sharing: returns the nodes with which a key is compared; that never changes."""
+
+    def __init__(self, sharing: Callable[[str], Sequence[str]]) -> None:
+        self._sharing = sharing
+        self._numbers = count()
+        self._entries: list[dict[CellKey, _Entry]] = [{} for _ in range(LEAVES)]
+        self._hashes: defaultdict[str, list[int]] = defaultdict(lambda: [0] * LEAVES)
+
+    def put(self, cell_key: CellKey, digest: int) -> None:
+        leaf, own_slice = _buckets_of(cell_key)
+        entry = self._entries[leaf].get(cell_key)
+        if entry is None:
+            entry = _Entry(next(self._numbers), own_slice, self._sharing(cell_key[1]))
+            self._entries[leaf][cell_key] = entry
+        for node in entry.nodes:
+            self._hashes[node][leaf] ^= entry.digest ^ digest
+        entry.digest = digest
+
+    def remove(self, cell_key: CellKey) -> None:
+        self.put(cell_key, 0)
+        del self._entries[_buckets_of(cell_key)[0]][cell_key]
+
+    def size(self, leaf: int) -> int:
+        """Return the number of cells in a leaf."""
+        return len(self._entries[leaf])
+
+    def leaves(self, node: str, without: Iterable[CellKey]) -> list[int]:
+        """Return the hashes of all leaves, as if some cells were not there."""
+        hashes = [*self._hashes[node]]
+        for _, leaf, entry in self._shared(node, without):
+            hashes[leaf] ^= entry.digest
+        return hashes
+
+    def slices(self, node: str, leaf: int, without: Collection[CellKey]) -> list[int]:
+        """Return the hashes of the slices of a leaf, as if some cells were not there."""
+        hashes = [0] * LEAVES
+        for cell_key, entry in self._entries[leaf].items():
+            if node in entry.nodes and cell_key not in without:
+                hashes[entry.slice % LEAVES] ^= entry.digest
+        return hashes
+
+    def keys(self, node: str, buckets: Collection[int]) -> list[CellKey]:
+        """Return the keys in some buckets, the oldest first."""
+        leaves = {bucket if bucket < LEAVES else bucket // LEAVES - 1 for bucket in buckets}
+        found = sorted(
+            (entry.number, cell_key)
+            for leaf in leaves.intersection(range(LEAVES))
+            for cell_key, entry in self._entries[leaf].items()
+            if node in entry.nodes and (leaf in buckets or entry.slice in buckets)
+        )
+        return [cell_key for _, cell_key in found]
+
+    def among(self, node: str, buckets: Collection[int], keys: Iterable[CellKey]) -> list[CellKey]:
+        """Return those of some keys that are in the buckets."""
+        return [
+            cell_key
+            for cell_key, leaf, entry in self._shared(node, keys)
+            if leaf in buckets or entry.slice in buckets
+        ]
+
+    def _shared(self, node: str, keys: Iterable[CellKey]) -> Iterator[tuple[CellKey, int, _Entry]]:
+        for cell_key in keys:
+            leaf, _ = _buckets_of(cell_key)
+            entry = self._entries[leaf][cell_key]
+            if node in entry.nodes:
+                yield cell_key, leaf, entry
+
+
+def slices_of(leaf: int) -> range:
+    """Return the bucket numbers of the slices of a leaf."""
+    return range(LEAVES * (leaf + 1), LEAVES * (leaf + 2))
+
+
+def _buckets_of(cell_key: CellKey) -> tuple[int, int]:
+    """Return the leaf and the slice of a key."""
+    level, key = cell_key
+    name = f"{level}/{key}".encode()
+    leaf, index = (hashlib.blake2b(name, digest_size=size).digest()[0] % LEAVES for size in (1, 2))
+    return leaf, slices_of(leaf)[index]
