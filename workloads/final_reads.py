@@ -21,6 +21,9 @@ EMPTYING_TRIES = 20
 EVERYWHERE = 200
 """Number of most recently used keys that are read at every node: more would take too long."""
 
+BATCH = 1000
+"""How many operations join the queue at a time. Each step copies the queue."""
+
 
 class FinalOperation(msgspec.Struct, frozen=True):
     """An operation, and the nodes at which it was not OK, in order."""
@@ -88,8 +91,15 @@ class FinalReads(msgspec.Struct, frozen=True):
     """The operation that each worker is trying now."""
     dequeued: int = 0
     """How many elements all queues have yielded."""
+    later: tuple[FinalOperation, ...] = ()
+    """Operations that join the queue when it gets short."""
 
     def step(self, context: Context) -> Step:
+        if self.later and len(self.queue) < context.workers:
+            queue = (*self.queue, *self.later[:BATCH])
+            return msgspec.structs.replace(self, queue=queue, later=self.later[BATCH:]).step(
+                context
+            )
         node, reachable = context.worker % self.nodes, min(self.nodes, context.workers)
         for index, operation in enumerate(self.queue[: context.workers]):
             if operation.is_for(node, reachable):
@@ -141,4 +151,4 @@ def final_reads(
         for index, invocation in enumerate(invocations)
     )
     tries = EMPTYING_TRIES if until_empty else FINAL_TRIES
-    return FinalReads(operations, nodes, max(tries, nodes), until_empty)
+    return FinalReads((), nodes, max(tries, nodes), until_empty, later=operations)

@@ -69,6 +69,8 @@ logger = logging.getLogger(__name__)
 
 SETTLE_POLL_S = 0.1
 FINAL_LIMIT_S = 60.0
+FINAL_SHARE = 1 / 30
+"""A long run has more keys to read: its final phase may take this share of the load's time."""
 SETUP_LIMIT_S = 60.0
 STEP_GRACE_S = 3.0
 """How long a step of the provisioning may continue after a stop."""
@@ -310,7 +312,7 @@ class Lifecycle:
         is_settled, reason = self._settle("it did not settle")
         self._is_sound = is_settled and self._is_sound
         self._control.check()
-        self._phase("final", limit_s=FINAL_LIMIT_S, settled=is_settled, reason=reason)
+        self._phase("final", limit_s=_final_limit_s(load), settled=is_settled, reason=reason)
         self._finish(load)
 
     def _before_main(self) -> None:
@@ -368,7 +370,7 @@ class Lifecycle:
     def _perform_final(self, load: Load) -> bool:
         assert self._interpreter is not None
         final = self._workload.final(load, self._interpreter.keys_used())
-        self._perform(final, FINAL_LIMIT_S)
+        self._perform(final, _final_limit_s(load))
         return final is not None
 
     def _counts(self) -> Mapping[str, int]:
@@ -591,3 +593,7 @@ class Lifecycle:
 
     def _now_s(self) -> float:
         return self._timing.now_ns() / 1e9
+
+
+def _final_limit_s(load: Load) -> float:
+    return max(FINAL_LIMIT_S, load.time_limit_s * FINAL_SHARE)

@@ -8,7 +8,9 @@ import pytest
 
 from splitbrain.core.generator import Context, Event, Invocation, Pending
 from splitbrain.core.operation import Outcome
+from splitbrain.core.run import Plan
 from splitbrain.core.workload import Load
+from splitbrain.runs.simulate import simulate
 from splitbrain.workloads.final_reads import final_reads
 
 NODES = tuple(f"n{number}" for number in range(7))
@@ -160,3 +162,34 @@ def test_a_queue_is_not_given_up_while_others_are_being_emptied(recovers, left):
             event = Event(context.worker, 0, "dequeue", step.key, None, outcome, applied=applied)
             generator = generator.update(context, event)
     assert elements == left
+
+
+def test_every_one_of_many_keys_is_read() -> None:
+    assert answered(10, 0, 2500) == [1] * 2500
+    assert all(1 <= count <= 4 for count in answered(10, 3, 2500))
+
+
+def test_a_failed_read_is_repeated_before_most_other_keys_of_a_long_run() -> None:
+    """The phase has a time limit, which may end it before all keys are read."""
+    generator = final_reads(LOAD, (Invocation("read", key) for key in range(5000)))
+    keys = []
+    for number in range(2000):
+        worker = number % LOAD.concurrency
+        context = Context(0, worker, worker, LOAD.concurrency, 0)
+        step, generator = generator.step(context)
+        assert isinstance(step, Invocation)
+        keys.append(step.key)
+        outcome = Outcome.OK if number else Outcome.FAIL
+        event = Event(worker, worker, "read", step.key, None, outcome)
+        generator = generator.update(context, event)
+    assert keys.count(0) == 2
+
+
+def test_long_runs_have_more_time_for_final_reads(monkeypatch) -> None:
+    monkeypatch.setattr("splitbrain.runtime.lifecycle.FINAL_LIMIT_S", 1e-6)
+    plan = Plan(system="raft", workload="register", cluster="sim", node_count=1, nemeses=())
+    plan = replace(plan, time_limit_s=30.0, rate_hz=5.0, parameters={"ops_per_key": 3})
+    evidence = simulate(plan).evidence
+    (start,) = (index for index, phase in evidence.phases if phase.name == "final")
+    read = {one.key for one in evidence.history if one.invoke_index > start}
+    assert read == {one.key for one in evidence.history}
