@@ -300,11 +300,15 @@ os.replace("/var/lib/new", "/var/lib/old")
         assert len(faults) >= 3
 
     @pytest.mark.thorough
-    def test_new_data_directory_under_fuse_survives_a_power_cut(self, tmp_path):
-        """PostgreSQL is set up without fsync, and FUSE does not pass syncfs on."""
-        require_packages(catalog.system("postgres", {}, seed=0))
+    @pytest.mark.parametrize(
+        ("system", "recovery"),
+        [("postgres", "database system was not properly shut down"), ("nats", "Restored ")],
+    )
+    def test_new_data_directory_under_fuse_survives_a_power_cut(self, tmp_path, system, recovery):
+        """These are set up without fsync, and FUSE does not pass syncfs on."""
+        require_packages(catalog.system(system, {}, seed=0))
         plan = Plan(
-            system="postgres",
+            system=system,
             workload="set",
             schedule=schedule(
                 fault("cut", "power", 0.5, 0.5),
@@ -317,8 +321,9 @@ os.replace("/var/lib/new", "/var/lib/old")
         )
         result = execute(plan, store=tmp_path, monitor=NullMonitor())
         (log,) = result.evidence.logs
-        assert "database system was not properly shut down" in log.text
-        assert result.status is not Status.INVALID, result.verdicts
+        assert recovery in log.text
+        if system != "nats":  # which loses acknowledged messages in a power cut
+            assert result.status is not Status.INVALID, result.verdicts
 
     def test_power_fault_on_disks_in_memory_is_rejected(self, tmp_path):
         file = tmp_path / "cut.py"
