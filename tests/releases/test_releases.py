@@ -54,7 +54,7 @@ def test_there_are_releases():
 def test_a_workload_of_ones_own_runs():
     run = "run --cluster sim --workload workloads/hot_key.py:HotKey"
     assert command(f"{run} --nemesis partition --time-limit 8 --rate 100 --seed 2") == 0
-    assert command(f"{run} --bug stale-read") == 1
+    assert command(f"{run} --bug stale-read --seed 1") == 1
 
 
 @pytest.mark.usefixtures("programs")
