@@ -57,6 +57,9 @@ def test_others_learn_the_hardware_address_of_a_restarted_container(engine, tmp_
         engine.run("redis-cli", "-h", address, "ping")
         assert before in engine.run("ip", "neigh", "show", address)
         engine.run("podman", "kill", container)
+        # Podman removes the network in the background; a start before that reuses it.
+        engine.run("podman", "wait", container)
+        engine.run("podman", "container", "cleanup", container)
         engine.run("podman", "start", container)
         pid = inspect("{{.State.Pid}}")
         engine.run("nsenter", "-t", pid, "-n", sys.executable, "-IS", announce.__file__)
