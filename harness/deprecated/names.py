@@ -245,6 +245,7 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     "splitbrain.generators": _GENERATORS,
     "splitbrain.generators.workers": _GENERATORS,
     f"{_SYSTEMS}.conversation": _CONVERSATION,
+    f"{_TESTED}.node.store.anti_entropy": {"leaf_of": f"{_REFERENCE}.node.store.hash_tree:leaf_of"},
     f"{_REFERENCE}.raft": {"RaftSystem": f"{_REFERENCE}.raft.system:RaftSystem"},
     f"{_REFERENCE}.store": {"StoreSystem": f"{_REFERENCE}.store.system:StoreSystem"},
 }

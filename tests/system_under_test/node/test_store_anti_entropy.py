@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import warnings
+
 import pytest
 from store_cluster import StoreCluster
 
-from splitbrain.system_under_test.reference.node.store import anti_entropy
+from splitbrain.system_under_test.reference.node.store import anti_entropy, hash_tree
 from splitbrain.system_under_test.reference.node.store.anti_entropy import AntiEntropy
+from splitbrain.system_under_test.reference.node.store.cell import digest
 from splitbrain.system_under_test.reference.node.store.replica import Replica
 
 KEYS = 640
@@ -25,7 +28,9 @@ def filled(**options) -> StoreCluster:
 
 def calls_of(monkeypatch, kind, method) -> list:
     calls, real = [], getattr(kind, method)
-    monkeypatch.setattr(kind, method, lambda *given: calls.append(given) or real(*given))
+    monkeypatch.setattr(
+        kind, method, lambda *given, **named: calls.append(given) or real(*given, **named)
+    )
     return calls
 
 
@@ -51,6 +56,36 @@ def test_young_tombstones_are_not_visited_with_each_request(monkeypatch):
     placements = calls_of(monkeypatch, Replica, "replicas")
     assert cluster.call("n1", "read", 0)["ok"]
     assert 0 < len(placements) < 50
+
+
+def test_tombstones_are_compared_without_hashing_their_keys(monkeypatch):
+    comparisons = calls_of(monkeypatch, AntiEntropy, "on_root")
+    cluster = filled()
+    for key in range(50):
+        assert cluster.call("n1", "delete", key)["ok"]
+    comparisons.clear()
+    hashed = calls_of(monkeypatch, hash_tree, "_hash_of")
+    cluster.run_for(1.0)
+    assert comparisons
+    assert not hashed
+    assert cluster.call("n1", "write", "new", 1)["ok"]
+    assert hashed
+
+
+def test_released_names_of_hashes_and_tombstones_work(monkeypatch):
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        from splitbrain.system_under_test.node.store.anti_entropy import leaf_of
+
+    stores = calls_of(monkeypatch, Replica, "store")
+    cluster = StoreCluster(3)
+    cluster.run_for(1.0)
+    assert cluster.call("n1", "write", "x", 1)["ok"]
+    replica, level, key, _ = stores[0]
+    assert replica.digests == {(level, key): digest(key, replica.cell(level, key))}
+    assert replica.tree.size(leaf_of((level, key))) == 1
+    assert not replica.is_leaving((level, key))
+    assert cluster.call("n1", "delete", "x")["ok"]
+    cluster.run_until(lambda: replica.is_leaving((level, key)))
 
 
 @pytest.mark.usefixtures("small_leaves")

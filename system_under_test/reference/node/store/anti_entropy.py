@@ -62,6 +62,7 @@ class AntiEntropy:
         differing = self._differing(sender, range(LEAVES), self._leaves(sender), message.leaves)
         if not differing:
             return
+        leaving = self._replica.leaving()
         # Start at another leaf each time: one that keeps changing must not block those after it.
         first = self._turn % len(differing)
         small = []
@@ -69,7 +70,8 @@ class AntiEntropy:
             if self._tree.size(leaf) <= CELLS_IN_LEAF:
                 small.append(leaf)
             else:
-                self._outbox.send(sender, Slices(leaf=leaf, slices=self._slices(sender, leaf)))
+                slices = self._tree.slices(sender, leaf, without=leaving)
+                self._outbox.send(sender, Slices(leaf=leaf, slices=tuple(slices)))
         if small:
             self._send_cells(sender, small, answer=True)
 
@@ -77,7 +79,7 @@ class AntiEntropy:
         """Exchange the cells of the slices that differ."""
         if message.leaf >= LEAVES:
             return
-        own = self._slices(sender, message.leaf)
+        own = self._tree.slices(sender, message.leaf, without=self._replica.leaving())
         if differing := self._differing(sender, slices_of(message.leaf), own, message.slices):
             self._send_cells(sender, differing, answer=True)
 
@@ -108,9 +110,6 @@ class AntiEntropy:
 
     def _leaves(self, node: str) -> list[int]:
         return self._tree.leaves(node, without=self._replica.leaving())
-
-    def _slices(self, node: str, leaf: int) -> tuple[int, ...]:
-        return tuple(self._tree.slices(node, leaf, without=self._replica.leaving()))
 
     def _differing(
         self, node: str, buckets: range, own: Sequence[int], theirs: Sequence[int]

@@ -22,49 +22,55 @@ LEAVES = 64
 class _Entry:
     number: int
     """Entries are numbered in the order in which they were added."""
+    leaf: int
     slice: int
     nodes: Sequence[str]
     digest: int = 0
 
 
 class HashTree:
-    """sharing: returns the nodes with which a key is compared; that never changes."""
+    """The hashes of one node's cells, by leaf and slice.
+
+    sharing: returns the nodes with which a key is compared, always the same ones.
+    """
 
     def __init__(self, sharing: Callable[[str], Sequence[str]]) -> None:
         self._sharing = sharing
         self._numbers = count()
-        self._entries: list[dict[CellKey, _Entry]] = [{} for _ in range(LEAVES)]
+        self._entries: dict[CellKey, _Entry] = {}
+        self._by_leaf: list[dict[CellKey, _Entry]] = [{} for _ in range(LEAVES)]
         self._hashes: defaultdict[str, list[int]] = defaultdict(lambda: [0] * LEAVES)
 
     def put(self, cell_key: CellKey, digest: int) -> None:
-        leaf, own_slice = _buckets_of(cell_key)
-        entry = self._entries[leaf].get(cell_key)
+        entry = self._entries.get(cell_key)
         if entry is None:
-            entry = _Entry(next(self._numbers), own_slice, self._sharing(cell_key[1]))
-            self._entries[leaf][cell_key] = entry
+            leaf = leaf_of(cell_key)
+            own_slice = slices_of(leaf)[_hash_of(cell_key, size=2)]
+            entry = _Entry(next(self._numbers), leaf, own_slice, self._sharing(cell_key[1]))
+            self._entries[cell_key] = self._by_leaf[leaf][cell_key] = entry
         for node in entry.nodes:
-            self._hashes[node][leaf] ^= entry.digest ^ digest
+            self._hashes[node][entry.leaf] ^= entry.digest ^ digest
         entry.digest = digest
 
     def remove(self, cell_key: CellKey) -> None:
         self.put(cell_key, 0)
-        del self._entries[_buckets_of(cell_key)[0]][cell_key]
+        del self._by_leaf[self._entries.pop(cell_key).leaf][cell_key]
 
     def size(self, leaf: int) -> int:
         """Return the number of cells in a leaf."""
-        return len(self._entries[leaf])
+        return len(self._by_leaf[leaf])
 
     def leaves(self, node: str, without: Iterable[CellKey]) -> list[int]:
         """Return the hashes of all leaves, as if some cells were not there."""
         hashes = [*self._hashes[node]]
-        for _, leaf, entry in self._shared(node, without):
-            hashes[leaf] ^= entry.digest
+        for _, entry in self._shared(node, without):
+            hashes[entry.leaf] ^= entry.digest
         return hashes
 
     def slices(self, node: str, leaf: int, without: Collection[CellKey]) -> list[int]:
         """Return the hashes of the slices of a leaf, as if some cells were not there."""
         hashes = [0] * LEAVES
-        for cell_key, entry in self._entries[leaf].items():
+        for cell_key, entry in self._by_leaf[leaf].items():
             if node in entry.nodes and cell_key not in without:
                 hashes[entry.slice % LEAVES] ^= entry.digest
         return hashes
@@ -75,7 +81,7 @@ class HashTree:
         found = sorted(
             (entry.number, cell_key)
             for leaf in leaves.intersection(range(LEAVES))
-            for cell_key, entry in self._entries[leaf].items()
+            for cell_key, entry in self._by_leaf[leaf].items()
             if node in entry.nodes and (leaf in buckets or entry.slice in buckets)
         )
         return [cell_key for _, cell_key in found]
@@ -84,16 +90,15 @@ class HashTree:
         """Return those of some keys that are in the buckets."""
         return [
             cell_key
-            for cell_key, leaf, entry in self._shared(node, keys)
-            if leaf in buckets or entry.slice in buckets
+            for cell_key, entry in self._shared(node, keys)
+            if entry.leaf in buckets or entry.slice in buckets
         ]
 
-    def _shared(self, node: str, keys: Iterable[CellKey]) -> Iterator[tuple[CellKey, int, _Entry]]:
+    def _shared(self, node: str, keys: Iterable[CellKey]) -> Iterator[tuple[CellKey, _Entry]]:
         for cell_key in keys:
-            leaf, _ = _buckets_of(cell_key)
-            entry = self._entries[leaf][cell_key]
+            entry = self._entries[cell_key]
             if node in entry.nodes:
-                yield cell_key, leaf, entry
+                yield cell_key, entry
 
 
 def slices_of(leaf: int) -> range:
@@ -101,9 +106,12 @@ def slices_of(leaf: int) -> range:
     return range(LEAVES * (leaf + 1), LEAVES * (leaf + 2))
 
 
-def _buckets_of(cell_key: CellKey) -> tuple[int, int]:
-    """Return the leaf and the slice of a key."""
+def leaf_of(cell_key: CellKey) -> int:
+    """Return the leaf that a key belongs to."""
+    return _hash_of(cell_key, size=1)
+
+
+def _hash_of(cell_key: CellKey, *, size: int) -> int:
+    """Return a number below `LEAVES`. Each digest size gives an independent one."""
     level, key = cell_key
-    name = f"{level}/{key}".encode()
-    leaf, index = (hashlib.blake2b(name, digest_size=size).digest()[0] % LEAVES for size in (1, 2))
-    return leaf, slices_of(leaf)[index]
+    return hashlib.blake2b(f"{level}/{key}".encode(), digest_size=size).digest()[0] % LEAVES

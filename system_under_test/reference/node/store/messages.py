@@ -98,6 +98,7 @@ class Cells:
     """The sender's cells in the leaves or slices that differ."""
 
     leaves: tuple[int, ...]
+    """Bucket numbers of leaves or slices, as in hash_tree.py."""
     cells: tuple[tuple[Level, str, Cell], ...]
     answer: bool
     """The receiver must send its own."""

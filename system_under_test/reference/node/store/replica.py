@@ -62,6 +62,11 @@ class Replica:
         """Return the cell of a key, an empty one if there is none."""
         return self.cells.get((level, key), EMPTY)
 
+    @property
+    def digests(self) -> dict[CellKey, int]:
+        """The digest of each cell, computed with each access; `tree` has their combined hashes."""
+        return {cell_key: digest(cell_key[1], cell) for cell_key, cell in self.cells.items()}
+
     def store(self, level: Level, key: str, cell: Cell) -> Cell:
         """Merge a cell into this node's own, durably, and return the result."""
         cell_key = level, key
@@ -122,13 +127,17 @@ class Replica:
 
     # -- tombstones
 
-    def leaving(self) -> set[CellKey]:
-        """Return the tombstones of keys of which no replica has another version.
+    def is_leaving(self, cell_key: CellKey) -> bool:
+        """Return whether a cell is a tombstone, and no replica has another version of the key.
 
         Such cells are no longer compared: some replicas have already deleted theirs, or never had
         one.
         """
-        return set(filter(self._all_confirmed, self.tombstones))
+        return cell_key in self.tombstones and self._all_confirmed(cell_key)
+
+    def leaving(self) -> set[CellKey]:
+        """Return the keys of all cells that are leaving."""
+        return set(filter(self.is_leaving, self.tombstones))
 
     def confirm(self, cell_key: CellKey, node: str) -> None:
         """Record that another replica has the same tombstone, or no cell at all."""
@@ -136,14 +145,14 @@ class Replica:
             self._confirmed.setdefault(cell_key, set()).add(node)
 
     def delete_tombstones(self) -> None:
-        now_ns, may_delete = self._outbox.now_ns, self._policy.may_delete_tombstone
-        if not may_delete(now_ns - self._oldest_ns, confirmed=True):
+        if not self._is_old(self._oldest_ns):
             return
+        now_ns = self._outbox.now_ns
         self._oldest_ns = min(self.tombstones.values(), default=now_ns)
-        for cell_key, since_ns in list(self.tombstones.items()):
-            age_ns = now_ns - since_ns
-            is_old = may_delete(age_ns, confirmed=True)
-            if not (is_old and may_delete(age_ns, confirmed=self._all_confirmed(cell_key))):
+        old = [(name, at_ns) for name, at_ns in self.tombstones.items() if self._is_old(at_ns)]
+        for cell_key, since_ns in old:
+            confirmed = self._all_confirmed(cell_key)
+            if not self._policy.may_delete_tombstone(now_ns - since_ns, confirmed=confirmed):
                 continue
             level, key = cell_key
             self.tree.remove(cell_key)
@@ -151,6 +160,10 @@ class Replica:
                 table.pop(cell_key, None)
             self._outbox.persist(["bury", str(level), key])
             self._outbox.trace("buried", level=str(level), key=parse(key))
+
+    def _is_old(self, since_ns: int) -> bool:
+        """Return whether a tombstone from this time may be deleted once all replicas have it."""
+        return self._policy.may_delete_tombstone(self._outbox.now_ns - since_ns, confirmed=True)
 
     def _all_confirmed(self, cell_key: CellKey) -> bool:
         confirmed = self._confirmed.get(cell_key, set())
