@@ -1,7 +1,7 @@
 """An HTTP connection for many small requests.
 
-The standard library's spends more time on the headers of a request than the harness needs for the
-whole operation, and on embedded hosts the database lacks that time.
+`http.client` spends more time parsing headers than the harness spends on the rest of an operation.
+On embedded hosts, clients and database share the processor, so that slows the database down.
 """
 
 from __future__ import annotations
