@@ -46,6 +46,8 @@ class StoreSystem(ReplicatedSystem[Options]):
         "log compacted": {"event": "compacted"},
     }
     status_fields = frozenset({"hints", "open", "roots", "causal", "leader", "applied", "last"})
+    settle_limit_s = 30.0
+    """After a restart, thousands of tombstones take about 10 s to be confirmed again."""
     node_options = Options
     bugs = BUGS
     system_options = StoreSystemOptions

@@ -7,7 +7,7 @@ import warnings
 import pytest
 from store_cluster import StoreCluster
 
-from splitbrain.system_under_test.reference.node.store import anti_entropy, hash_tree
+from splitbrain.system_under_test.reference.node.store import anti_entropy
 from splitbrain.system_under_test.reference.node.store.anti_entropy import AntiEntropy
 from splitbrain.system_under_test.reference.node.store.cell import digest
 from splitbrain.system_under_test.reference.node.store.replica import Replica
@@ -28,9 +28,7 @@ def filled(**options) -> StoreCluster:
 
 def calls_of(monkeypatch, kind, method) -> list:
     calls, real = [], getattr(kind, method)
-    monkeypatch.setattr(
-        kind, method, lambda *given, **named: calls.append(given) or real(*given, **named)
-    )
+    monkeypatch.setattr(kind, method, lambda *given: calls.append(given) or real(*given))
     return calls
 
 
@@ -58,18 +56,19 @@ def test_young_tombstones_are_not_visited_with_each_request(monkeypatch):
     assert 0 < len(placements) < 50
 
 
-def test_tombstones_are_compared_without_hashing_their_keys(monkeypatch):
+def test_confirmed_tombstones_are_not_visited_by_comparisons(monkeypatch):
     comparisons = calls_of(monkeypatch, AntiEntropy, "on_root")
     cluster = filled()
     for key in range(50):
         assert cluster.call("n1", "delete", key)["ok"]
+    cluster.settle()
     comparisons.clear()
-    hashed = calls_of(monkeypatch, hash_tree, "_hash_of")
+    placements = calls_of(monkeypatch, Replica, "replicas")
+    confirmations = calls_of(monkeypatch, Replica, "confirm")
     cluster.run_for(1.0)
     assert comparisons
-    assert not hashed
-    assert cluster.call("n1", "write", "new", 1)["ok"]
-    assert hashed
+    assert not placements
+    assert not confirmations
 
 
 def test_released_names_of_hashes_and_tombstones_work(monkeypatch):

@@ -51,7 +51,7 @@ class AntiEntropy:
 
     def on_root(self, sender: str, message: Root) -> None:
         """Answer with the leaves if the roots differ."""
-        leaves = self._leaves(sender)
+        leaves = self._tree.leaves(sender)
         if root_of(leaves) == message.root:
             self._confirm(sender, range(LEAVES))
         else:
@@ -59,10 +59,10 @@ class AntiEntropy:
 
     def on_leaves(self, sender: str, message: Leaves) -> None:
         """Exchange the cells of the leaves that differ; of a large leaf compare slices first."""
-        differing = self._differing(sender, range(LEAVES), self._leaves(sender), message.leaves)
+        own = self._tree.leaves(sender)
+        differing = self._differing(sender, range(LEAVES), own, message.leaves)
         if not differing:
             return
-        leaving = self._replica.leaving()
         # Start at another leaf each time: one that keeps changing must not block those after it.
         first = self._turn % len(differing)
         small = []
@@ -70,7 +70,7 @@ class AntiEntropy:
             if self._tree.size(leaf) <= CELLS_IN_LEAF:
                 small.append(leaf)
             else:
-                slices = self._tree.slices(sender, leaf, without=leaving)
+                slices = self._tree.slices(sender, leaf)
                 self._outbox.send(sender, Slices(leaf=leaf, slices=tuple(slices)))
         if small:
             self._send_cells(sender, small, answer=True)
@@ -79,7 +79,7 @@ class AntiEntropy:
         """Exchange the cells of the slices that differ."""
         if message.leaf >= LEAVES:
             return
-        own = self._tree.slices(sender, message.leaf, without=self._replica.leaving())
+        own = self._tree.slices(sender, message.leaf)
         if differing := self._differing(sender, slices_of(message.leaf), own, message.slices):
             self._send_cells(sender, differing, answer=True)
 
@@ -92,7 +92,7 @@ class AntiEntropy:
                 continue  # no tombstone is needed here: this replica may have deleted its own
             if self._replica.holds(key):
                 self._replica.store(level, key, cell)
-        for cell_key in self._tree.among(sender, set(message.leaves), self._replica.tombstones):
+        for cell_key in self._tree.among(sender, set(message.leaves), self._replica.unconfirmed):
             own = self._replica.cells[cell_key]
             if theirs.get(cell_key, own) == own:
                 self._replica.confirm(cell_key, sender)
@@ -101,15 +101,12 @@ class AntiEntropy:
 
     def root(self, node: str) -> int:
         """Return the root hash of all cells that this node and another both replicate."""
-        return root_of(self._leaves(node))
+        return root_of(self._tree.leaves(node))
 
     def _send_cells(self, node: str, buckets: Sequence[int], *, answer: bool) -> None:
         keys = self._tree.keys(node, set(buckets))
         cells = tuple((*cell_key, self._replica.cells[cell_key]) for cell_key in keys)
         self._outbox.send(node, Cells(leaves=tuple(buckets), cells=cells, answer=answer))
-
-    def _leaves(self, node: str) -> list[int]:
-        return self._tree.leaves(node, without=self._replica.leaving())
 
     def _differing(
         self, node: str, buckets: range, own: Sequence[int], theirs: Sequence[int]
@@ -123,7 +120,7 @@ class AntiEntropy:
 
     def _confirm(self, node: str, buckets: Collection[int]) -> None:
         """Record that a node has the same tombstones in these buckets."""
-        for cell_key in self._tree.among(node, buckets, self._replica.tombstones):
+        for cell_key in self._tree.among(node, buckets, self._replica.unconfirmed):
             self._replica.confirm(cell_key, node)
 
 

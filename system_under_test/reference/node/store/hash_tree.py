@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import count
 
@@ -42,6 +42,7 @@ class HashTree:
         self._hashes: defaultdict[str, list[int]] = defaultdict(lambda: [0] * LEAVES)
 
     def put(self, cell_key: CellKey, digest: int) -> None:
+        """Set the digest of a cell. With 0 it counts in no hash, but `keys` still returns it."""
         entry = self._entries.get(cell_key)
         if entry is None:
             leaf = leaf_of(cell_key)
@@ -60,18 +61,15 @@ class HashTree:
         """Return the number of cells in a leaf."""
         return len(self._by_leaf[leaf])
 
-    def leaves(self, node: str, without: Iterable[CellKey]) -> list[int]:
-        """Return the hashes of all leaves, as if some cells were not there."""
-        hashes = [*self._hashes[node]]
-        for _, entry in self._shared(node, without):
-            hashes[entry.leaf] ^= entry.digest
-        return hashes
+    def leaves(self, node: str) -> list[int]:
+        """Return the hashes of all leaves."""
+        return [*self._hashes[node]]
 
-    def slices(self, node: str, leaf: int, without: Collection[CellKey]) -> list[int]:
-        """Return the hashes of the slices of a leaf, as if some cells were not there."""
+    def slices(self, node: str, leaf: int) -> list[int]:
+        """Return the hashes of the slices of a leaf."""
         hashes = [0] * LEAVES
-        for cell_key, entry in self._by_leaf[leaf].items():
-            if node in entry.nodes and cell_key not in without:
+        for entry in self._by_leaf[leaf].values():
+            if node in entry.nodes:
                 hashes[entry.slice % LEAVES] ^= entry.digest
         return hashes
 
@@ -88,17 +86,12 @@ class HashTree:
 
     def among(self, node: str, buckets: Collection[int], keys: Iterable[CellKey]) -> list[CellKey]:
         """Return those of some keys that are in the buckets."""
+        entries = ((cell_key, self._entries[cell_key]) for cell_key in keys)
         return [
             cell_key
-            for cell_key, entry in self._shared(node, keys)
-            if entry.leaf in buckets or entry.slice in buckets
+            for cell_key, entry in entries
+            if (entry.leaf in buckets or entry.slice in buckets) and node in entry.nodes
         ]
-
-    def _shared(self, node: str, keys: Iterable[CellKey]) -> Iterator[tuple[CellKey, _Entry]]:
-        for cell_key in keys:
-            entry = self._entries[cell_key]
-            if node in entry.nodes:
-                yield cell_key, entry
 
 
 def slices_of(leaf: int) -> range:

@@ -29,12 +29,13 @@ class Replica:
         self.tombstones: dict[CellKey, int] = {}
         self._oldest_ns = outbox.now_ns
         """No tombstone is from before this time."""
-        self._confirmed: dict[CellKey, set[str]] = {}
+        self.unconfirmed: dict[CellKey, set[str]] = {}
+        """By tombstone: the replicas that have not confirmed it yet. No set is empty."""
         self._actors: dict[tuple[str, Level, str], str] = {}
         for cell_key, cell in self.cells.items():
             self.tree.put(cell_key, digest(cell_key[1], cell))
             if cell.is_tombstone:
-                self.tombstones[cell_key] = outbox.now_ns
+                self._add_tombstone(cell_key)
 
     def trace_all(self) -> None:
         """Write the content of the disk to the trace."""
@@ -79,9 +80,9 @@ class Replica:
         if self._policy.persists:
             self._outbox.persist(["cell", str(level), key, merged_cell.to_json()])
         self._trace(level, key, merged_cell, None)
-        self._confirmed.pop(cell_key, None)
+        self.unconfirmed.pop(cell_key, None)
         if merged_cell.is_tombstone:
-            self.tombstones[cell_key] = self._outbox.now_ns
+            self._add_tombstone(cell_key)
         else:
             self.tombstones.pop(cell_key, None)
         return merged_cell
@@ -133,16 +134,15 @@ class Replica:
         Such cells are no longer compared: some replicas have already deleted theirs, or never had
         one.
         """
-        return cell_key in self.tombstones and self._all_confirmed(cell_key)
-
-    def leaving(self) -> set[CellKey]:
-        """Return the keys of all cells that are leaving."""
-        return set(filter(self.is_leaving, self.tombstones))
+        return cell_key in self.tombstones and cell_key not in self.unconfirmed
 
     def confirm(self, cell_key: CellKey, node: str) -> None:
         """Record that another replica has the same tombstone, or no cell at all."""
-        if cell_key in self.tombstones:
-            self._confirmed.setdefault(cell_key, set()).add(node)
+        if missing := self.unconfirmed.get(cell_key):
+            missing.discard(node)
+            if not missing:
+                del self.unconfirmed[cell_key]
+                self.tree.put(cell_key, 0)
 
     def delete_tombstones(self) -> None:
         if not self._is_old(self._oldest_ns):
@@ -151,12 +151,12 @@ class Replica:
         self._oldest_ns = min(self.tombstones.values(), default=now_ns)
         old = [(name, at_ns) for name, at_ns in self.tombstones.items() if self._is_old(at_ns)]
         for cell_key, since_ns in old:
-            confirmed = self._all_confirmed(cell_key)
+            confirmed = self.is_leaving(cell_key)
             if not self._policy.may_delete_tombstone(now_ns - since_ns, confirmed=confirmed):
                 continue
             level, key = cell_key
             self.tree.remove(cell_key)
-            for table in (self.cells, self.tombstones, self._confirmed):
+            for table in (self.cells, self.tombstones, self.unconfirmed):
                 table.pop(cell_key, None)
             self._outbox.persist(["bury", str(level), key])
             self._outbox.trace("buried", level=str(level), key=parse(key))
@@ -165,9 +165,10 @@ class Replica:
         """Return whether a tombstone from this time may be deleted once all replicas have it."""
         return self._policy.may_delete_tombstone(self._outbox.now_ns - since_ns, confirmed=True)
 
-    def _all_confirmed(self, cell_key: CellKey) -> bool:
-        confirmed = self._confirmed.get(cell_key, set())
-        return all(node in confirmed or node == self._me for node in self.replicas(cell_key[1]))
+    def _add_tombstone(self, cell_key: CellKey) -> None:
+        self.tombstones[cell_key] = self._outbox.now_ns
+        if others := set(self.replicas(cell_key[1])) - {self._me}:
+            self.unconfirmed[cell_key] = others
 
     # -- admin requests and trace
 
