@@ -45,7 +45,7 @@ class FileCrash(VariedFault[FileTrap]):
             {"nth": int(rng.log_uniform(1, 40)), "rare_s": RARE_S, "at_start": True},
         ]
         joins = isinstance(fault.target, dict) and "same" in fault.target
-        chosen = choices[1] if joins else rng.choice(choices, 1)
+        chosen = choices[1] if joins else rng.choice([choices[0], *choices], 1)
         # Long enough for replies, and often too short for a periodic flush to make up for the call.
         return structs.replace(
             fault, params={**chosen, "hold_ms": round(rng.log_uniform(5, 200, 2))}

@@ -31,7 +31,9 @@ DRAWINGS = ("even", "mixed", "episodes", "events")
 """The strategies for drawing a schedule that hunts use in turn."""
 FOR_FAILOVER = "failover"
 """The strategy whose faults last as long as the system needs to fail over."""
-ALL_DRAWINGS = (*DRAWINGS, FOR_FAILOVER)
+CATCH_UP = "catch-up"
+"""The strategy in which one node misses most of the load."""
+ALL_DRAWINGS = (*DRAWINGS, FOR_FAILOVER, CATCH_UP)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

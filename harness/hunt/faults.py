@@ -1,35 +1,21 @@
-"""Which faults the runs of a hunt draw, how far apart they are, and how long they last."""
+"""How far apart the faults of a hunt on real nodes are, and how long they last."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection
 from dataclasses import replace
 
 from msgspec import structs
 
-from splitbrain import catalog
-from splitbrain.core.fault import At, Fault, Schedule, reference_of
+from splitbrain.core.fault import At, Condition, Fault, Schedule, When, reference_of
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.run import Plan
 from splitbrain.core.schedule_validation import awaited_by
 from splitbrain.core.system import System, has_default_recovery_bound, recovery_bound_s
 from splitbrain.core.value import Value
-from splitbrain.hunt.shares import Shares
+from splitbrain.hunt.styles import SINGLE
 from splitbrain.runs.prepare import failover_of
 from splitbrain.runtime.lifecycle import Experiment
 
-WEIGHTS: Mapping[str, float] = {
-    **dict.fromkeys(("partition", "restart", "file-crash", "admin"), 3.0),
-    **dict.fromkeys(("kill", "pause", "power", "file-power"), 2.0),
-    **dict.fromkeys(("stop", "reboot", "stress", "dns"), 0.4),
-}
-"""How much time a kind gets at first, if not 1. Partitions and crashes expose most bugs of real
-systems (Yuan et al., OSDI 2014; Alquraan et al., OSDI 2018)."""
-HARMLESS = frozenset(catalog.PACKAGES["transient"])
-"""Kinds of fault after which the same daemons may serve another run."""
-_CRASHES = ("kill", "restart", "file-crash")
-_ALONE = {"file-crash": 3.0, "file-power": 3.0, "power": 2.0, "restart": 1.0}
-"""The kinds for a single node, which can only show what a crash leaves on its disk."""
 _NOTICED_LATE = {"partition": 1.0, "packets": 1.0, "pause": 0.5}
 """Kinds that a system notices only by timeouts, each with the share of its faults that last until
 then. Short pauses are faults too, as those of a garbage collector are."""
@@ -37,40 +23,11 @@ NOTICE = 1.2
 """How many failovers such faults last at least."""
 GAP_S = 1.0
 """Least time from one fault to the next."""
+_SERVES = Condition("journal", {"type": "complete", "outcome": "ok"}, count=60)
+"""More replies than can have been under way when a node crashed."""
+_DOWN_S = 0.05
 QUICK_RECOVERY_S = 15.0
 """The times of a hunt on embedded hosts are for a system with this recovery bound."""
-
-
-class FaultKinds:
-    """Chooses a few of these kinds for each run."""
-
-    def __init__(self, kinds: Sequence[str]) -> None:
-        weights = {kind: WEIGHTS.get(kind, 1.0) for kind in kinds}
-        alone = {kind: weight for kind, weight in _ALONE.items() if kind in kinds}
-        self._shares = {False: Shares(weights), True: Shares(alone or weights)}
-        """By whether there is a single node."""
-
-    def choose_alone(self, rng: Keyed) -> tuple[str, ...]:
-        """Return the one kind for a single node; a second would mostly find the node down."""
-        return (self._shares[True].take(rng.child("first")),)
-
-    def choose(self, rng: Keyed, *, may_damage: bool) -> tuple[str, ...]:
-        """Return the kind whose turn it is, and up to two more to coincide with it."""
-        shares = self._shares[False]
-        usable = [kind for kind in shares.weights if may_damage or kind in HARMLESS]
-        kinds = [shares.take(rng.child("first"), usable)]
-        # The first kind may turn out not to work here; a harmless one nearly always does.
-        kinds.append(shares.draw(rng.child("second"), HARMLESS.intersection(usable) or usable))
-        crashes = [kind for kind in _CRASHES if kind in usable]
-        needs_crash = "admin" in kinds or rng.child("third").integer(3) == 0
-        if crashes and needs_crash and not {*crashes} & {*kinds}:
-            kinds.append(shares.draw(rng.child("crash"), crashes))
-        return tuple(dict.fromkeys(kinds))
-
-    def learn(self, plan: Plan, took_hold: Collection[str], gain: float) -> None:
-        """Take note of a run; see `Shares.learn`."""
-        for kind in catalog.expanded(plan.nemeses)[0]:
-            self._shares[plan.node_count == 1].learn(kind, gain * (kind in took_hold))
 
 
 def thinned_out(experiment: Experiment) -> Experiment:
@@ -82,8 +39,24 @@ def thinned_out(experiment: Experiment) -> Experiment:
     gap_s = GAP_S * slowness_of(experiment.system)
     plan, least_s = experiment.plan, NOTICE * failover_of(experiment.system)
     long = noticed(experiment.schedule, min(least_s, plan.time_limit_s / 2), plan.seed)
+    if plan.node_count == 1 and plan.drawing == "even" and {*long.kinds} <= SINGLE.kinds.keys():
+        long = once_serving(long, plan.time_limit_s)
     schedule = spaced(long, plan.time_limit_s, experiment.nemeses.keys(), gap_s)
     return replace(experiment, schedule=schedule)
+
+
+def once_serving(crashes: Schedule, within_s: float) -> Schedule:
+    """Return crashes that are short, and of which each waits until the node serves again.
+
+    At fixed times most would hit a node that is still starting, and has acknowledged nothing.
+    """
+    ids = [None, *(fault.id for fault in crashes)]
+    return Schedule(
+        tuple(
+            structs.replace(fault, start=When(_SERVES, within_s, earlier), duration_s=_DOWN_S)
+            for fault, earlier in zip(crashes, ids, strict=False)
+        )
+    )
 
 
 def noticed(schedule: Schedule, least_s: float, seed: int) -> Schedule:

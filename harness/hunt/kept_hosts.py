@@ -20,7 +20,7 @@ from splitbrain.core.fault import Prepares
 from splitbrain.core.operation import TXN, Vocabulary
 from splitbrain.core.system import System
 from splitbrain.core.value import canonical
-from splitbrain.hunt.faults import HARMLESS
+from splitbrain.hunt.styles import HARMLESS
 from splitbrain.runtime.hosts import CleanEnd, RunHosts, Specs
 from splitbrain.runtime.lifecycle import Experiment
 from splitbrain.workloads.derived import Names, NewKeys

@@ -31,13 +31,19 @@ _LEAST_NODES = 3
 
 
 def plan_of_seed(
-    base: Plan, seed: int, fixed: Collection[str] = (), setup_seed: int | None = None
+    base: Plan,
+    seed: int,
+    fixed: Collection[str] = (),
+    setup_seed: int | None = None,
+    *,
+    all_options: bool = False,
 ) -> Plan:
     """Return the variant of a plan for a seed, as plain values.
 
     The drawing strategies alternate over consecutive seeds. fixed: names of the plan's fields that
     are not varied; options and parameters that the plan sets are not varied either. setup_seed: the
     seed for the number of nodes and the system's options; plans that share it can share hosts.
+    all_options: whether every drawable option of the system is drawn, and none keeps its default.
     Raises: UsageError when the plan's system or one of its options does not exist.
     """
     rng = Keyed.of(seed, "plan")
@@ -54,7 +60,8 @@ def plan_of_seed(
         drawn["node_count"] = min(
             setup.child("node_count").choice(sizes), int(LIMITS["node_count"][1])
         )
-    drawn["options"] = {**_drawn_options(base, setup.child("options")), **base.options}
+    options = _some_of(_drawable_options(base), setup.child("options"), takes_all=all_options)
+    drawn["options"] = {**options, **base.options}
     drawn["parameters"] = {**_drawn_parameters(base, rng.child("parameters")), **base.parameters}
     plan = replace(base, seed=seed, **{name: drawn[name] for name in drawn if name not in fixed})
     return replace(plan, node_count=nodes_of_roles(plan) or plan.node_count)
@@ -66,13 +73,11 @@ def _near(usual: float, factor: float, name: str) -> float:
     return round(found) if isinstance(usual, int) else round(found, 1)
 
 
-def _drawn_options(base: Plan, rng: Keyed) -> Mapping[str, Value]:
+def _drawable_options(base: Plan) -> Mapping[str, Sequence[Value]]:
     drawable = abilities_of(
         catalog.system(base.system, base.options, seed=base.seed)
     ).drawable_options
-    if drawable is None:
-        return {}
-    return _some_of(drawable(catalog.workload(base.workload).name), rng)
+    return {} if drawable is None else drawable(catalog.workload(base.workload).name)
 
 
 def _drawn_parameters(base: Plan, rng: Keyed) -> Mapping[str, Value]:
@@ -82,10 +87,12 @@ def _drawn_parameters(base: Plan, rng: Keyed) -> Mapping[str, Value]:
     return _some_of(workload.drawable_parameters, rng)
 
 
-def _some_of(drawable: Mapping[str, Sequence[Value]], rng: Keyed) -> Mapping[str, Value]:
+def _some_of(
+    drawable: Mapping[str, Sequence[Value]], rng: Keyed, *, takes_all: bool = False
+) -> Mapping[str, Value]:
     """Draw values for what may vary; each keeps its default in half of the seeds."""
     return {
         name: rng.child(name).choice(values)
         for name, values in drawable.items()
-        if rng.child(name, "varies").integer(2)
+        if takes_all or rng.child(name, "varies").integer(2)
     }

@@ -1,8 +1,8 @@
 """Chooses the runs of a hunt on real nodes, where each takes many seconds.
 
-First every workload has a short run without faults. Then each run has a workload and a few kinds of
-fault: with all kinds at once, each would come too seldom. Those that show new behaviours get more
-runs. Nothing here may know about a particular bug, system or version.
+First every workload has a short run without faults. Then each run has a style, a workload and a few
+kinds of fault: with all kinds at once, each would come too seldom. Those that show new behaviours
+get more runs. Nothing here may know about a particular bug, system or version.
 """
 
 from __future__ import annotations
@@ -12,32 +12,39 @@ from collections import Counter, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean
+from typing import Any
 
 from splitbrain import catalog
+from splitbrain.core.operation import TXN
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.run import DRAWINGS, FOR_FAILOVER, Plan
+from splitbrain.core.run import FOR_FAILOVER, Plan
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.faults import FaultKinds, slowness_of
+from splitbrain.hunt.faults import slowness_of
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.shares import Shares
+from splitbrain.hunt.styles import LAGGING, MIXED, SINGLE, STYLES, Style, Turns
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.runs.plan import nodes_of_roles
 from splitbrain.runs.prepare import prepare
+from splitbrain.runtime.lifecycle import Experiment
+from splitbrain.runtime.testbed import make_testbed
 
 SURVEY_SHARE, SURVEY_S = 0.1, (2.0, 10.0)
 """The part of a hunt for the loads of the first runs, and the least and most for each."""
 LOAD_PER_SET_UP = 4.0
 """Nodes and options stay until their loads have taken this many times as long as the set-up."""
-SINGLE_EVERY = 3
-"""One in so many set-ups has a single node, where no other node repairs what a crash lost."""
-SINGLE_INTERVAL_S = 2.0
-"""The time from one crash of a single node to the next."""
-_ACCUMULATING = ("set", "list-append", "log")
-"""Workloads for a single node. They show every lost write; in a register a later one hides it."""
+ALL_OPTIONS_EVERY = 2
+"""The first set-up of a style, and one in so many, draws every option: some bugs need several."""
+SINGLE_INTERVAL_S = 1.0
+"""A single node gets one crash for so much of its load, if it recovers that fast."""
+LAGGING_LOAD = 1.5
+"""How much longer and faster than usual the load is that a lagging node misses."""
+_TXN_OPERATIONS = 3
+"""As how many operations a transaction counts: it reads, writes and commits."""
 LONG_EVERY, LONG_FACTOR, LONG_SHARE = 7, 3.0, 0.12
-"""One in so many runs, and its faults, are so much longer, up to this share of the hunt."""
+"""One in so many mixed runs, and its faults, are so much longer, up to this share of the hunt."""
 SHORTEST_S = 4.0
 _RECENT = 6
 
@@ -47,7 +54,8 @@ class _SetUp:
     """Nodes and options that several runs in a row have, so that they can share daemons."""
 
     seed: int
-    is_single: bool
+    turns: Turns
+    all_options: bool
     last_kinds: tuple[str, ...]
     """Of its last run, which may leave damage; the hosts are chosen for them."""
     load_s: float = 0.0
@@ -67,27 +75,30 @@ class Strategy:
         """Returns for how long runs may still go on, if that is limited."""
         self._plans = {plan.workload: plan for plan in plans}
         self._fixed, self._limit_s = fixed, limit_s or math.inf
+        self._has_own_time = "time_limit_s" not in fixed
         self._cluster = catalog.cluster_kind(first.cluster)
         ready = {plan.workload: prepare(plan).experiment for plan in plans}
         functions = {name: [*one.vocabulary.functions] for name, one in ready.items()}
         self._slowness = slowness_of(ready[first.workload].system)
-        self._workloads = Shares(_by_operations(functions))
-        self._kinds = (
-            FaultKinds([*ready[first.workload].nemeses]) if first.nemeses == ("all",) else None
-        )
+        self._kinds = _kinds_of(ready[first.workload]) if first.nemeses == ("all",) else ()
+        weights = _by_operations(functions)
+        self._turns = {style: Turns(style, weights, self._kinds) for style in STYLES}
+        self._styles = Shares({style.name: style.share for style in STYLES})
         # Workloads with keys come first, since they can share daemons.
         surveyed = sorted(plans, key=lambda plan: not ready[plan.workload].vocabulary.keyed)
         self._unsurveyed = deque(surveyed if len(plans) > 1 else ())
-        self._may_be_single = self._cluster.keeps_hosts and "node_count" not in fixed
-        self._may_be_single &= self._kinds is not None and first.node_count > 1
+        has_styles = self._cluster.keeps_hosts and bool(self._kinds) and first.node_count > 1
+        self._may_lag = has_styles
+        self._may_be_single = has_styles and "node_count" not in fixed
         self._may_be_single &= nodes_of_roles(first) is None
         self._single_works = False
         self._set_up: _SetUp | None = None
-        self._set_ups = self._runs = 0
+        self._mixed_runs = 0
         self._set_up_s: deque[float] = deque(maxlen=_RECENT)
         self._rates: deque[float] = deque(maxlen=_RECENT)
         """New behaviours a second in the latest runs with faults."""
         self._chosen: dict[int, Plan] = {}
+        self._turns_of: dict[int, Turns] = {}
 
     def lead(self, hunt: Hunt) -> None:
         """Choose the runs of a hunt from now on."""
@@ -113,16 +124,16 @@ class Strategy:
     def learn(self, result: TrialResult, new: int) -> None:
         """Give more time to what showed something new. new: the number of such behaviours."""
         self._set_up_s.append(result.set_up_s)
-        plan = self._chosen.get(result.plan.seed)
-        if plan is None or not plan.nemeses:
+        turns = self._turns_of.get(result.plan.seed)
+        if turns is None:
             return
+        plan = self._chosen[result.plan.seed]
         rate = new / max(1.0, result.real_s - result.set_up_s)
         gain = rate / fmean(self._rates) if any(self._rates) else 1.0
         self._rates.append(rate)
         gain *= result.status is not Status.UNKNOWN
-        self._workloads.learn(plan.workload, gain)
-        if self._kinds is not None:
-            self._kinds.learn(plan, result.faults, gain)
+        kinds = catalog.expanded(plan.nemeses)[0] if self._kinds else ()
+        turns.learn(plan.workload, kinds, result.faults, gain)
 
     def _surveyed(self, seed: int) -> Plan:
         plan = replace(self._unsurveyed.popleft(), seed=seed, nemeses=())
@@ -133,17 +144,16 @@ class Strategy:
 
     def _varied(self, seed: int) -> Plan:
         rng, set_up = Keyed.of(seed, "strategy"), self._set_up or self._new_set_up(seed)
-        among = [name for name in _ACCUMULATING if name in self._plans and set_up.is_single]
-        base = self._plans[self._workloads.take(rng.child("workload"), among or None)]
-        plan = self._timed(plan_of_seed(base, seed, self._fixed, set_up.seed))
+        turns = self._turns_of[seed] = set_up.turns
+        base = self._plans[turns.workloads.take(rng.child("workload"))]
+        plan = plan_of_seed(base, seed, self._fixed, set_up.seed, all_options=set_up.all_options)
+        plan = self._in_time(self._styled(plan, turns.style))
         set_up.load_s += plan.time_limit_s
         is_last = set_up.load_s >= LOAD_PER_SET_UP * max(self._set_up_s, default=0.0)
-        is_last |= set_up.is_single or not self._cluster.keeps_hosts
+        is_last |= turns.style is SINGLE or not self._cluster.keeps_hosts
         self._set_up = None if is_last else set_up
-        if self._kinds is not None:
-            kinds = set_up.last_kinds
-            if not is_last:
-                kinds = self._kinds.choose(rng, may_damage=False)
+        if self._kinds:
+            kinds = set_up.last_kinds if is_last else turns.take_kinds(rng, may_damage=False)
             needed: dict[str, Value] = {}
             for kind in set_up.last_kinds:
                 needed |= self._cluster.options_for(kind)
@@ -152,42 +162,59 @@ class Strategy:
                 nemeses=tuple(f"{kind}?" for kind in kinds),
                 cluster_options={**needed, **plan.cluster_options},
             )
-        if set_up.is_single:
-            return self._alone(plan)
         # Only kept hosts fit the other drawings to what real nodes can inject and notice.
-        fits = self._cluster.keeps_hosts or self._kinds is None
-        drawing = rng.child("drawing").choice(DRAWINGS) if fits else FOR_FAILOVER
+        fits = self._cluster.keeps_hosts or not self._kinds
+        drawing = rng.child("drawing").choice(turns.style.drawings) if fits else FOR_FAILOVER
         return replace(plan, drawing=drawing)
 
-    def _alone(self, plan: Plan) -> Plan:
-        """Return a plan for a single node: no failover is to be awaited, so crashes come often."""
-        interval_s = SINGLE_INTERVAL_S * self._slowness
-        if "interval_s" not in self._fixed:
-            plan = replace(plan, interval_s=round(interval_s, 1))
-        return replace(plan, node_count=1, drawing="even")
+    def _styled(self, plan: Plan, style: Style) -> Plan:
+        """Return a plan with the load and nodes of a style, as far as they are not fixed."""
+        base, changes = self._plans[plan.workload], dict[str, Any]()
+        if style is SINGLE:  # no failover is to be awaited, so crashes come often
+            interval_s = round(SINGLE_INTERVAL_S * self._slowness, 1)
+            changes = {"node_count": 1, "interval_s": interval_s, "time_limit_s": base.time_limit_s}
+        elif style is LAGGING:
+            changes = {
+                "node_count": base.node_count,
+                "concurrency": base.concurrency,
+                "time_limit_s": round(LAGGING_LOAD * base.time_limit_s, 1),
+                "rate_hz": base.rate_hz and LAGGING_LOAD * base.rate_hz,
+            }
+        else:
+            self._mixed_runs += 1
+            if self._mixed_runs % LONG_EVERY == LONG_EVERY // 2 and self._has_own_time:
+                long_s = min(LONG_FACTOR * base.time_limit_s, LONG_SHARE * self._limit_s)
+                return _lasting(plan, max(plan.time_limit_s, long_s))
+        return replace(plan, **{name: changes[name] for name in changes.keys() - {*self._fixed}})
 
     def _new_set_up(self, seed: int) -> _SetUp:
-        self._set_ups += 1
-        is_single = self._may_be_single and self._set_ups % SINGLE_EVERY == SINGLE_EVERY - 1
-        rng, kinds = Keyed.of(seed, "set-up"), self._kinds
-        if kinds is None:
-            return _SetUp(seed, is_single, ())
-        last = kinds.choose_alone(rng) if is_single else kinds.choose(rng, may_damage=True)
-        return _SetUp(seed, is_single, last)
+        allowed = {MIXED: True, LAGGING: self._may_lag, SINGLE: self._may_be_single}
+        usable = {style.name: self._turns[style] for style in STYLES if allowed[style]}
+        rng = Keyed.of(seed, "set-up")
+        turns = usable[self._styles.take(rng.child("style"), usable)]
+        all_options = turns.set_ups % ALL_OPTIONS_EVERY == 0
+        turns.set_ups += 1
+        last_kinds = turns.take_kinds(rng, may_damage=True) if self._kinds else ()
+        return _SetUp(seed, turns, all_options, last_kinds)
 
-    def _timed(self, plan: Plan) -> Plan:
-        """Return a plan that is sometimes long, and ends before the hunt does."""
-        self._runs += 1
-        if "time_limit_s" in self._fixed:
+    def _in_time(self, plan: Plan) -> Plan:
+        """Return a plan that ends before the hunt does."""
+        if (left_s := self.left_s()) is None or not self._has_own_time:
             return plan
-        load_s = plan.time_limit_s
-        if self._runs % LONG_EVERY == LONG_EVERY // 2:
-            most_s = LONG_SHARE * self._limit_s
-            load_s = max(load_s, min(LONG_FACTOR * self._plans[plan.workload].time_limit_s, most_s))
-        if (left_s := self.left_s()) is not None:
-            load_s = min(load_s, max(SHORTEST_S, left_s - 2 * max(self._set_up_s, default=0.0)))
-        interval_s = plan.interval_s and round(plan.interval_s * load_s / plan.time_limit_s, 1)
-        return replace(plan, time_limit_s=round(load_s, 1), interval_s=interval_s)
+        most_s = max(SHORTEST_S, left_s - 2 * max(self._set_up_s, default=0.0))
+        return _lasting(plan, min(plan.time_limit_s, most_s))
+
+
+def _lasting(plan: Plan, load_s: float) -> Plan:
+    """Return a plan with another time limit, and as many faults."""
+    interval_s = plan.interval_s and round(plan.interval_s * load_s / plan.time_limit_s, 1)
+    return replace(plan, time_limit_s=round(load_s, 1), interval_s=interval_s)
+
+
+def _kinds_of(experiment: Experiment) -> Sequence[str]:
+    """Return the kinds of fault, without `membership` if the system cannot change its members."""
+    has_members = make_testbed(experiment.system, experiment.cluster).members is not None
+    return [kind for kind in experiment.nemeses if has_members or kind != "membership"]
 
 
 def _by_operations(functions: Mapping[str, Sequence[str]]) -> Mapping[str, float]:
@@ -196,6 +223,5 @@ def _by_operations(functions: Mapping[str, Sequence[str]]) -> Mapping[str, float
     Five workloads that only read and write test much the same code; one with watches does not.
     """
     users = Counter(name for names in functions.values() for name in names)
-    return {
-        workload: sum(1 / users[name] for name in names) for workload, names in functions.items()
-    }
+    shares = {name: (_TXN_OPERATIONS if name == TXN.name else 1) / users[name] for name in users}
+    return {workload: sum(map(shares.__getitem__, names)) for workload, names in functions.items()}

@@ -38,7 +38,7 @@ from splitbrain.core.guarantee import FACT, UNPROMISED
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.role_systems import leading_roles
 from splitbrain.core.roles import ROLES, assigned, named, split_aim
-from splitbrain.core.run import ALL_DRAWINGS, DRAWINGS, FOR_FAILOVER, LIMITS, Plan
+from splitbrain.core.run import ALL_DRAWINGS, CATCH_UP, DRAWINGS, FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.simulated import SimulatedCluster, require_hosted, require_simulated
 from splitbrain.core.system import (
     System,
@@ -436,7 +436,7 @@ def drawn_later(
 
 def _spare_kinds(plan: Plan, nemeses: Collection[str], optional: frozenset[str]) -> frozenset[str]:
     """Return the kinds that need not take hold: all, if the kinds themselves are drawn."""
-    draws_kinds = _is_drawn(plan) and plan.drawing in DRAWINGS[1:]
+    draws_kinds = _is_drawn(plan) and plan.drawing in (*DRAWINGS[1:], CATCH_UP)
     return frozenset(nemeses) - {BRANCH} if draws_kinds else optional
 
 

@@ -16,9 +16,9 @@ from splitbrain import catalog
 from splitbrain.cluster.embedded import disk
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status
-from splitbrain.hunt.faults import HARMLESS
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.strategy import Strategy
+from splitbrain.hunt.styles import HARMLESS
 from splitbrain.hunt.trial import TrialResult, prepare_for_hosts
 from splitbrain.runs.plan import PlanOptions
 
@@ -65,7 +65,7 @@ def test_every_workload_first_has_a_short_run_without_faults():
 
 def test_a_few_dozen_runs_have_single_nodes_long_runs_and_power_cuts(monkeypatch):
     monkeypatch.setattr(disk, "disk_reason", lambda: None)
-    plans = hunted(Strategy(planned()), 40)
+    plans = hunted(Strategy(planned()), 60)
     assert {plan.node_count for plan in plans} == {1, 3, 5}
     assert max(plan.time_limit_s for plan in plans) >= 3 * planned()[0].time_limit_s
     cut = [plan for plan in plans if "power" in kinds_of(plan)]
@@ -79,9 +79,27 @@ def test_a_few_dozen_runs_have_single_nodes_long_runs_and_power_cuts(monkeypatch
 def test_a_single_node_always_crashes_while_writes_accumulate():
     singles = [plan for plan in hunted(Strategy(planned()), 60) if plan.node_count == 1]
     assert {plan.workload for plan in singles} == {"set", "list-append"}
-    assert all(
-        kinds_of(plan) < {"restart", "file-crash", "file-power", "power"} for plan in singles
-    )
+    assert all(kinds_of(plan) < {"kill", "file-crash", "file-power", "power"} for plan in singles)
+
+
+def test_a_lagging_node_misses_most_of_a_heavier_load():
+    usual = planned()[0]
+    lagging = [plan for plan in hunted(Strategy(planned()), 40) if plan.drawing == "catch-up"]
+    assert {plan.workload for plan in lagging} == {"set", "list-append"}
+    for plan in lagging:
+        assert plan.rate_hz > usual.rate_hz
+        assert "membership" not in kinds_of(plan)  # Redis cannot change its members
+        longest = max(fault.duration_s for fault in prepare_for_hosts(plan).experiment.schedule)
+        assert longest >= plan.time_limit_s / 2 > usual.time_limit_s / 2
+
+
+def test_each_style_has_runs_with_and_without_the_drawable_options():
+    plans = hunted(Strategy(planned()), 60)
+    for style in ({"even"}, {"catch-up"}, {"mixed", "episodes", "events"}):
+        options = [plan.options for plan in plans if plan.drawing in style]
+        assert {"waitaof": True} in options
+        assert {} in options
+    assert next(plan for plan in plans if plan.node_count == 1).options == {"waitaof": True}
 
 
 def test_no_disks_are_asked_for_where_the_machine_has_none(monkeypatch):

@@ -39,7 +39,8 @@ def drawn(drawing: str, seed: int, **fields) -> list[ResolvedFault]:
     powers = frozenset({"primaries", "clients"})
     context = DrawContext(nodes=NODES, time_limit_s=90, powers=powers, roles=ROLES, **fields)
     victims, found = {}, []
-    for item in draw(drawing, [*NEMESES.values()], seed, context):
+    aimed_first = sorted(NEMESES.values(), key=lambda nemesis: nemesis.kind not in context.aims)
+    for item in draw(drawing, aimed_first, seed, context):
         try:
             found.append(resolve(item, seed, victims=victims))
         except HarnessError:

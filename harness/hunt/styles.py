@@ -1,0 +1,104 @@
+"""The styles of a hunt's runs on real nodes, and which kinds of fault each of them draws.
+
+Some code runs only if several things come together, as when a node misses thousands of writes.
+Independent draws would seldom arrange that in the few dozen runs of a hunt; a style does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+from splitbrain import catalog
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.run import CATCH_UP, DRAWINGS
+from splitbrain.hunt.shares import Shares
+
+HARMLESS = frozenset(catalog.PACKAGES["transient"])
+"""Kinds of fault after which the same daemons may serve another run."""
+_CRASHES = ("kill", "restart", "file-crash")
+_ACCUMULATING = ("set", "list-append", "log")
+"""Workloads that show every lost write; in a register a later write hides it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, eq=False)
+class Style:
+    """What the runs of a set-up have in common."""
+
+    name: str
+    share: float
+    """Its weight among the styles."""
+    kinds: Mapping[str, float]
+    """The weights of the kinds from which a run's first kind is taken."""
+    other_kinds: float = 0.0
+    """The weight of those that are not listed."""
+    workloads: tuple[str, ...] = ()
+    """Those that it prefers; without them, any."""
+    drawings: tuple[str, ...]
+
+
+MIXED = Style(
+    name="mixed",
+    share=3.0,
+    # Partitions and crashes expose most bugs of real systems (Yuan et al., OSDI 2014; Alquraan et
+    # al., OSDI 2018).
+    kinds={
+        **dict.fromkeys(("partition", "restart", "file-crash", "admin"), 3.0),
+        **dict.fromkeys(("kill", "pause", "power", "file-power"), 2.0),
+        **dict.fromkeys(("stop", "reboot", "stress", "dns"), 0.4),
+    },
+    other_kinds=1.0,
+    drawings=DRAWINGS,
+)
+LAGGING = Style(
+    name="lagging node",
+    share=2.5,
+    kinds={"partition": 3.0, "membership": 3.0, "restart": 2.0, "wipe": 1.5, "pause": 1.0},
+    workloads=(*_ACCUMULATING, "watch", "leases"),
+    drawings=(CATCH_UP,),
+)
+"""One node misses much of a heavy load, and has to catch up."""
+SINGLE = Style(
+    name="single node",
+    share=2.5,
+    kinds={"file-crash": 3.0, "file-power": 3.0, "power": 2.0, "kill": 0.5},
+    workloads=_ACCUMULATING,
+    drawings=("even",),
+)
+"""A single node crashes again and again; no other node repairs what it loses."""
+STYLES = (MIXED, LAGGING, SINGLE)
+
+
+class Turns:
+    """Whose turn it is among the workloads and kinds of fault of a style."""
+
+    def __init__(self, style: Style, workloads: Mapping[str, float], kinds: Sequence[str]) -> None:
+        preferred = {name: workloads[name] for name in style.workloads if name in workloads}
+        weights = {kind: style.kinds.get(kind, style.other_kinds) for kind in kinds}
+        self.style = style
+        self.workloads = Shares(preferred or workloads)
+        self.kinds = Shares({kind: weight for kind, weight in weights.items() if weight})
+        self.set_ups = 0
+
+    def take_kinds(self, rng: Keyed, *, may_damage: bool) -> tuple[str, ...]:
+        """Return the kind whose turn it is, and up to two more to coincide with it."""
+        shares = self.kinds
+        usable = [kind for kind in shares.weights if may_damage or kind in HARMLESS]
+        kinds = [shares.take(rng.child("first"), usable or None)]
+        if self.style is SINGLE:  # a second kind would mostly find the node down
+            return (*kinds,)
+        # The first kind may turn out not to work here; a harmless one nearly always does.
+        kinds.append(shares.draw(rng.child("second"), HARMLESS.intersection(usable) or kinds))
+        crashes = [kind for kind in _CRASHES if kind in usable]
+        needs_crash = "admin" in kinds or rng.child("third").integer(3) == 0
+        if crashes and needs_crash and not {*crashes} & {*kinds}:
+            kinds.append(shares.draw(rng.child("crash"), crashes))
+        return tuple(dict.fromkeys(kinds))
+
+    def learn(
+        self, workload: str, kinds: Collection[str], took_hold: Collection[str], gain: float
+    ) -> None:
+        """Take note of a run; see `Shares.learn`."""
+        self.workloads.learn(workload, gain)
+        for kind in kinds:
+            self.kinds.learn(kind, gain * (kind in took_hold))

@@ -1,0 +1,124 @@
+"""Draws single faults with any parameters, on any targets, for the schedules of `drawing`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from msgspec import structs
+
+from splitbrain.core.fault import (
+    Condition,
+    DrawContext,
+    Fault,
+    Nemesis,
+    Start,
+    Varies,
+    by_kind,
+    in_role,
+    split_role,
+)
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.value import Value
+from splitbrain.nemeses.by_role import contexts_for
+from splitbrain.nemeses.even_schedule import checked, drawn_by
+
+ENDS_DAEMONS = frozenset({"kill", "stop", "restart", "reboot", "power"})
+"""Kinds with much the same effect: together they are drawn as often as any other kind."""
+_RELATED = 0.6
+_LED = ("leader", "leader", "one-follower")
+_SIZES = (1, 1, 2)
+
+
+@dataclass(slots=True)
+class VariedFaults:
+    """The faults of one schedule, drawn one after the other."""
+
+    nemeses: Mapping[str, Nemesis]
+    seed: int
+    context: DrawContext
+    events: Sequence[Condition] = ()
+    """Events at which faults start, if there are any."""
+    found: list[Fault] = field(default_factory=list)
+    _usual: dict[str, Sequence[Fault]] = field(default_factory=dict)
+
+    @classmethod
+    def of(
+        cls,
+        nemeses: Iterable[Nemesis],
+        seed: int,
+        context: DrawContext,
+        events: Sequence[Condition] = (),
+    ) -> VariedFaults:
+        """Return an empty collection.
+
+        Raises: UsageError when two nemeses are of one kind.
+        """
+        return cls(dict(sorted(by_kind(nemeses).items())), seed, context, events)
+
+    def kinds(self, rng: Keyed, count: int = 1) -> Sequence[str]:
+        ends = [kind for kind in self.nemeses if kind in ENDS_DAEMONS]
+        groups = [[kind] for kind in self.nemeses if kind not in ENDS_DAEMONS] + [ends] * bool(ends)
+        return [rng.choice(group) for group in rng.child("groups").sample(groups, count)]
+
+    def add(
+        self, kind: str, start: Start, duration_s: float, rng: Keyed, earlier: Fault | None = None
+    ) -> Fault:
+        """Draw one more fault. earlier: a fault, to whose targets this one may be related.
+
+        Raises: ContractError when a nemesis draws an invalid fault.
+        """
+        role, context = None, self.context
+        if context.roles:
+            contexts = contexts_for(kind, context)
+            role = rng.child("role").choice([*contexts])
+            context = contexts[role]
+            if earlier is not None:
+                earlier = _within(earlier, role, context)
+        draft = Fault(
+            id=f"{kind}-{len(self.found) + 1}",
+            kind=kind,
+            start=start,
+            duration_s=round(duration_s, 3),
+            target=self._random_target(rng.child("victims"), earlier, context),
+        )
+        fault = self._with_parameters(draft, rng.child("parameters"), role, context)
+        self.found.append(fault)
+        return fault
+
+    def _random_target(self, rng: Keyed, earlier: Fault | None, context: DrawContext) -> Value:
+        if len(context.nodes) == 1 and not self.context.roles:
+            return "one"  # it has no follower, and there are no others
+        if earlier is not None and earlier.target is not None and rng.uniform(0, 1) < _RELATED:
+            if earlier.target == "all" or rng.uniform(0, 1, 1) < 0.5:
+                return {"same": earlier.id}
+            return {"others": earlier.id, "size": rng.choice(_SIZES, 2)}
+        candidates = ["one", "majority", "all"] + ["minority"] * (len(context.nodes) >= 3)
+        if "primaries" in context.powers:
+            candidates += _LED
+        return rng.choice(candidates, 3)
+
+    def _with_parameters(
+        self, draft: Fault, rng: Keyed, role: str | None, context: DrawContext
+    ) -> Fault:
+        """Let the nemesis choose parameters; one that cannot reuses those of a fault it draws."""
+        nemesis = self.nemeses[draft.kind]
+        if isinstance(nemesis, Varies):
+            varied = nemesis.varied
+            (fault,) = checked(draft.kind, lambda: [varied(draft, rng, context)])
+            return structs.replace(fault, target=in_role(role, fault.target))
+        if draft.kind not in self._usual:
+            own = Keyed.of(self.seed, "draw", draft.kind)
+            self._usual[draft.kind] = drawn_by(nemesis, own, self.context)
+        usual = self._usual[draft.kind]
+        if not usual:
+            return draft
+        chosen = rng.choice(usual)
+        return structs.replace(draft, target=chosen.target, params=chosen.params)
+
+
+def _within(earlier: Fault, role: str, context: DrawContext) -> Fault | None:
+    """Return an earlier fault with its target within a role; None if it is of another role."""
+    own, target = split_role(earlier.target)
+    is_all = len(context.nodes) == 1 or (len(context.nodes) == 2 and target != "one")
+    return structs.replace(earlier, target="all" if is_all else target) if own == role else None
