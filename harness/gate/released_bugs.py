@@ -175,13 +175,13 @@ BUGS: tuple[ReleasedBug, ...] = (
         number=15, system="postgres", title="serializable has G2-item",
         source=f"{_JEPSEN}/postgresql-12.3", affected="12.3", repaired="13.2",
         failures=("list-append: G2-item",),
-        has=("!^option isolation",),
+        has=("!^option isolation=.(?!serializable)",),
     ),
     ReleasedBug(
         number=16, system="postgres", title="serializable has G2-item again",
         source="https://hackorum.dev/topics/139733", affected="18.4",
         failures=("list-append: G2-item",),
-        has=("!^option isolation",),
+        has=("!^option isolation=.(?!serializable)",),
     ),
     ReleasedBug(
         number=17, system="nats", title="a stream vanishes",

@@ -24,7 +24,7 @@ from splitbrain.hunt.faults import slowness_of
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.shares import Shares
-from splitbrain.hunt.styles import LAGGING, MIXED, SINGLE, STYLES, Style, Turns
+from splitbrain.hunt.styles import CALM, LAGGING, MIXED, SINGLE, STYLES, Style, Turns
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.runs.plan import nodes_of_roles
 from splitbrain.runs.prepare import prepare
@@ -41,6 +41,8 @@ SINGLE_INTERVAL_S = 1.0
 """A single node gets one crash for so much of its load, if it recovers that fast."""
 LAGGING_LOAD = 1.5
 """How much longer and faster than usual the load is that a lagging node misses."""
+CALM_LOAD = 2.0
+"""How much longer than usual a load without faults is."""
 _TXN_OPERATIONS = 3
 """As how many operations a transaction counts: it reads, writes and commits."""
 LONG_EVERY, LONG_FACTOR, LONG_SHARE = 7, 3.0, 0.12
@@ -89,6 +91,7 @@ class Strategy:
         self._unsurveyed = deque(surveyed if len(plans) > 1 else ())
         has_styles = self._cluster.keeps_hosts and bool(self._kinds) and first.node_count > 1
         self._may_lag = has_styles
+        self._may_be_calm = has_styles and bool(self._plans.keys() & {*CALM.workloads})
         self._may_be_single = has_styles and "node_count" not in fixed
         self._may_be_single &= nodes_of_roles(first) is None
         self._single_works = False
@@ -150,7 +153,7 @@ class Strategy:
         plan = self._in_time(self._styled(plan, turns.style))
         set_up.load_s += plan.time_limit_s
         is_last = set_up.load_s >= LOAD_PER_SET_UP * max(self._set_up_s, default=0.0)
-        is_last |= turns.style is SINGLE or not self._cluster.keeps_hosts
+        is_last |= turns.style in (SINGLE, CALM) or not self._cluster.keeps_hosts
         self._set_up = None if is_last else set_up
         if self._kinds:
             kinds = set_up.last_kinds if is_last else turns.take_kinds(rng, may_damage=False)
@@ -173,6 +176,9 @@ class Strategy:
         if style is SINGLE:  # no failover is to be awaited, so crashes come often
             interval_s = round(SINGLE_INTERVAL_S * self._slowness, 1)
             changes = {"node_count": 1, "interval_s": interval_s, "time_limit_s": base.time_limit_s}
+        elif style is CALM:
+            plan = replace(base, seed=plan.seed)
+            changes = {"time_limit_s": round(CALM_LOAD * base.time_limit_s, 1)}
         elif style is LAGGING:
             changes = {
                 "node_count": base.node_count,
@@ -189,6 +195,7 @@ class Strategy:
 
     def _new_set_up(self, seed: int) -> _SetUp:
         allowed = {MIXED: True, LAGGING: self._may_lag, SINGLE: self._may_be_single}
+        allowed[CALM] = self._may_be_calm
         usable = {style.name: self._turns[style] for style in STYLES if allowed[style]}
         rng = Keyed.of(seed, "set-up")
         turns = usable[self._styles.take(rng.child("style"), usable)]

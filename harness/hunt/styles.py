@@ -66,7 +66,11 @@ SINGLE = Style(
     drawings=("even",),
 )
 """A single node crashes again and again; no other node repairs what it loses."""
-STYLES = (MIXED, LAGGING, SINGLE)
+CALM = Style(
+    name="no faults", share=1.5, kinds={}, workloads=("list-append", "watch"), drawings=("even",)
+)
+"""A long load with default options: races between clients need many operations, not faults."""
+STYLES = (MIXED, LAGGING, SINGLE, CALM)
 
 
 class Turns:
@@ -83,6 +87,8 @@ class Turns:
     def take_kinds(self, rng: Keyed, *, may_damage: bool) -> tuple[str, ...]:
         """Return the kind whose turn it is, and up to two more to coincide with it."""
         shares = self.kinds
+        if not shares.weights:
+            return ()
         usable = [kind for kind in shares.weights if may_damage or kind in HARMLESS]
         kinds = [shares.take(rng.child("first"), usable or None)]
         if self.style is SINGLE:  # a second kind would mostly find the node down

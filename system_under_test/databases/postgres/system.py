@@ -117,9 +117,9 @@ class Postgres(Database):
         return old.partition(".")[0] == new.partition(".")[0]
 
     def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:
-        """Return snapshot isolation, frequent checkpoints, and ids that must survive a crash."""
+        """Return isolation levels, frequent checkpoints, and ids that must survive a crash."""
         return {
-            "isolation": ("repeatable read",),
+            "isolation": ("repeatable read", "serializable"),
             "settings": (["checkpoint_timeout = 30s", "max_wal_size = 32MB"],),
             "stored_ids": (True,),
         }
