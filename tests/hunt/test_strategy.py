@@ -71,7 +71,7 @@ def test_a_few_dozen_runs_have_single_nodes_long_runs_and_power_cuts(monkeypatch
     cut = [plan for plan in plans if "power" in kinds_of(plan)]
     assert {plan.cluster_options.get("disk") for plan in cut} == {"ext4"}
     for plan in plans:
-        assert 1 <= len(kinds_of(plan)) <= 3
+        assert len(kinds_of(plan)) <= 3
         assert plan.node_count > 1 or "partition" not in kinds_of(plan)
         assert prepare_for_hosts(plan).experiment.optional == kinds_of(plan)
 
@@ -91,6 +91,15 @@ def test_a_lagging_node_misses_most_of_a_heavier_load():
         assert "membership" not in kinds_of(plan)  # Redis cannot change its members
         longest = max(fault.duration_s for fault in prepare_for_hosts(plan).experiment.schedule)
         assert longest >= plan.time_limit_s / 2 > usual.time_limit_s / 2
+
+
+def test_some_long_runs_of_transactions_have_no_faults_and_default_options():
+    calm = [plan for plan in hunted(Strategy(planned()), 40) if not plan.nemeses]
+    assert 3 <= len(calm) <= 10
+    for plan in calm:
+        assert (plan.workload, plan.options, plan.parameters) == ("list-append", {}, {})
+        assert plan.time_limit_s == 2 * planned()[0].time_limit_s
+    assert all(plan.nemeses for plan in hunted(Strategy(planned()[:3]), 40))
 
 
 def test_each_style_has_runs_with_and_without_the_drawable_options():
@@ -124,7 +133,7 @@ def test_a_system_that_starts_slowly_keeps_its_daemons_until_damage_may_be_done(
 
 def test_time_goes_where_new_behaviours_appear():
     def runs_of_sessions(new: Callable[[Plan], int]) -> int:
-        plans = hunted(Strategy(planned(), ("time_limit_s",)), 60, new=new)
+        plans = hunted(Strategy(planned(("pause",)), ("time_limit_s",)), 60, new=new)
         return Counter(plan.workload for plan in plans)["sessions"]
 
     usual = runs_of_sessions(lambda _: 10)
