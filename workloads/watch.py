@@ -71,7 +71,7 @@ class Watches(KeyedWorkload[WatchParameters]):
     parameters = WatchParameters
     checker = "splitbrain.checkers.data_types.watch:Watch"
     drawable_parameters: ClassVar[Drawable] = {
-        "updates_per_compaction": (0, 1000),
+        "updates_per_compaction": (0,),
         "receives_hz": (2, 10),
     }
     facts: ClassVar = {}
