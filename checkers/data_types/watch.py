@@ -139,9 +139,9 @@ class _Store:
     def _loss(self, lost: Sequence[Change], revisions: Sequence[int]) -> tuple[str, str]:
         """Return the name of a gap, and what is missing."""
         first = revisions[0]
-        if len(revisions) == 1 and all(value is None for _, value in lost):
-            compacted = ", that of a compaction" if first in self._compacted else ""
-            return "lost-deletion", f"skipped a deletion at revision {first}{compacted}"
+        is_deletion = len(revisions) == 1 and all(value is None for _, value in lost)
+        if is_deletion and first in self._compacted:
+            return "lost-deletion", f"skipped a deletion at revision {first}, that of a compaction"
         return "lost-event", f"skipped {counted(len(lost), 'change')} from revision {first} on"
 
     def _mismatch(

@@ -154,7 +154,8 @@ BUGS: tuple[ReleasedBug, ...] = (
     ReleasedBug(
         number=10, system="etcd", title="a delete event is dropped",
         source=f"{_ETCD}/18089", affected="3.5.0", repaired="3.5.37",
-        failures=("watch: lost-deletion",), says="that of a compaction",
+        failures=("watch: lost-deletion",),
+        says=r"from revision (\d+) skipped a deletion at revision \1,",
         has=(_MEMBERS_AGREE,),
         miss="A watch must start at a deletion that is also the revision of a compaction.",
     ),
