@@ -110,8 +110,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_ETCD}/14370", affected="3.5.0", repaired="3.5.37",
         failures=(*_LOSS, "*: stale-read"),
         has=("^nodes 1$", _fault(_CRASH), _no_fault(_DAMAGE)),
-        miss="`file-crash` at a write of a single node finds it, but a hunt has only two or three "
-        "such crashes.",
+        miss="A single node must crash at a write of its log, while its replies get out.",
     ),
     ReleasedBug(
         number=3, system="etcd", title="revisions diverge",
@@ -123,8 +122,8 @@ BUGS: tuple[ReleasedBug, ...] = (
         number=4, system="etcd", title="a read transaction panics",
         source=f"{_ETCD}/14110", affected="3.5.0", repaired="3.5.37",
         failures=("logs: crash-in-log",), says="unexpected error during txn",
-        miss="A client must give up a read-only transaction just while it runs; few runs have both"
-        " transactions and timeouts.",
+        miss="A client must give up a read-only transaction in the microseconds in which it runs. "
+        "It needs clients that often cancel requests; ours do only at a timeout.",
     ),
     ReleasedBug(
         number=5, system="etcd", title="a new member diverges",
@@ -263,7 +262,6 @@ BUGS: tuple[ReleasedBug, ...] = (
         source="https://github.com/redis/redis/pull/13793", affected="7.4.0", repaired="8.6.0",
         failures=_LOSS,
         has=("^option waitaof=true", "^nodes 1$", _fault(_POWER), _no_fault(_DAMAGE)),
-        miss="`waitaof`, a single node and a power cut must be drawn for one run; a directed run "
-        "finds it.",
+        miss="`waitaof`, a single node and a power cut must be drawn for one run.",
     ),
 )  # fmt: skip

@@ -47,7 +47,7 @@ def judge(updates: dict[int, Any], start: int, *responses: Any, more: Any = ()) 
         (4, [3, EVENTS[2:4]], None),
         (1, [EVENTS[1:]], "lost-event"),
         (1, [[*EVENTS[:3], EVENTS[4]]], "lost-event"),
-        (3, [EVENTS[2:]], "lost-deletion"),
+        (3, [EVENTS[2:]], "lost-event"),
         (1, [EVENTS, EVENTS[4:]], "nonmonotonic-watch"),
         (6, [[EVENTS[4], EVENTS[4]]], "nonmonotonic-watch"),
         (3, [EVENTS], "event-before-start"),
@@ -63,11 +63,11 @@ def test_each_broken_guarantee_has_its_name(start, responses, name):
     assert verdict.valid == (name is None)
 
 
-def test_a_lost_deletion_names_the_compaction_at_its_revision():
+def test_a_deletion_that_is_lost_at_the_revision_of_a_compaction_has_its_own_name():
     for oldest in (2, 3):
         compact = {"f": "compact", "argument": 0, "result": oldest}
         (lost,) = judge(UPDATES, 3, EVENTS[2:], more=[compact]).anomalies
-        assert ("that of a compaction" in lost.explanation) == (oldest == 3)
+        assert lost.name == ("lost-deletion" if oldest == 3 else "lost-event")
 
 
 def test_two_updates_must_not_get_one_revision():
