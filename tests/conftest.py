@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from scaling import EXAMPLES
 
+from splitbrain.cluster.embedded import user_namespace
 from splitbrain.cluster.embedded.state import parent
 
 pytest_plugins = ["headless_browser"]
@@ -65,6 +66,13 @@ def _no_embedded_hosts() -> str | None:
 def repository() -> Path:
     """The top folder of the checkout."""
     return REPOSITORY
+
+
+@pytest.fixture(autouse=True)
+def _same_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep commands that a test calls directly from restarting pytest in a user namespace."""
+    if os.geteuid() != 0:
+        monkeypatch.setattr(user_namespace, "works", lambda: False)
 
 
 @pytest.fixture(autouse=True)

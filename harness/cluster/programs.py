@@ -11,8 +11,10 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
+from splitbrain.cluster.agent.paths import read_text
 from splitbrain.cluster.agent.tool import errors_as, wait_until
 from splitbrain.core.errors import InterruptedRunError, SetupError
 
@@ -193,21 +195,28 @@ def _split(held: bytearray, data: bytes) -> list[str]:
 
 
 def _end(process: subprocess.Popen[bytes], *, own_group: bool) -> None:
-    """End a program and its process group: as by Ctrl-C, so that it cleans up, then by force."""
+    """End a program and its children: as by Ctrl-C, so that it cleans up, then by force."""
+    family = [-process.pid] if own_group else _family(process.pid)  # negative: the whole group
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGKILL):
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(process.pid, number) if own_group else process.send_signal(number)
-        wait_until(lambda: not _is_alive(process, own_group=own_group), _GRACE_S, 0.02)
+        family = [pid for pid in family if _signalled(pid, number)]
+        wait_until(partial(_have_ended, process, family), _GRACE_S, 0.02)
 
 
-def _is_alive(process: subprocess.Popen[bytes], *, own_group: bool) -> bool:
-    ended = process.poll() is not None
-    if not own_group:
-        return not ended
+def _family(pid: int) -> list[int]:
+    """Return a process and its descendants."""
+    files = Path(f"/proc/{pid}/task").glob("*/children")
+    children = [int(child) for file in files for child in read_text(file).split()]
+    return [pid, *(found for child in children for found in _family(child))]
+
+
+def _have_ended(process: subprocess.Popen[bytes], family: Sequence[int]) -> bool:
+    return process.poll() is not None and not any(_signalled(pid, 0) for pid in family)
+
+
+def _signalled(pid: int, number: int) -> bool:
+    """Send a signal; return False if the process is gone, or belongs to another user."""
     try:
-        os.killpg(process.pid, 0)
-    except ProcessLookupError:
+        os.kill(pid, number)
+    except (ProcessLookupError, PermissionError):
         return False
-    except PermissionError:
-        return not ended
     return True
