@@ -156,7 +156,8 @@ BUGS: tuple[ReleasedBug, ...] = (
         failures=("watch: lost-deletion",),
         says=r"from revision (\d+) skipped a deletion at revision \1,",
         has=(_MEMBERS_AGREE,),
-        miss="A watch must start at a deletion that is also the revision of a compaction.",
+        miss="A watch must start at a deletion that is also the revision of a compaction, which "
+        "happens in one of several runs with watches.",
     ),
     ReleasedBug(
         number=12, system="etcd", title="a future watch gets old events",
@@ -182,6 +183,8 @@ BUGS: tuple[ReleasedBug, ...] = (
         source="https://hackorum.dev/topics/139733", affected="18.4",
         failures=("list-append: G2-item",),
         has=("!^option isolation=.(?!serializable)",),
+        miss="The report names no cause. Our transactions are like its own, but a hunt has only "
+        "about a minute of them without faults.",
     ),
     ReleasedBug(
         number=17, system="nats", title="a stream vanishes",
