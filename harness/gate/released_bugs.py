@@ -183,7 +183,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         source="https://hackorum.dev/topics/139733", affected="18.4",
         failures=("list-append: G2-item",),
         has=("!^option isolation=.(?!serializable)",),
-        miss="The report names no cause. Our transactions are like its own, but a hunt has only "
+        miss="We do not know its cause. Our transactions are like its own, but a hunt has only "
         "about a minute of them without faults.",
     ),
     ReleasedBug(
