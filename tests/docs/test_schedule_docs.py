@@ -42,7 +42,7 @@ def test_the_example_shows_every_kind_of_start_and_is_accepted(example: Path) ->
 
 def test_what_there_is_is_described(text: str) -> None:
     known = {*Fault.__annotations__, *Condition.__annotations__, *ALL_DRAWINGS, *catalog.PACKAGES}
-    assert set(re.findall(r"^\| `([\w-]+)`", text, re.MULTILINE)) == known
+    assert set(re.findall(r"^\| `(\w[\w-]*)`", text, re.MULTILINE)) == known
 
 
 def test_packages_are_listed_with_their_kinds(text: str) -> None:
