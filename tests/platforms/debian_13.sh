@@ -15,24 +15,15 @@ short="--nemesis none --time-limit 4 --rate 100"
 
 step_demo() { offline "make demo"; }
 
-fetch() {
-    online "python -c 'from splitbrain.core.run import Plan; from splitbrain.cli.machine import fetch_releases
-fetch_releases(Plan(system=\"$1\", workload=\"\"))'"
-}
-
-step_test() {
-    # The tests of what a database promises fetch it if Debian has no package.
-    online "sh harness/install_packages.sh maven"
-    for system in kafka cassandra mongodb mysql; do fetch $system; done
-    offline "make test"
-}
+step_test() { offline "make test"; }
 
 step_databases() {
     packaged="etcd redis postgres patroni galera zookeeper rabbitmq nats"
     online "splitbrain doctor --fix --system $(echo "$packaged" | tr ' ' ,)"
     online "sh harness/install_packages.sh valkey-server valkey-sentinel uidmap maven"
     # Cassandra is not packaged, but depends on the version of Java that is.
-    fetch cassandra
+    online "python -c 'from splitbrain.core.run import Plan; from splitbrain.cli.machine import fetch_releases
+fetch_releases(Plan(system=\"cassandra\", workload=\"\"))'"
     for system in $packaged "redis --option server=valkey" cassandra; do
         offline "splitbrain run --system $system $short"
     done

@@ -215,19 +215,23 @@ def test_a_hunt_shrinks_operations_too(machine: Machine, report: Callable[..., s
 
 PREPARE = """
 import sys
+from pathlib import Path
 from splitbrain import catalog
 from splitbrain.runs.prepare import prepare
 
+sys.path.append(sys.argv[1])
+from empty_releases import use_empty_releases
+
+use_empty_releases(setattr, Path(sys.argv[2]))
 for plan in map(catalog.plan_of_finding, catalog.findings()):
     prepare(plan)
 print(*{name.partition(".")[0] for name in sys.modules})
 """
 
 
-def test_a_run_is_prepared_without_packages_that_the_machine_lacks() -> None:
-    done = subprocess.run(
-        [sys.executable, "-c", PREPARE], capture_output=True, text=True, check=True
-    )
+def test_a_run_is_prepared_without_packages_that_the_machine_lacks(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", PREPARE, str(Path(__file__).parents[1]), str(tmp_path)]
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
     packages = {name.lower().replace("_", "-") for name in done.stdout.split()}
     assert "numpy" in packages
     assert packages.isdisjoint(NOT_NEEDED)

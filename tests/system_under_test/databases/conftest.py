@@ -1,4 +1,4 @@
-"""A server that stands in for the HTTP interfaces of databases."""
+"""Stand-ins for the releases of databases, and for their HTTP interfaces."""
 
 from __future__ import annotations
 
@@ -7,6 +7,12 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
+from empty_releases import use_empty_releases
+
+
+@pytest.fixture
+def empty_releases(monkeypatch, tmp_path):
+    use_empty_releases(monkeypatch.setattr, tmp_path / "releases")
 
 
 @pytest.fixture

@@ -12,6 +12,8 @@ from splitbrain.runs.replay import load_replay
 from splitbrain.store.run_directory import create_run
 from splitbrain.version import __version__
 
+pytestmark = pytest.mark.usefixtures("empty_releases")
+
 SERIALIZABLE = {"serializable": True}
 ONE_OF_ALL = {"read": "ONE", "write": "ALL"}
 PAXOS = {"lightweight_transactions": True}

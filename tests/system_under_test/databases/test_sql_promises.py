@@ -8,6 +8,8 @@ from splitbrain.core.guarantee import CheckedLevel, Source
 from splitbrain.core.run import Plan
 from splitbrain.runs.prepare import prepare
 
+pytestmark = pytest.mark.usefixtures("empty_releases")
+
 READ = "read committed"
 SNAPSHOT = "repeatable read"
 EVENTUAL = {"group_consistency": "EVENTUAL"}
