@@ -39,16 +39,20 @@ def test_a_run_with_a_cut_trace_is_unknown_and_its_history_is_judged(tmp_path, c
     assert run_command(["export", str(run), "--to", str(tmp_path / "history.jsonl")]) == 0
 
 
+TOO_DEEP = "--option: a value is nested deeper than 64"
+"""The message where Python can parse the value, as 3.13 does."""
+
+
 @pytest.mark.parametrize(
     ("words", "said"),
     [
         ("--cluster deep.toml", "deep.toml is not TOML"),
         ("--cluster long.toml", "long.toml cannot be read: it has more than 4 MB"),
         ("--cluster long.yaml", "long.yaml: it has more than 4 MB"),
-        (f"--cluster sim --option x={DEEP}", " is nested "),  # the rest depends on Python
+        (f"--cluster sim --option x={DEEP}", ("--option: it is nested too deep", TOO_DEEP)),
         ("--cluster sim --schedule many.json", "at most 10,000 faults, not 10,001"),
     ],
-    ids=lambda text: text[:24],
+    ids=lambda text: str(text)[:24],
 )
 def test_oversized_input_is_refused_in_one_line(tmp_path, monkeypatch, capsys, words, said):
     monkeypatch.chdir(tmp_path)
@@ -59,5 +63,5 @@ def test_oversized_input_is_refused_in_one_line(tmp_path, monkeypatch, capsys, w
             file.truncate(5 * 2**30)
     assert run_command(["run", *words.split()]) == 254
     error = capsys.readouterr().err
-    assert said in error
+    assert any(text in error for text in ((said,) if isinstance(said, str) else said))
     assert len(error) < 200

@@ -71,7 +71,8 @@ def test_a_few_dozen_runs_have_single_nodes_long_runs_and_power_cuts(monkeypatch
     cut = [plan for plan in plans if "power" in kinds_of(plan)]
     assert {plan.cluster_options.get("disk") for plan in cut} == {"ext4"}
     for plan in plans:
-        assert len(kinds_of(plan)) <= 3
+        is_calm = plan.workload == "list-append" and not plan.nemeses
+        assert is_calm or 1 <= len(kinds_of(plan)) <= 3
         assert plan.node_count > 1 or "partition" not in kinds_of(plan)
         assert prepare_for_hosts(plan).experiment.optional == kinds_of(plan)
 
