@@ -45,10 +45,15 @@ class Search(ABC):
 
     def __post_init__(self) -> None:
         self._began_s = self.clock()
+        self._ended_s: float | None = None
 
     @property
     def elapsed_s(self) -> float:
-        return self.clock() - self._began_s
+        return (self.clock() if self._ended_s is None else self._ended_s) - self._began_s
+
+    def stop_clock(self) -> None:
+        """Keep the duration as it is now, so that the stored and the printed summary agree."""
+        self._ended_s = self.clock()
 
     @property
     def runs(self) -> int:
@@ -123,6 +128,7 @@ def search(
     found.interrupted |= bool(pressed)
     with stopping_runs_when(found.is_late):
         found.finish(pressed)
+    found.stop_clock()
     try:
         file.write(found.summary())
     except StoreError as error:

@@ -132,6 +132,12 @@ def test_calls_of_a_dead_client_are_cancelled(cluster: Programs, tmp_path: Path)
         assert ended(workers, 1)[0].result() == 8
 
 
+def has_folders_of_calls(cluster: Programs) -> bool:
+    """Unlike `rglob`, `os.walk` passes over a directory that is deleted meanwhile."""
+    names = (name for _, folders, files in os.walk(cluster.folder) for name in (*folders, *files))
+    return any(name.startswith("splitbrain-") for name in names)
+
+
 @pytest.mark.thorough
 def test_the_second_press_ends_what_is_under_way(cluster: Programs, tmp_path: Path) -> None:
     pressed: list[int] = []
@@ -144,7 +150,7 @@ def test_the_second_press_ends_what_is_under_way(cluster: Programs, tmp_path: Pa
                 pressed += [signal.SIGINT, signal.SIGINT]
         assert workers.under_way == 0
         wait_until(lambda: not is_alive(int(began.read_text())))
-        wait_until(lambda: not list(cluster.folder.rglob("splitbrain-*")))
+        wait_until(lambda: not has_folders_of_calls(cluster))
 
 
 @pytest.mark.thorough
