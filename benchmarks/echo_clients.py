@@ -53,7 +53,7 @@ def succeed_at_once(connection: socket.socket) -> None:
         tasks, data = split_tasks(data + more)
         done = (
             Complete(invoke=index, outcome="ok", time_ns=time.monotonic_ns(), result=1)
-            for index, _, _ in tasks
+            for index, *_ in tasks
         )
         connection.sendall(b"".join(map(encode, done)))
 

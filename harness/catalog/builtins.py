@@ -200,6 +200,8 @@ NEMESES = _entries(
      "the same with a power cut, which tears and reorders the writes that were not synced"),
     ("reset", "reset:Reset",
      "resets connections after a request has arrived, instead of the reply"),
+    ("cancel", "cancel:Cancel",
+     "makes clients give up some requests while the system is still working on them"),
     ("failpoint", "failpoint:Failpoint",
      "delays or crashes programs at the failpoints of a build with gofail"),
     ("wipe", "wipe:Wipe",
@@ -209,7 +211,7 @@ NEMESES = _entries(
 )  # fmt: skip
 
 _ADDED = (
-    *("admin", "file-crash", "file-power", "wipe", "reset", "failpoint"),
+    *("admin", "file-crash", "file-power", "wipe", "reset", "cancel", "failpoint"),
     *("pod-delete", "pod-evict"),
 )
 PACKAGES: Mapping[str, tuple[str, ...]] = {
@@ -219,7 +221,7 @@ PACKAGES: Mapping[str, tuple[str, ...]] = {
     "storage": ("admin", "file-crash", "file-power", "wipe"),
     "transient": (
         *("partition", "packets", "kill", "stop", "pause", "restart", "stress", "dns"),
-        *("admin", "file-crash", "reset", "failpoint"),
+        *("admin", "file-crash", "reset", "cancel", "failpoint"),
     ),
     "all": (
         *("partition", "packets", "kill", "stop", "pause", "restart", "reboot", "power"),

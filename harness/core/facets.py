@@ -273,6 +273,16 @@ class Resets(_Layered, Protocol):
         """
 
 
+class Cancels(_Layered, Protocol):
+    """Requests that the run's clients give up before the reply."""
+
+    def cancel(self, layer: str, nodes: Sequence[str], every: int) -> int:
+        """Give one of `every` requests to these nodes a short timeout; may be called again.
+
+        Return how many have been given up so far.
+        """
+
+
 class DnsFault(_Fault, frozen=True, kw_only=True):
     """How name resolution fails on a node, for every name."""
 
@@ -403,6 +413,8 @@ class Testbed(Facets):
     """Asks the system what has not settled yet."""
     failpoints: Mapping[str, tuple[str, int]] | None = None
     """The address and port at which gofail listens, by node; None if the system has none."""
+    cancels: Cancels | None = None
+    """Makes clients give up requests; None in the simulator."""
     pace: float = 1.0
     """How many times slower than plain hardware the cluster is."""
     roles: Roles = field(default_factory=dict)

@@ -272,6 +272,8 @@ class DrawContext:
     """If there are roles, a nemesis draws for each of them, with its nodes as `nodes`."""
     aims: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The roles that a kind of fault is to hit, if the user has named any."""
+    clients: int = 1
+    """How many operations may be under way at a time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -33,7 +33,9 @@ FOR_FAILOVER = "failover"
 """The strategy whose faults last as long as the system needs to fail over."""
 CATCH_UP = "catch-up"
 """The strategy in which one node misses most of the load."""
-ALL_DRAWINGS = (*DRAWINGS, FOR_FAILOVER, CATCH_UP)
+CRASH_LOOP = "crash-loop"
+"""The strategy in which each fault comes as soon as the system serves again."""
+ALL_DRAWINGS = (*DRAWINGS, FOR_FAILOVER, CATCH_UP, CRASH_LOOP)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

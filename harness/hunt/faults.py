@@ -7,12 +7,11 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from splitbrain.core.fault import At, Condition, Fault, Schedule, When, reference_of
+from splitbrain.core.fault import At, Fault, Schedule, reference_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.schedule_validation import awaited_by
 from splitbrain.core.system import System, has_default_recovery_bound, recovery_bound_s
 from splitbrain.core.value import Value
-from splitbrain.hunt.styles import SINGLE
 from splitbrain.runs.prepare import failover_of
 from splitbrain.runtime.lifecycle import Experiment
 
@@ -23,9 +22,6 @@ NOTICE = 1.2
 """How many failovers such faults last at least."""
 GAP_S = 1.0
 """Least time from one fault to the next."""
-_SERVES = Condition("journal", {"type": "complete", "outcome": "ok"}, count=60)
-"""More replies than can have been under way when a node crashed."""
-_DOWN_S = 0.05
 QUICK_RECOVERY_S = 15.0
 """The times of a hunt on embedded hosts are for a system with this recovery bound."""
 
@@ -39,24 +35,8 @@ def thinned_out(experiment: Experiment) -> Experiment:
     gap_s = GAP_S * slowness_of(experiment.system)
     plan, least_s = experiment.plan, NOTICE * failover_of(experiment.system)
     long = noticed(experiment.schedule, min(least_s, plan.time_limit_s / 2), plan.seed)
-    if plan.node_count == 1 and plan.drawing == "even" and {*long.kinds} <= SINGLE.kinds.keys():
-        long = once_serving(long, plan.time_limit_s)
     schedule = spaced(long, plan.time_limit_s, experiment.nemeses.keys(), gap_s)
     return replace(experiment, schedule=schedule)
-
-
-def once_serving(crashes: Schedule, within_s: float) -> Schedule:
-    """Return crashes that are short, and of which each waits until the node serves again.
-
-    At fixed times most would hit a node that is still starting, and has acknowledged nothing.
-    """
-    ids = [None, *(fault.id for fault in crashes)]
-    return Schedule(
-        tuple(
-            structs.replace(fault, start=When(_SERVES, within_s, earlier), duration_s=_DOWN_S)
-            for fault, earlier in zip(crashes, ids, strict=False)
-        )
-    )
 
 
 def noticed(schedule: Schedule, least_s: float, seed: int) -> Schedule:

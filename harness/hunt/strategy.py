@@ -12,7 +12,6 @@ from collections import Counter, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean
-from typing import Any
 
 from splitbrain import catalog
 from splitbrain.core.operation import TXN
@@ -24,7 +23,7 @@ from splitbrain.hunt.faults import slowness_of
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.shares import Shares
-from splitbrain.hunt.styles import CALM, LAGGING, MIXED, SINGLE, STYLES, Style, Turns
+from splitbrain.hunt.styles import CALM, MIXED, SINGLE, STYLES, Style, Turns
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.runs.plan import nodes_of_roles
 from splitbrain.runs.prepare import prepare
@@ -37,12 +36,6 @@ LOAD_PER_SET_UP = 4.0
 """Nodes and options stay until their loads have taken this many times as long as the set-up."""
 ALL_OPTIONS_EVERY = 2
 """The first set-up of a style, and one in so many, draws every option: some bugs need several."""
-SINGLE_INTERVAL_S = 1.0
-"""A single node gets one crash for so much of its load, if it recovers that fast."""
-LAGGING_LOAD = 1.5
-"""How much longer and faster than usual the load is that a lagging node misses."""
-CALM_LOAD = 2.0
-"""How much longer than usual a load without faults is."""
 _TXN_OPERATIONS = 3
 """As how many operations a transaction counts: it reads, writes and commits."""
 LONG_EVERY, LONG_FACTOR, LONG_SHARE = 7, 3.0, 0.12
@@ -90,10 +83,11 @@ class Strategy:
         surveyed = sorted(plans, key=lambda plan: not ready[plan.workload].vocabulary.keyed)
         self._unsurveyed = deque(surveyed if len(plans) > 1 else ())
         has_styles = self._cluster.keeps_hosts and bool(self._kinds) and first.node_count > 1
-        self._may_lag = has_styles
-        self._may_be_calm = has_styles and bool(self._plans.keys() & {*CALM.workloads})
-        self._may_be_single = has_styles and "node_count" not in fixed
-        self._may_be_single &= nodes_of_roles(first) is None
+        self._usable = [*STYLES] if has_styles else [MIXED]
+        if not self._plans.keys() & {*CALM.workloads}:
+            self._give_up(CALM)
+        if "node_count" in fixed or nodes_of_roles(first) is not None:
+            self._give_up(SINGLE)
         self._single_works = False
         self._set_up: _SetUp | None = None
         self._mixed_runs = 0
@@ -121,8 +115,13 @@ class Strategy:
             return True
         has_anomalies = any(failure.checker for failure in result.failures)
         self._single_works = result.status is Status.VALID or (has_anomalies and result.has_served)
-        self._may_be_single = self._single_works or result.has_served
-        return self._may_be_single
+        if not (self._single_works or result.has_served):
+            self._give_up(SINGLE)
+            return False
+        return True
+
+    def _give_up(self, style: Style) -> None:
+        self._usable = [other for other in self._usable if other is not style]
 
     def learn(self, result: TrialResult, new: int) -> None:
         """Give more time to what showed something new. new: the number of such behaviours."""
@@ -150,10 +149,11 @@ class Strategy:
         turns = self._turns_of[seed] = set_up.turns
         base = self._plans[turns.workloads.take(rng.child("workload"))]
         plan = plan_of_seed(base, seed, self._fixed, set_up.seed, all_options=set_up.all_options)
-        plan = self._in_time(self._styled(plan, turns.style))
+        plan = self._styled(plan, turns.style)
+        plan = self._in_time(self._sometimes_long(plan) if turns.style is MIXED else plan)
         set_up.load_s += plan.time_limit_s
         is_last = set_up.load_s >= LOAD_PER_SET_UP * max(self._set_up_s, default=0.0)
-        is_last |= turns.style in (SINGLE, CALM) or not self._cluster.keeps_hosts
+        is_last |= turns.style.is_one_run or not self._cluster.keeps_hosts
         self._set_up = None if is_last else set_up
         if self._kinds:
             kinds = set_up.last_kinds if is_last else turns.take_kinds(rng, may_damage=False)
@@ -172,31 +172,27 @@ class Strategy:
 
     def _styled(self, plan: Plan, style: Style) -> Plan:
         """Return a plan with the load and nodes of a style, as far as they are not fixed."""
-        base, changes = self._plans[plan.workload], dict[str, Any]()
-        if style is SINGLE:  # no failover is to be awaited, so crashes come often
-            interval_s = round(SINGLE_INTERVAL_S * self._slowness, 1)
-            changes = {"node_count": 1, "interval_s": interval_s, "time_limit_s": base.time_limit_s}
-        elif style is CALM:
-            plan = replace(base, seed=plan.seed)
-            changes = {"time_limit_s": round(CALM_LOAD * base.time_limit_s, 1)}
-        elif style is LAGGING:
-            changes = {
-                "node_count": base.node_count,
-                "concurrency": base.concurrency,
-                "time_limit_s": round(LAGGING_LOAD * base.time_limit_s, 1),
-                "rate_hz": base.rate_hz and LAGGING_LOAD * base.rate_hz,
-            }
-        else:
-            self._mixed_runs += 1
-            if self._mixed_runs % LONG_EVERY == LONG_EVERY // 2 and self._has_own_time:
-                long_s = min(LONG_FACTOR * base.time_limit_s, LONG_SHARE * self._limit_s)
-                return _lasting(plan, max(plan.time_limit_s, long_s))
+        base = self._plans[plan.workload]
+        changes = {name: getattr(base, name) for name in style.usual}
+        for name, factor in style.factors.items():
+            usual = getattr(base, name)
+            changes[name] = usual and round(factor * usual, 1)
+        if style.nodes is not None:
+            changes["node_count"] = style.nodes
+        if style.interval_s is not None:
+            changes["interval_s"] = round(style.interval_s * self._slowness, 1)
         return replace(plan, **{name: changes[name] for name in changes.keys() - {*self._fixed}})
 
+    def _sometimes_long(self, plan: Plan) -> Plan:
+        self._mixed_runs += 1
+        if self._mixed_runs % LONG_EVERY != LONG_EVERY // 2 or not self._has_own_time:
+            return plan
+        usual_s = self._plans[plan.workload].time_limit_s
+        long_s = min(LONG_FACTOR * usual_s, LONG_SHARE * self._limit_s)
+        return _lasting(plan, max(plan.time_limit_s, long_s))
+
     def _new_set_up(self, seed: int) -> _SetUp:
-        allowed = {MIXED: True, LAGGING: self._may_lag, SINGLE: self._may_be_single}
-        allowed[CALM] = self._may_be_calm
-        usable = {style.name: self._turns[style] for style in STYLES if allowed[style]}
+        usable = {style.name: self._turns[style] for style in self._usable}
         rng = Keyed.of(seed, "set-up")
         turns = usable[self._styles.take(rng.child("style"), usable)]
         all_options = turns.set_ups % ALL_OPTIONS_EVERY == 0

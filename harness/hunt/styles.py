@@ -7,11 +7,11 @@ Independent draws would seldom arrange that in the few dozen runs of a hunt; a s
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from splitbrain import catalog
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.run import CATCH_UP, DRAWINGS
+from splitbrain.core.run import CATCH_UP, CRASH_LOOP, DRAWINGS
 from splitbrain.hunt.shares import Shares
 
 HARMLESS = frozenset(catalog.PACKAGES["transient"])
@@ -32,9 +32,21 @@ class Style:
     """The weights of the kinds from which a run's first kind is taken."""
     other_kinds: float = 0.0
     """The weight of those that are not listed."""
+    most_kinds: int = 3
+    """In one run."""
     workloads: tuple[str, ...] = ()
     """Those that it prefers; without them, any."""
-    drawings: tuple[str, ...]
+    drawings: tuple[str, ...] = ("even",)
+    usual: tuple[str, ...] = ()
+    """Fields of the plan that keep their usual value, and are not drawn."""
+    factors: Mapping[str, float] = field(default_factory=dict)
+    """Fields that get a multiple of their usual value."""
+    nodes: int | None = None
+    """Their number, if the style decides that."""
+    interval_s: float | None = None
+    """The same for the time between faults, with a system that recovers quickly."""
+    is_one_run: bool = False
+    """Whether a set-up has only one run, however long it takes to start."""
 
 
 MIXED = Style(
@@ -56,21 +68,44 @@ LAGGING = Style(
     kinds={"partition": 3.0, "membership": 3.0, "restart": 2.0, "wipe": 1.5, "pause": 1.0},
     workloads=(*_ACCUMULATING, "watch", "leases"),
     drawings=(CATCH_UP,),
+    usual=("node_count", "concurrency"),
+    factors={"time_limit_s": 1.5, "rate_hz": 1.5},
 )
 """One node misses much of a heavy load, and has to catch up."""
 SINGLE = Style(
     name="single node",
     share=2.5,
     kinds={"file-crash": 3.0, "file-power": 3.0, "power": 2.0, "kill": 0.5},
+    most_kinds=1,  # a second one would mostly find the node down
     workloads=_ACCUMULATING,
-    drawings=("even",),
+    drawings=(CRASH_LOOP,),
+    usual=("time_limit_s",),
+    nodes=1,
+    interval_s=1.0,  # no failover is to be awaited
+    is_one_run=True,
 )
 """A single node crashes again and again; no other node repairs what it loses."""
 CALM = Style(
-    name="no faults", share=1.5, kinds={}, workloads=("list-append", "watch"), drawings=("even",)
+    name="no faults",
+    share=1.5,
+    kinds={},
+    workloads=("list-append", "watch"),
+    usual=("node_count", "concurrency", "rate_hz", "interval_s", "options", "parameters"),
+    factors={"time_limit_s": 2.0},
+    is_one_run=True,
 )
 """A long load with default options: races between clients need many operations, not faults."""
-STYLES = (MIXED, LAGGING, SINGLE, CALM)
+BROKEN_REQUESTS = Style(
+    name="broken requests",
+    share=1.5,
+    kinds={"cancel": 1.0, "reset": 1.0},
+    workloads=("list-append", "log", "counter"),
+    usual=("node_count",),
+    factors={"time_limit_s": 1.5},
+    interval_s=4.0,
+)
+"""All nodes work, but requests end half-way; the workloads show one that is repeated or torn."""
+STYLES = (MIXED, LAGGING, SINGLE, CALM, BROKEN_REQUESTS)
 
 
 class Turns:
@@ -91,15 +126,14 @@ class Turns:
             return ()
         usable = [kind for kind in shares.weights if may_damage or kind in HARMLESS]
         kinds = [shares.take(rng.child("first"), usable or None)]
-        if self.style is SINGLE:  # a second kind would mostly find the node down
-            return (*kinds,)
         # The first kind may turn out not to work here; a harmless one nearly always does.
-        kinds.append(shares.draw(rng.child("second"), HARMLESS.intersection(usable) or kinds))
+        others = HARMLESS.intersection(usable).difference(kinds)
+        kinds.append(shares.draw(rng.child("second"), others or kinds))
         crashes = [kind for kind in _CRASHES if kind in usable]
         needs_crash = "admin" in kinds or rng.child("third").integer(3) == 0
         if crashes and needs_crash and not {*crashes} & {*kinds}:
             kinds.append(shares.draw(rng.child("crash"), crashes))
-        return tuple(dict.fromkeys(kinds))
+        return tuple(dict.fromkeys(kinds))[: self.style.most_kinds]
 
     def learn(
         self, workload: str, kinds: Collection[str], took_hold: Collection[str], gain: float

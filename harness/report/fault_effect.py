@@ -28,6 +28,7 @@ _EFFECTS = {
     "file-crash": "was killed at a file operation",
     "file-power": "lost power at a file operation",
     "reset": "had connections reset",
+    "cancel": "had requests given up",
     "failpoint": "reached a failpoint",
     "wipe": "got an empty disk",
 }

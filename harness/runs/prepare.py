@@ -393,6 +393,7 @@ def _draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
         failover_s=failover_of(system),
         roles=cluster.topology.roles,
         aims=_aims(plan, cluster),
+        clients=plan.concurrency,
         **interval,
     )
 

@@ -32,8 +32,8 @@ from splitbrain.runtime.client_thread import ClientThreads
 
 RECEIVE_BYTES = 64 * 1024
 
-TASK = struct.Struct("<QQI")
-"""Header of an Invoke record: its index, its process number and its length in bytes."""
+TASK = struct.Struct("<QQdI")
+"""Header of an Invoke record: its index, process, short timeout (see `Task`) and bytes."""
 
 
 class Assignment(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,17 +101,17 @@ def split_messages(data: bytes) -> tuple[list[tuple[ProcessMessage, bytes]], byt
     return messages, data[at:]
 
 
-def split_tasks(data: bytes) -> tuple[list[tuple[int, int, bytes]], bytes]:
-    """Return index, process and Invoke record of each operation, and any incomplete bytes."""
+def split_tasks(data: bytes) -> tuple[list[tuple[int, int, float, bytes]], bytes]:
+    """Return header and Invoke record of each operation, and any incomplete bytes."""
     tasks = []
     at = 0
     while at + TASK.size <= len(data):
-        index, process, length = TASK.unpack_from(data, at)
+        index, process, short_s, length = TASK.unpack_from(data, at)
         begin = at + TASK.size
         if begin + length > len(data):
             break
         at = begin + length
-        tasks.append((index, process, data[begin:at]))
+        tasks.append((index, process, short_s, data[begin:at]))
     return tasks, data[at:]
 
 
@@ -123,10 +123,11 @@ def serve_clients(connection: socket, factory: ClientFactory, assignment: Assign
     clients = ClientThreads(factory, assignment.concurrency, assignment.timeout_s, outbox)
     limit_ns = int(assignment.limit_s * 1e9)
     with suppress(ConnectionError):
-        for index, process, frame in _received_tasks(connection):
+        for index, process, short_s, frame in _received_tasks(connection):
             invoke = _decode_invoke(frame[FRAME.size :])
             assert invoke.node is not None
-            task = (index, invoke.f, invoke.key, invoke.argument, invoke.time_ns + limit_ns)
+            deadline_ns = invoke.time_ns + limit_ns
+            task = (index, invoke.f, invoke.key, invoke.argument, deadline_ns, short_s)
             clients.perform(process, invoke.node, task)
             try:
                 clients.start()
@@ -136,7 +137,7 @@ def serve_clients(connection: socket, factory: ClientFactory, assignment: Assign
     clients.close()
 
 
-def _received_tasks(connection: socket) -> Iterator[tuple[int, int, bytes]]:
+def _received_tasks(connection: socket) -> Iterator[tuple[int, int, float, bytes]]:
     data = b""
     while more := connection.recv(RECEIVE_BYTES):
         tasks, data = split_tasks(data + more)

@@ -80,9 +80,9 @@ class ClientProcess:
         """Return the descriptor, readable once a message has come or the process has ended."""
         return self._connection.fileno()
 
-    def give(self, index: int, process: int, frame: bytes) -> None:
-        """Queue an operation for the next `send`. index, frame: of its Invoke."""
-        self._tasks += TASK.pack(index, process, len(frame)), frame
+    def give(self, index: int, process: int, short_s: float, frame: bytes) -> None:
+        """Queue an operation for the next `send`; see `TASK`."""
+        self._tasks += TASK.pack(index, process, short_s, len(frame)), frame
 
     def send(self) -> None:
         """Send the queued operations; kill a process that accepts none within `SEND_LIMIT_S`."""

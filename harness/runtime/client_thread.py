@@ -19,8 +19,9 @@ from splitbrain.runtime.completion import completion, observation, raised
 
 CLOSE_LIMIT_S = 5.0
 
-Task = tuple[int, str, Value, Value, int]
-"""An operation: the index of its Invoke, function, key and argument, and when it is given up."""
+Task = tuple[int, str, Value, Value, int, float]
+"""An operation: the index of its Invoke, function, key and argument, when it is given up, and a
+short timeout in place of the usual one, or 0."""
 
 _now = time.monotonic_ns
 
@@ -62,12 +63,12 @@ class ClientThread(threading.Thread):
     def run(self) -> None:
         completed, next_task, timeout_s = self._results.completed, self.tasks.get, self._timeout_s
         while (task := next_task()) is not None:
-            index, f, key, argument, deadline_ns = task
+            index, f, key, argument, deadline_ns, short_s = task
             client = self._client or self._open(index, deadline_ns)
             if isinstance(client, Fail):
                 reply: Reply = client
             else:
-                reply = call_client(client, f, key, argument, timeout_s)
+                reply = call_client(client, f, key, argument, short_s or timeout_s)
             record, frame = completion(index, reply, _now())
             completed(record, frame)
             if record.outcome == "info":

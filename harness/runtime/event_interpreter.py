@@ -37,6 +37,8 @@ class Worker:
     invoke_index: index of its Invoke in the journal; None before that is written.
     deadline_ns: when its operation is given up.
     failures: number of consecutive operations that were not OK.
+    invoked_ns: when its operation was invoked.
+    succeeded_in_s: how long its last operation took in real time; 0 if that was not OK.
     cannot_open: the last attempt to open a client failed.
     key: the key of its last operation.
     turn: number of the current wait; callbacks scheduled for an earlier one are stale.
@@ -52,11 +54,13 @@ class Worker:
         "failures",
         "held",
         "invoke_index",
+        "invoked_ns",
         "key",
         "left",
         "node",
         "number",
         "process",
+        "succeeded_in_s",
         "turn",
         "waits",
         "waits_fixed",
@@ -68,7 +72,8 @@ class Worker:
         self.held: Invocation | None = None
         self.invoke_index: int | None = None
         self.key: Value = None
-        self.deadline_ns = self.failures = self.turn = 0
+        self.deadline_ns = self.invoked_ns = self.failures = self.turn = 0
+        self.succeeded_in_s = 0.0
         self.cannot_open = self.waits = self.waits_fixed = False
         self.alarm_ns: int | None = None
         self.left = True
@@ -233,7 +238,7 @@ class EventInterpreter(ABC):
         except (ValueError, TypeError) as error:
             raise _unusable(held, error) from error
         worker.invoke_index = self._journal.append_frame(frame, Invoke)
-        worker.deadline_ns = time_ns + self._limit_ns
+        worker.invoked_ns, worker.deadline_ns = time_ns, time_ns + self._limit_ns
         if key is not worker.key:
             worker.key = key
             if key is not None:

@@ -18,6 +18,7 @@ from splitbrain.core.client import ClientFactory
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Complete, Note, Observe
+from splitbrain.runtime.cancellations import Cancellations
 from splitbrain.runtime.client_thread import ClientThreads
 from splitbrain.runtime.event_interpreter import EventInterpreter, Worker
 from splitbrain.store.journal_file import Journal
@@ -90,6 +91,7 @@ class RealTimeInterpreter(EventInterpreter):
         self._in_flight: dict[int, Worker] = {}
         self._given_up: dict[int, Worker] = {}
         self._failure: BaseException | None = None
+        self.cancellations = Cancellations()
         self.abandoned = 0
         """Number of threads that were abandoned in clients that did not return."""
 
@@ -177,6 +179,9 @@ class RealTimeInterpreter(EventInterpreter):
         if worker is None:
             self._note_late(self._given_up.pop(record.invoke), record)
             return
+        took_s = (record.time_ns - worker.invoked_ns) / 1e9
+        worker.succeeded_in_s = took_s if record.outcome == "ok" else 0.0
+        self.cancellations.completed(record, took_s)
         self._complete(worker, record, frame)
         if worker.failures:
             self._plan_next(worker)
@@ -186,6 +191,7 @@ class RealTimeInterpreter(EventInterpreter):
     def _give_up(self, operations: Mapping[int, Worker], why: str) -> None:
         for index, worker in operations.items():
             del self._in_flight[index]
+            worker.succeeded_in_s = 0.0
             self._end_unknown(worker, why)
             self._plan_next(worker)
 
@@ -240,7 +246,8 @@ class Interpreter(RealTimeInterpreter):
         assert held is not None
         assert index is not None
         self._in_flight[index] = worker
-        task = (index, held.f, held.key, held.argument, worker.deadline_ns)
+        short_s = self.cancellations.timeout_s(index, worker)
+        task = (index, held.f, held.key, held.argument, worker.deadline_ns, short_s)
         self._clients.perform(worker.process, worker.node, task)
 
     def _receive(self, timeout_s: float) -> None:

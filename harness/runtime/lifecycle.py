@@ -54,7 +54,7 @@ from splitbrain.runtime.fault_progress import FaultProgress, Overtime, without_t
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
 from splitbrain.runtime.fetcher import Fetcher
 from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts
-from splitbrain.runtime.interpreter import GRACE_S
+from splitbrain.runtime.interpreter import GRACE_S, RealTimeInterpreter
 from splitbrain.runtime.progress import ProgressReporter
 from splitbrain.runtime.replica_reader import ReplicaReader
 from splitbrain.runtime.run_journal import RunJournal
@@ -551,7 +551,9 @@ class Lifecycle:
         return recovery_bound_s(self._facts())
 
     def _testbed(self) -> Testbed:
-        return make_testbed(self._system, self._cluster, self._timing.later, self._specs)
+        workers = self._interpreter
+        cancels = workers.cancellations if isinstance(workers, RealTimeInterpreter) else None
+        return make_testbed(self._system, self._cluster, self._timing.later, self._specs, cancels)
 
     def _watch_for(self, start: When) -> Watch:
         journal = self._run.follow_journal()

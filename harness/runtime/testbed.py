@@ -10,10 +10,11 @@ from types import MappingProxyType
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, can_mount
 from splitbrain.core.errors import UsageError
-from splitbrain.core.facets import CallLater, Facets, Testbed
+from splitbrain.core.facets import CallLater, Cancels, Facets, Testbed
 from splitbrain.core.fault import Nemesis
 from splitbrain.core.host import Topology
 from splitbrain.core.system import AdminCommand, System
+from splitbrain.runtime.cancellations import Cancellations
 from splitbrain.runtime.hosts import Specs
 from splitbrain.runtime.upgrade import Upgrades
 
@@ -25,8 +26,12 @@ def make_testbed(
     cluster: Cluster,
     later: CallLater | None = None,
     specs: Specs = MappingProxyType({}),
+    cancels: Cancels | None = None,
 ) -> Testbed:
-    """Return the facets of a running cluster, and the optional abilities of the system on it."""
+    """Return the facets of a running cluster, and the optional abilities of the system on it.
+
+    cancels: those of the run's clients, once there are any.
+    """
     abilities = abilities_of(system)
     primaries, to_restart = abilities.primaries, abilities.to_restart
     topology, has_hosts = cluster.topology, not cluster.cluster_kind.is_simulated
@@ -51,6 +56,7 @@ def make_testbed(
         kept_by_wipe=abilities.kept_by_wipe if may_wipe else None,
         unsettled=lambda: unsettled(topology) if unsettled else None,
         failpoints={node: (at, port) for node, at in topology.addresses.items()} if port else None,
+        cancels=(cancels or Cancellations()) if has_hosts else None,
         pace=topology.pace,
     )
 

@@ -9,7 +9,7 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule, reference_of
 from splitbrain.core.run import DRAWINGS
-from splitbrain.hunt.faults import GAP_S, noticed, once_serving, slowness_of, spaced
+from splitbrain.hunt.faults import GAP_S, noticed, slowness_of, spaced
 from splitbrain.nemeses.drawing import draw
 
 KINDS = ("partition", "packets", "kill", "stop", "pause", "restart", "clock")
@@ -57,15 +57,3 @@ def test_partitions_last_until_they_are_noticed_and_some_pauses_do():
     short = (Fault(id=f"f{n}", kind=k, start=At(n), duration_s=0.1) for n, k in enumerate(kinds))
     lengths = {(one.kind, one.duration_s) for one in noticed(Schedule(tuple(short)), 3.0, seed=1)}
     assert lengths == {("partition", 3.0), ("pause", 3.0), ("pause", 0.1), ("kill", 0.1)}
-
-
-def test_each_crash_of_a_single_node_waits_for_replies_after_the_one_before():
-    crashes = Schedule(
-        tuple(Fault(id=f"c{n}", kind="power", start=At(n), duration_s=9.0) for n in range(3))
-    )
-    chained = [*once_serving(crashes, 12.0)]
-    assert [fault.start.after for fault in chained] == [None, "c0", "c1"]
-    for fault in chained:
-        assert fault.start.condition.holds_for({"type": "complete", "outcome": "ok"})
-        assert not fault.start.condition.holds_for({"type": "complete", "outcome": "fail"})
-        assert fault.duration_s < 1

@@ -81,6 +81,12 @@ def test_a_single_node_always_crashes_while_writes_accumulate():
     singles = [plan for plan in hunted(Strategy(planned()), 60) if plan.node_count == 1]
     assert {plan.workload for plan in singles} == {"set", "list-append"}
     assert all(kinds_of(plan) < {"kill", "file-crash", "file-power", "power"} for plan in singles)
+    assert {(len(plan.nemeses), plan.drawing) for plan in singles} == {(1, "crash-loop")}
+
+
+def test_transactions_get_broken_requests_within_a_dozen_runs():
+    plans = hunted(Strategy(planned()), 12)
+    assert "list-append" in {one.workload for one in plans if kinds_of(one) == {"cancel", "reset"}}
 
 
 def test_a_lagging_node_misses_most_of_a_heavier_load():
@@ -105,7 +111,7 @@ def test_some_long_runs_of_transactions_have_no_faults_and_default_options():
 
 def test_each_style_has_runs_with_and_without_the_drawable_options():
     plans = hunted(Strategy(planned()), 60)
-    for style in ({"even"}, {"catch-up"}, {"mixed", "episodes", "events"}):
+    for style in ({"crash-loop"}, {"catch-up"}, {"mixed", "episodes", "events"}):
         options = [plan.options for plan in plans if plan.drawing in style]
         assert {"waitaof": True} in options
         assert {} in options

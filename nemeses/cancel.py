@@ -1,0 +1,44 @@
+"""Cancelled requests: clients give up some operations while the system is still working on them.
+
+That tests the code with which a system ends work for a client that has gone. One of
+`params["every"]` requests to the target gets a timeout that is shorter than requests take.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+from msgspec import structs
+
+from splitbrain.core.errors import NotInjectedYetError
+from splitbrain.core.facets import Testbed
+from splitbrain.core.fault import DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.randomness import Keyed
+from splitbrain.nemeses.node_fault import VariedFault, pinned, required
+
+
+class CancelParameters(msgspec.Struct, frozen=True, kw_only=True):
+    """Which requests; see the module."""
+
+    every: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 4
+
+
+class Cancel(VariedFault[CancelParameters]):
+    """Makes clients give up requests before the reply."""
+
+    kind = "cancel"
+    parameters = CancelParameters
+    facet, lack = "cancels", "simulated clients cannot give up requests early"
+
+    def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
+        """Hit the clients of all nodes: none of them is taken away from the others."""
+        return structs.replace(fault, target="all", params={"every": round(rng.log_uniform(2, 5))})
+
+    def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
+        """The proof is how many were given up. Raises: NotInjectedYetError until one was."""
+        nodes, every = pinned(testbed, resolved), self.read_parameters(resolved.fault).every
+        given_up = required(testbed.cancels, self.lack).cancel(resolved.fault.id, nodes, every)
+        if not given_up:
+            raise NotInjectedYetError(f"no client of {', '.join(nodes)} has given up a request")
+        return Injection(resolved=resolved, proof={"given_up": given_up})

@@ -1,0 +1,138 @@
+"""The fault `cancel`: clients give up requests that are under way."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from splitbrain import catalog
+from splitbrain.core.errors import NotInjectedYetError
+from splitbrain.core.evidence import from_journal
+from splitbrain.core.facets import Testbed
+from splitbrain.core.fault import At, Fault, ResolvedFault
+from splitbrain.core.operation import REGISTER, Operation, Outcome
+from splitbrain.generators import limit, once, repeat
+from splitbrain.runs import client_process
+from splitbrain.runtime.client_process import Assignment
+from splitbrain.runtime.client_processes import ClientProgram
+from splitbrain.runtime.interpreter import Interpreter
+from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
+from splitbrain.store.journal_file import JournalWriter, read_journal
+
+SYSTEM = """
+import time
+
+from splitbrain.core.client import Info, Ok
+
+
+class Slow:
+    name, default_workload, checkers, facts = "slow", "register", (), {}
+
+    def install(self, host, topology): ...
+
+    def daemons(self, node, topology):
+        return ()
+
+    def client(self, vocabulary, topology):
+        return Client
+
+
+class Client:
+    def open(self, node, session): ...
+
+    def invoke(self, f, key, argument, timeout_s):
+        if argument == "patient" or timeout_s == 50:
+            time.sleep(0.005)
+            return Ok(timeout_s)
+        time.sleep(timeout_s)
+        return Info("timed out")
+
+    def close(self): ...
+"""
+NODES = ("a", "b")
+RESOLVED = ResolvedFault(
+    fault=Fault(id="c", kind="cancel", start=At(0), params={"every": 2}), nodes=("a",)
+)
+
+
+class Clients:
+    """Two clients of a slow system, one for each node."""
+
+    def __init__(self, folder: Path, processes: int) -> None:
+        (folder / "slow.py").write_text(SYSTEM)
+        name, self._path = f"{folder / 'slow.py'}:Slow", folder / "journal"
+        self._journal, self._seen = JournalWriter(self._path), 0
+        if processes == 1:
+            factory = catalog.system(name, {}, seed=0).client(REGISTER, None)
+            self._workers = Interpreter(
+                journal=self._journal,
+                client_factory=factory,
+                nodes=NODES,
+                concurrency=2,
+                operation_timeout_s=50,
+            )
+        else:
+            assignment = Assignment(
+                system=name,
+                options={},
+                seed=0,
+                vocabulary=REGISTER,
+                addresses=dict.fromkeys(NODES, "127.0.0.1"),
+                pace=1.0,
+                loses_unsynced=False,
+                concurrency=2,
+                timeout_s=50,
+                limit_s=51,
+            )
+            program = ClientProgram(
+                processes=processes, module=client_process.__name__, assignment=assignment
+            )
+            self._workers = MultiprocessInterpreter(
+                journal=self._journal, program=program, nodes=NODES
+            )
+        self.testbed = Testbed(
+            nodes=NODES, host=None, daemons=None, cancels=self._workers.cancellations
+        )
+
+    def write(self, value: str = "") -> list[Operation]:
+        self._workers.run(limit(repeat(once("write", None, value)), 100))
+        history = [*from_journal(read_journal(self._path).records).history]
+        new, self._seen = history[self._seen :], len(history)
+        return new
+
+    def close(self) -> None:
+        self._workers.close()
+        self._journal.close()
+
+
+@pytest.fixture(params=[1, 2], ids=["threads", "processes"])
+def clients(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Clients]:
+    with closing(Clients(tmp_path, request.param)) as made:
+        yield made
+
+
+def test_clients_of_the_target_give_up_until_it_is_healed(clients: Clients) -> None:
+    nemesis = catalog.nemesis("cancel")
+    with pytest.raises(NotInjectedYetError, match="no client of a has given up"):
+        nemesis.inject(clients.testbed, RESOLVED)
+    operations = clients.write()
+    given_up = [op for op in operations if op.outcome is Outcome.INFO]
+    assert {op.node for op in given_up} == {"a"}
+    injection = nemesis.inject(clients.testbed, RESOLVED)
+    assert injection.proof == {"given_up": len(given_up)}
+    first_of_process = {op.process: op for op in reversed(operations)}
+    assert all(op.outcome is Outcome.OK for op in first_of_process.values())
+    nemesis.heal(clients.testbed, injection)
+    assert {op.result for op in clients.write()} == {50}
+
+
+def test_a_client_that_ignores_its_timeout_proves_nothing(clients: Clients) -> None:
+    nemesis = catalog.nemesis("cancel")
+    with pytest.raises(NotInjectedYetError):
+        nemesis.inject(clients.testbed, RESOLVED)
+    assert min(op.result for op in clients.write("patient")) < 50
+    with pytest.raises(NotInjectedYetError):
+        nemesis.inject(clients.testbed, RESOLVED)
