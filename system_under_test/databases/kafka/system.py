@@ -70,9 +70,10 @@ appender.console.layout.pattern = %d{ISO8601} %-5p [%t:%c{1}] %m%n%throwable
 
 def _elect_leaders(topology: Topology, node: str) -> object:
     """Hand each partition back to its preferred leader. Raises: KafkaException."""
-    with AdminClient(settings(topology.addresses[node])) as admin:
-        elected = admin.elect_leaders(ElectionType.PREFERRED, request_timeout=ANSWER_LIMIT_S)
-        return f"{len(elected.result())} partitions"
+    # In confluent-kafka 2.16 the method raises SystemError if it is given a timeout of its own.
+    limit = {"socket.timeout.ms": round(1000 * ANSWER_LIMIT_S)}
+    with AdminClient(settings(topology.addresses[node]) | limit) as admin:
+        return f"{len(admin.elect_leaders(ElectionType.PREFERRED).result())} partitions"
 
 
 @dataclass(kw_only=True, eq=False)

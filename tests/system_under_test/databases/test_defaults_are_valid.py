@@ -1,12 +1,13 @@
 """Every system with its default settings is valid on all its workloads without faults.
 
-The same holds for each isolation level that a database has as an option. The matrix is long: choose
-a part of it by `-k postgres`, or by `-k 'galera and bank'`.
+The same holds for each isolation level that a database has as an option, and its commands of
+administration work. The matrix is long: choose a part by `-k postgres`, or `-k 'galera and bank'`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Literal, get_args, get_type_hints
 
@@ -15,7 +16,10 @@ from one_node import require_packages
 
 from splitbrain import catalog
 from splitbrain.checking.checked_level import with_level
+from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
+from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import found_anomalies
@@ -23,7 +27,7 @@ from splitbrain.core.workload import Load
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.plan import PlanOptions, make_plan
-from splitbrain.runs.prepare import vocabulary_of
+from splitbrain.runs.prepare import prepare, vocabulary_of
 
 SEEDS = (1, 2, 3)
 NODES = {"postgres": 2, "patroni": 3}
@@ -120,6 +124,32 @@ def test_every_isolation_level_is_valid(
     system: str, level: str, workload: str, tmp_path: Path
 ) -> None:
     run(plan_of(system, workload, isolation=level), tmp_path)
+
+
+def has_commands(system: str) -> bool:
+    return system != "maelstrom" and hasattr(
+        type(catalog.system(system, {}, seed=1)), "admin_commands"
+    )
+
+
+@pytest.mark.embedded
+@pytest.mark.slow
+@pytest.mark.parametrize("system", [name for name in DEPLOYED if has_commands(name)])
+def test_every_command_of_administration_is_carried_out(system: str, tmp_path: Path) -> None:
+    plan = plan_of(system, catalog.system(system, {}, seed=1).default_workload)
+    experiment = prepare(plan).experiment
+    require_packages(experiment.system)
+    commands = [*abilities_of(experiment.system).admin_commands]
+    faults = [
+        Fault(id=name, kind="admin", start=At(1.0), target="all", params={"command": name})
+        for name in commands
+    ]
+    plan = replace(plan, schedule=Schedule(tuple(faults)), time_limit_s=15.0)
+    result = execute(plan, store=tmp_path, monitor=NullMonitor())
+    lives = fault_lives(result.evidence.faults)
+    assert {life.id: life.took_hold or life.reason for life in lives} == dict.fromkeys(
+        commands, True
+    )
 
 
 def test_isolation_levels_are_found() -> None:
