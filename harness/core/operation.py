@@ -222,10 +222,11 @@ WATCHES = Vocabulary.of(
 `update` makes the changes [item, value] atomically, where null deletes. It returns those that had
 an effect, and their revision as its version. `compact` discards all but so many revisions, and
 returns the oldest that is left. `watch` replaces a "stream" by one with a watch for every "width"
-of the "items" [first, end], from the revision that is "start" after the present one. `receive`
-returns the responses that have arrived on a "stream": each has the number of its "watch", its
-"node", "items" and "start", and "events" [revision, item, value] or the revision of its "progress".
-Both ask for "progress" if that is true.
+of the "items" [first, end], from the revision that is "start" after the present one; if that is
+null, from the oldest that this client's last `compact` left. `receive` returns the responses that
+have arrived on a "stream": each has the number of its "watch", its "node", "items" and "start", and
+"events" [revision, item, value] or the revision of its "progress". Both ask for "progress" if that
+is true.
 """
 
 LEASES = Vocabulary.of(

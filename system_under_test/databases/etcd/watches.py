@@ -106,7 +106,7 @@ class Watches(EtcdClient):
     def __init__(self, addresses: Mapping[str, str], *, serializable: bool) -> None:
         super().__init__(addresses, serializable=serializable)
         self._streams: dict[Value, _Stream] = {}
-        self._revision = 0
+        self._oldest: int | None = None
 
     def update(self, gateway: Gateway, key: Value, argument: Value) -> Reply:
         changes = cast("list[tuple[int, Value]]", argument)
@@ -117,16 +117,15 @@ class Watches(EtcdClient):
             for item, value in changes
         ]
         answer = self.change(gateway, TXN, {"success": requests})
-        self._revision = revision(answer)
         done: list[Value] = [
             [*change]
             for change, response in zip(changes, answer["responses"], strict=True)
             if "response_put" in response or response["response_delete_range"].get("deleted")
         ]
-        return Ok(done, version=self._revision)
+        return Ok(done, version=revision(answer))
 
-    def compact(self, _: Gateway, __: Value, kept: Value) -> Reply:
-        oldest = max(1, self._revision - cast("int", kept))
+    def compact(self, gateway: Gateway, _: Value, kept: Value) -> Reply:
+        oldest = self._oldest = max(1, gateway.present_revision() - cast("int", kept))
         with closing(Gateway(self.address, self._limit_s)) as as_root:
             self.change(as_root, COMPACT, {"revision": oldest})
         return Ok(oldest)
@@ -136,7 +135,8 @@ class Watches(EtcdClient):
         (first, end), width = request["items"], request["width"]
         try:
             gateway, present = self._reach(self.node)
-            start = max(1, present + request["start"])
+            ahead = request["start"]
+            start = (self._oldest or present) if ahead is None else max(1, present + ahead)
             watches = (_Watch((low, low + width), start) for low in range(first, end, width))
             self._replace(request, _Stream(gateway, self.node, key, watches))
         except FAILURES as error:
