@@ -8,6 +8,10 @@ from splitbrain.system_under_test.databases.shared.known_finding import LOST_OR_
 from splitbrain.system_under_test.schedules import fault, schedule
 
 PARTITION = schedule(fault("cut-primary", "partition", 3.0, 10.0, shape="leader"))
+TORN_WRITES = schedule(
+    *(fault(f"outage-{n}", "file-power", 2.0 * n, 0.0, "all", nth=20) for n in range(1, 11))
+)
+"""Whether a cut leaves a hole in the log is chance, so there are many."""
 
 _finding = partial(
     known_finding,
@@ -35,6 +39,24 @@ FINDINGS = (
         "linearizable: stale-read lost-write lost-update",
         schedule=PARTITION,
         time_limit_s=16.0,
+    ),
+    _finding(
+        "redis-torn-log",
+        "after a power cut that leaves a hole in the unsynced end of its log, a server does not "
+        "start until somebody runs `redis-check-aof`",
+        "set",
+        "recovery: no-recovery",
+        consequences=("recovery: no-recovery",),
+        logged="Bad file format reading the append only file",
+        is_certain=False,
+        schedule=TORN_WRITES,
+        options={"waitaof": True},
+        helping_options=("waitaof",),
+        cluster_options={"disk": "ext4"},
+        node_count=1,
+        time_limit_s=24.0,
+        rate_hz=2000.0,
+        source="https://redis.io/docs/latest/operate/oss_and_stack/management/persistence/",
     ),
     _finding(
         "redis-control",
