@@ -4,7 +4,7 @@ The daemons are killed first and held down while the fault lasts, unless `params
 false. `params["shape"]` is "bitflip", "truncate", "copy" or "rollback"; the other parameters are
 those of `FileCorruption`. Since corrupted data is never restored, a correct system may refuse to
 start on it, or lose what no other replica has. For that reason "all" does not include this fault:
-request it by name.
+request it by name. A hunt draws it for a system that declares `survives_corruption`.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ class CorruptionParameters(msgspec.Struct, frozen=True, kw_only=True):
     bytes: Annotated[int, msgspec.Meta(ge=1, le=1 << 40)] = 16
     chunk_bytes: Annotated[int, msgspec.Meta(ge=1, le=1 << 30)] = 4096
     wait_s: Annotated[float, msgspec.Meta(ge=0, le=20)] = 1.0
+    by_size: bool = False
     restart: bool = True
 
 

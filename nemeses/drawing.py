@@ -1,7 +1,7 @@
 """Draws schedules in the ways that `Plan.drawing` and `--drawing` name.
 
-"even", "failover", "catch-up" and "crash-loop" have modules of their own. The others draw any
-parameters, on any targets: a fault may also hit the same nodes as another one, or only other nodes.
+Those in this module draw any parameters, on any targets: a fault may also hit the same nodes as
+another one, or only other nodes. The others have modules of their own.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from splitbrain.core.run import FOR_FAILOVER
 from splitbrain.nemeses.catch_up_schedule import draw_catch_up
 from splitbrain.nemeses.coincidence import with_crashes
 from splitbrain.nemeses.crash_loop_schedule import draw_crash_loop
+from splitbrain.nemeses.damage_schedule import draw_damage
 from splitbrain.nemeses.even_schedule import draw_evenly
 from splitbrain.nemeses.failover_schedule import draw_for_failover
 from splitbrain.nemeses.varied_faults import VariedFaults
@@ -181,4 +182,5 @@ _BY_NAME: Mapping[str, Callable[[Sequence[Nemesis], int, DrawContext], Schedule]
     "failover": draw_for_failover,
     "catch-up": draw_catch_up,
     "crash-loop": draw_crash_loop,
+    "damage": draw_damage,
 }

@@ -122,6 +122,8 @@ class Membership(NodeFault[MembershipParameters]):
     def _heal(self, testbed: Testbed, injection: Injection) -> None:
         self._out.pop(injection.layer, None)
         self._before.pop(injection.layer, None)
+        if self.read_parameters(injection.resolved.fault).wish == "transfer":
+            return
 
         def back() -> tuple[str, ...]:
             out = frozenset().union(*self._out.values())

@@ -39,7 +39,7 @@ SECTIONS: Mapping[str, Mapping[str, Sequence[str]]] = {
             "AfterEnd",
             *("AfterStart", "Primaries", "Settled", "Dump", "Traces", "ChangesMembers"),
             "LimitsMemberChanges",
-            *("DeclaresAdminCommands", "DeclaresFailpoints", "SurvivesWipe"),
+            *("DeclaresAdminCommands", "DeclaresFailpoints", "SurvivesWipe", "SurvivesCorruption"),
             *("RestartsAfterDiskFault", "ClientsShareMemory", "DeclaresCheckers"),
             *("DeclaresDrawableOptions", "DeclaresGoals", "DeclaresGuarantees"),
             *("DeclaresLogLines", "DeclaresNodes", "DeclaresOperations", "DeclaresPackages"),

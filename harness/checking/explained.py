@@ -141,7 +141,10 @@ def _explains(finding: KnownFinding, failure: Failure, plan: Plan, faults: Colle
     """Return whether a run with the options and faults of a finding failed in the same way."""
     if not _has_options(plan.options, finding):
         return False
-    if plan.node_count == 1 < finding.node_count:  # no replication and no failover
+    if finding.caused_by:
+        if not {*finding.caused_by} & {*faults}:
+            return False
+    elif plan.node_count == 1 < finding.node_count:  # no replication and no failover
         return False
     kinds = _kinds(finding)
     if kinds and not faults:

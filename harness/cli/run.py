@@ -127,9 +127,8 @@ _HELD_S = 3600.0
 @click.option(
     "--drawing",
     type=click.Choice(ALL_DRAWINGS),
-    help="How random faults are drawn: all kinds equally often, a changing mix, episodes of a few "
-    "kinds, one after the other and long enough for a failover, one node away for most of the "
-    "load, or each as soon as the system serves again (docs/reference/schedules.md).  "
+    help="How random faults are drawn, such as all kinds equally often, or one after the other and "
+    "long enough for a failover (docs/reference/schedules.md).  "
     "[default: failover on real hosts, else even]",
 )
 @click.option(

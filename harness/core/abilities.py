@@ -104,6 +104,7 @@ class Abilities:
     to_restart: Callable[[Topology, str], Sequence[str]] | None = _method("topology", "node")
     unsettled: Callable[[Topology], str | None] | None = _method("topology")
     survives_wipe: Callable[[Topology], bool] | None = _method("topology", needs="unsettled")
+    survives_corruption: Callable[[Topology], bool] | None = _method("topology")
     dump: Callable[[Topology], Mapping[str, Value]] | None = _method("topology")
     read_replica: Callable[[Topology, str], Replica | Iterable[Replica]] | None = _method(
         "topology", "node"

@@ -67,6 +67,8 @@ class KnownFinding(_KnownFailure):
     consequences: tuple[str, ...] = ()
     """What the same cause leads to in other workloads and under other faults, each as "checker:
     anomaly" or "checker: *"; a hunt reports these failures as known."""
+    caused_by: tuple[str, ...] = ()
+    """Kinds of fault. If there are any, one must have taken hold, on any number of nodes."""
     helping_options: tuple[str, ...] = ()
     """The names of options that only make the failure likely; a hunt's run need not have them."""
     logged: str | None = None

@@ -196,6 +196,8 @@ class FileCorruption(_Fault, frozen=True, kw_only=True):
     """Time until a rollback writes the chunks back."""
     seed: int = 0
     """Selects one of the matching files, and the position in it."""
+    by_size: bool = False
+    """Whether a file's chance grows with the space that it takes, as on a real disk."""
 
 
 class Disks(_Layered, Protocol):

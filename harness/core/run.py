@@ -35,7 +35,9 @@ CATCH_UP = "catch-up"
 """The strategy in which one node misses most of the load."""
 CRASH_LOOP = "crash-loop"
 """The strategy in which each fault comes as soon as the system serves again."""
-ALL_DRAWINGS = (*DRAWINGS, FOR_FAILOVER, CATCH_UP, CRASH_LOOP)
+DAMAGE = "damage"
+"""The strategy in which one follower is damaged, and may then become the leader."""
+ALL_DRAWINGS = (*DRAWINGS, FOR_FAILOVER, CATCH_UP, CRASH_LOOP, DAMAGE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

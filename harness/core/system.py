@@ -349,6 +349,14 @@ class SurvivesWipe(Protocol):
 
 
 @runtime_checkable
+class SurvivesCorruption(Protocol):
+    """Optional: let hunts flip bits in the data files of one follower."""
+
+    def survives_corruption(self, topology: Topology) -> bool:
+        """Return whether clients see no wrong data and lose none while the others are intact."""
+
+
+@runtime_checkable
 class Settled(Protocol):
     """Optional: report whether the system has settled after healing."""
 

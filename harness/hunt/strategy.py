@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from statistics import fmean
 
 from splitbrain import catalog
+from splitbrain.core.abilities import abilities_of
 from splitbrain.core.operation import TXN
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import FOR_FAILOVER, Plan
@@ -83,7 +84,8 @@ class Strategy:
         surveyed = sorted(plans, key=lambda plan: not ready[plan.workload].vocabulary.keyed)
         self._unsurveyed = deque(surveyed if len(plans) > 1 else ())
         has_styles = self._cluster.keeps_hosts and bool(self._kinds) and first.node_count > 1
-        self._usable = [*STYLES] if has_styles else [MIXED]
+        possible = [one for one in STYLES if self._turns[one].kinds.weights or not one.kinds]
+        self._usable = possible if has_styles else [MIXED]
         if not self._plans.keys() & {*CALM.workloads}:
             self._give_up(CALM)
         if "node_count" in fixed or nodes_of_roles(first) is not None:
@@ -215,9 +217,11 @@ def _lasting(plan: Plan, load_s: float) -> Plan:
 
 
 def _kinds_of(experiment: Experiment) -> Sequence[str]:
-    """Return the kinds of fault, without `membership` if the system cannot change its members."""
+    """Return the kinds of fault that the system has the means for, and should survive."""
     has_members = make_testbed(experiment.system, experiment.cluster).members is not None
-    return [kind for kind in experiment.nemeses if has_members or kind != "membership"]
+    kinds = [kind for kind in experiment.nemeses if has_members or kind != "membership"]
+    survives = abilities_of(experiment.system).survives_corruption
+    return kinds + ["corruption"] * bool(survives and survives(experiment.cluster.topology))
 
 
 def _by_operations(functions: Mapping[str, Sequence[str]]) -> Mapping[str, float]:

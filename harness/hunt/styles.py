@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from splitbrain import catalog
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.run import CATCH_UP, CRASH_LOOP, DRAWINGS
+from splitbrain.core.run import CATCH_UP, CRASH_LOOP, DAMAGE, DRAWINGS
 from splitbrain.hunt.shares import Shares
 
 HARMLESS = frozenset(catalog.PACKAGES["transient"])
@@ -32,6 +32,8 @@ class Style:
     """The weights of the kinds from which a run's first kind is taken."""
     other_kinds: float = 0.0
     """The weight of those that are not listed."""
+    then_kinds: tuple[str, ...] = ()
+    """The other kinds of each run, if they are not drawn."""
     most_kinds: int = 3
     """In one run."""
     workloads: tuple[str, ...] = ()
@@ -58,6 +60,7 @@ MIXED = Style(
         **dict.fromkeys(("partition", "restart", "file-crash", "admin"), 3.0),
         **dict.fromkeys(("kill", "pause", "power", "file-power"), 2.0),
         **dict.fromkeys(("stop", "reboot", "stress", "dns"), 0.4),
+        "corruption": 0.0,  # together with other faults, no system survives it
     },
     other_kinds=1.0,
     drawings=DRAWINGS,
@@ -105,7 +108,18 @@ BROKEN_REQUESTS = Style(
     interval_s=4.0,
 )
 """All nodes work, but requests end half-way; the workloads show one that is repeated or torn."""
-STYLES = (MIXED, LAGGING, SINGLE, CALM, BROKEN_REQUESTS)
+DAMAGED = Style(
+    name="damaged follower",
+    share=2.5,
+    kinds={"corruption": 1.0},
+    then_kinds=("stop", "membership"),
+    workloads=_ACCUMULATING,
+    drawings=(DAMAGE,),
+    usual=("node_count", "time_limit_s"),
+    is_one_run=True,
+)
+"""Bits flip in the files of one follower, which then becomes the leader."""
+STYLES = (MIXED, LAGGING, SINGLE, CALM, BROKEN_REQUESTS, DAMAGED)
 
 
 class Turns:
@@ -118,6 +132,7 @@ class Turns:
         self.workloads = Shares(preferred or workloads)
         self.kinds = Shares({kind: weight for kind, weight in weights.items() if weight})
         self.set_ups = 0
+        self._then_kinds = [kind for kind in style.then_kinds if kind in kinds]
 
     def take_kinds(self, rng: Keyed, *, may_damage: bool) -> tuple[str, ...]:
         """Return the kind whose turn it is, and up to two more to coincide with it."""
@@ -126,6 +141,8 @@ class Turns:
             return ()
         usable = [kind for kind in shares.weights if may_damage or kind in HARMLESS]
         kinds = [shares.take(rng.child("first"), usable or None)]
+        if self._then_kinds:
+            return (*kinds, *self._then_kinds)
         # The first kind may turn out not to work here; a harmless one nearly always does.
         others = HARMLESS.intersection(usable).difference(kinds)
         kinds.append(shares.draw(rng.child("second"), others or kinds))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from splitbrain.system_under_test.databases.shared.known_finding import known_finding
+from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED, known_finding
 from splitbrain.system_under_test.schedules import fault, schedule
 
 ONE_CUT_OFF = schedule(fault("apart", "partition", 5.0, 25.0, ["n1"], shape="group"))
@@ -67,6 +67,7 @@ FINDINGS = (
         "acknowledged records are lost when all nodes lose power, since the kernel writes them to "
         "the disk later",
         found_as=LOST,
+        **UNSYNCED,
     ),
     _without_power(
         "kafka-power-cut-control",

@@ -6,7 +6,11 @@ from functools import partial
 
 from splitbrain.core.fault import After
 from splitbrain.core.value import Value
-from splitbrain.system_under_test.databases.shared.known_finding import known_finding
+from splitbrain.system_under_test.databases.shared.known_finding import (
+    LOST_OR_STALE,
+    UNSYNCED,
+    known_finding,
+)
 from splitbrain.system_under_test.schedules import fault, schedule
 
 ALL_WITHOUT_POWER = schedule(fault("outage", "power", 75.0, 0.0, "all"))
@@ -62,6 +66,7 @@ FINDINGS = (
         parameters=SMALL_SETS,
         time_limit_s=85.0,
         rate_hz=50.0,
+        **UNSYNCED,
     ),
     _finding(
         "nats-sync-control",
@@ -88,9 +93,11 @@ FINDINGS = (
     ),
     _finding(
         "nats-corruption",
-        "a truncated file on one server loses messages for all of them",
+        "a damaged file on one server loses messages for all of them",
         "set",
         "set: lost-element",
+        caused_by=("corruption",),
+        consequences=(*LOST_OR_STALE, "recovery: total-loss"),
         schedule=ONE_CORRUPTED,
         parameters=SMALL_SETS,
         time_limit_s=80.0,

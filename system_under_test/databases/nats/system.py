@@ -176,6 +176,10 @@ class Nats(Database):
         """A server that starts without data gets the stream from a quorum of the others."""
         return self._copies(topology) >= 3
 
+    def survives_corruption(self, topology: Topology) -> bool:
+        """Each stored message has a checksum, and the others have copies."""
+        return self._copies(topology) >= 3
+
     def unsettled(self, topology: Topology) -> str | None:
         """Return why the stream is not fully replicated; a stream lost for good has settled."""
         views = _ask_all(topology)

@@ -46,6 +46,7 @@ FINDINGS = (
         "start until somebody runs `redis-check-aof`",
         "set",
         "recovery: no-recovery",
+        caused_by=("power", "file-power"),
         consequences=("recovery: no-recovery",),
         logged="Bad file format reading the append only file",
         is_certain=False,

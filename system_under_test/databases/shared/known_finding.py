@@ -35,6 +35,12 @@ LOST_OR_STALE = (
 )
 """What clients observe when another primary takes over without the latest writes."""
 
+UNSYNCED: dict[str, Any] = {
+    "caused_by": ("power", "file-power"),
+    "consequences": (*LOST_OR_STALE, "recovery: total-loss", "convergence: diverged-replicas"),
+}
+"""The settings of a finding on a system that acknowledges writes before it syncs them."""
+
 
 def known_finding(
     name: str,

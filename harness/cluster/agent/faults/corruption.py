@@ -23,13 +23,13 @@ def corrupt(request: dict[str, Any]) -> dict[str, Any]:
 
     request: "what" ("bitflip", "truncate", "copy" or "rollback"), "files" (a pattern of names under
         the data folders), "daemon" (or null for any), "bits", "bytes", "chunk_bytes", "wait_s",
-        "seed".
+        "seed", "by_size".
     """
     rng = random.Random(request["seed"])
     candidates = _files(request["daemon"], request["files"])
     act = {"bitflip": _flip, "truncate": _truncate, "copy": _copy, "rollback": _roll_back}
     while candidates:
-        path = rng.choice(candidates)
+        path = _by_size(candidates, rng) if request.get("by_size") else rng.choice(candidates)
         about = {"file": str(path), "what": request["what"], "wall_time_s": round(time.time(), 3)}
         paths.append_json(RECORD, about)
         try:
@@ -62,6 +62,17 @@ def _files(daemon: str | None, pattern: str) -> list[Path]:
                 if matches and path.is_file() and not path.is_symlink() and _size(path):
                     found.add(path)
     return sorted(found)
+
+
+def _by_size(files: list[Path], rng: random.Random) -> Path:
+    weights = []
+    for path in files:
+        try:
+            found = path.stat()
+            weights.append(max(1, min(found.st_size, 512 * found.st_blocks)))  # without holes
+        except FileNotFoundError:
+            weights.append(1)
+    return rng.choices(files, weights)[0]
 
 
 def _size(path: Path) -> int:
