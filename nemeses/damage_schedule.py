@@ -51,6 +51,7 @@ def draw_damage(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -> 
     for _ in range(DAMAGES):
         found.append(drawn(damage, After(found[-1].id), away_s / 2, follower))
     leader: Value = "leader" if has_leader else {"others": found[0].id, "size": 1}
-    for nemesis, target in [(down, leader), *((other, follower) for other in further)]:
+    later = [(down, leader), *((other, follower) for other in further)] if others else []
+    for nemesis, target in later:
         found.append(drawn(nemesis, After(found[-1].id, away_s, healed=True), away_s, target))
     return Schedule(tuple(found))

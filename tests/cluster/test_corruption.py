@@ -48,3 +48,13 @@ def test_no_remaining_file_is_an_error(data, monkeypatch):
     monkeypatch.setattr(paths, "append_json", lambda _file, _event: vanish(data))
     with pytest.raises(RefusedError, match="no file with anything in it matches"):
         corruption.corrupt(ASKED)
+
+
+def test_by_size_a_large_file_is_chosen_before_many_small_or_sparse_ones(data):
+    (data / "large").write_bytes(b"x" * 1_000_000)
+    with (data / "sparse").open("wb") as file:
+        file.truncate(1_000_000_000)
+    asked = [{**ASKED, "seed": seed} for seed in range(10)]
+    chosen = {corruption.corrupt({**one, "by_size": True})["file"] for one in asked}
+    assert chosen == {str(data / "large")}
+    assert len({corruption.corrupt(one)["file"] for one in asked}) > 1

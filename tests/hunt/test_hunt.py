@@ -383,6 +383,15 @@ def test_findings_explain_runs_without_the_options_that_only_make_them_likely():
     assert finding_of(twice, stored, {"disk"}, crashed) is None
 
 
+@pytest.mark.parametrize(
+    ("system", "name"), [("kafka", "kafka-power-cut"), ("nats", "nats-lost-messages")]
+)
+def test_a_documented_loss_is_known_in_any_workload_but_only_after_a_power_cut(system, name):
+    plan, lost = Plan(system=system, workload="log", node_count=1), Failure("log", "poll-skip")
+    assert finding_of(lost, plan, {"file-power"}, Evidence()) == name
+    assert finding_of(lost, plan, {"file-crash", "partition"}, Evidence()) is None
+
+
 def test_findings_on_clusters_do_not_explain_failures_of_a_single_node():
     plan = Plan(system="redis", workload="set", node_count=1)
     assert finding_of(Failure("set", "lost-element"), plan, {"kill"}, FAILOVER) is None

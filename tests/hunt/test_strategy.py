@@ -89,6 +89,15 @@ def test_transactions_get_broken_requests_within_a_dozen_runs():
     assert "list-append" in {one.workload for one in plans if kinds_of(one) == {"cancel", "reset"}}
 
 
+def test_corruption_is_drawn_only_for_a_system_that_survives_it_and_only_on_one_node():
+    assert not any("corruption" in kinds_of(plan) for plan in hunted(Strategy(planned()), 60))
+    options = PlanOptions(cluster="embedded", system="nats", seed=0)
+    plans = hunted(Strategy([*plans_of(options, ("set", "log", "register", "queue"))]), 60)
+    damaged = [plan for plan in plans if "corruption" in kinds_of(plan)]
+    assert {(plan.drawing, plan.node_count) for plan in damaged} == {("damage", 3)}
+    assert {plan.nemeses for plan in damaged} == {("corruption?", "stop?", "membership?")}
+
+
 def test_a_lagging_node_misses_most_of_a_heavier_load():
     usual = planned()[0]
     lagging = [plan for plan in hunted(Strategy(planned()), 40) if plan.drawing == "catch-up"]

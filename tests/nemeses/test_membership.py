@@ -190,6 +190,14 @@ def test_without_a_leader_the_change_is_retried_and_other_faults_continue(is_vir
     assert members.log == ["remove n5"]
 
 
+def test_a_transfer_needs_no_healing_even_if_the_system_refuses_everything():
+    nemesis, members = Membership(), Slow("n1", "n2")
+    members.change = lambda wish, node: members.log.append(wish) or "not-leader"
+    transfer = resolved(nemesis, ["n2"], wish="transfer")
+    nemesis.heal(a_testbed(members), Injection(resolved=transfer))
+    assert members.log == []
+
+
 def test_a_node_that_the_system_began_without_is_added():
     nemesis, members = Membership(), Slow("n1", "n2", "n3", "n4")
     injected(nemesis, a_testbed(members), resolved(nemesis, ["n5"], wish="add"))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import logging
 import threading
 import time
 import zlib
@@ -49,6 +50,9 @@ MOST_MEMBERS = 60
 members whose request to leave was lost."""
 TRANSACTION_LIMIT_S = 10.0
 """After this time the coordinator aborts a transaction whose producer is gone."""
+_UNHEARD = logging.getLogger(f"{__name__}.librdkafka")
+"""Even at log level 0 a producer prints its fatal errors, which the history has anyway."""
+_UNHEARD.disabled = True
 
 C = TypeVar("C")
 
@@ -104,7 +108,7 @@ class KafkaClient(DatabaseClient[C]):
         # Brokers recognise a record that is sent again, but only with acks=all.
         retrying = {"enable.idempotence": True} if self._acks == "all" else {"retries": 0}
         own = {"acks": self._acks, "linger.ms": 0, **retrying, **(others or {})}
-        producer = Producer(self._settings() | own)
+        producer = Producer(self._settings() | own | {"logger": _UNHEARD})
         try:
             producer.list_topics(TOPIC, timeout=timeout_s)
         except KafkaException:
