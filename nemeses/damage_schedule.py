@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
+from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, At, DrawContext, Fault, Nemesis, Schedule, Start
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
@@ -32,9 +33,13 @@ def draw_damage(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -> 
     With `stop` as the second kind, files are damaged at rest. After a crash most systems verify
     their files; after a clean stop they trust them. Further kinds then hit the follower again:
     `membership` makes it the leader.
+
+    Raises: UsageError for a system with roles.
     """
+    if context.roles:
+        raise UsageError("the drawing damage needs nodes that are all alike", advice="use another")
     faults, rng = VariedFaults.of(nemeses, seed, context), Keyed.of(seed, "damage")
-    has_leader = "primaries" in context.powers and len(context.nodes) > 1 and not context.roles
+    has_leader = "primaries" in context.powers and len(context.nodes) > 1
     away_s = round(AWAY * context.time_limit_s, 3)
     damage, *others = nemeses
     down, *further = others or [damage]

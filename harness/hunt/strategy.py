@@ -24,7 +24,7 @@ from splitbrain.hunt.faults import slowness_of
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.shares import Shares
-from splitbrain.hunt.styles import CALM, MIXED, SINGLE, STYLES, Style, Turns
+from splitbrain.hunt.styles import CALM, DAMAGED, MIXED, SINGLE, STYLES, Style, Turns
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.runs.plan import nodes_of_roles
 from splitbrain.runs.prepare import prepare
@@ -90,6 +90,8 @@ class Strategy:
             self._give_up(CALM)
         if "node_count" in fixed or nodes_of_roles(first) is not None:
             self._give_up(SINGLE)
+        if ready[first.workload].roles:
+            self._give_up(DAMAGED)
         self._single_works = False
         self._set_up: _SetUp | None = None
         self._mixed_runs = 0

@@ -24,6 +24,7 @@ ROLES = assigned(DECLARED, {}, NODES)
 META, STORAGE = set(ROLES["meta"].nodes), set(ROLES["storage"].nodes)
 KINDS = ("partition", "packets", "kill", "pause", "restart", "clock", "disk", "corruption")
 NEMESES = {kind: catalog.nemesis(kind) for kind in (*KINDS, "membership")}
+FOR_ROLES = [drawing for drawing in ALL_DRAWINGS if drawing != "damage"]
 
 
 def resolve(fault: Fault, seed: int = 0, **fields) -> ResolvedFault:
@@ -51,7 +52,7 @@ def drawn(drawing: str, seed: int, **fields) -> list[ResolvedFault]:
     return found
 
 
-@pytest.mark.parametrize("drawing", ALL_DRAWINGS)
+@pytest.mark.parametrize("drawing", FOR_ROLES)
 def test_a_random_fault_hits_one_role_and_never_a_spared_one(drawing: str) -> None:
     hit = set()
     for seed in range(scaled(50)):
@@ -62,7 +63,12 @@ def test_a_random_fault_hits_one_role_and_never_a_spared_one(drawing: str) -> No
     assert hit == {"master", "meta", "storage"}
 
 
-@pytest.mark.parametrize("drawing", ALL_DRAWINGS)
+def test_the_drawing_damage_refuses_roles() -> None:
+    with pytest.raises(UsageError, match="needs nodes that are all alike"):
+        drawn("damage", 0)
+
+
+@pytest.mark.parametrize("drawing", FOR_ROLES)
 def test_a_kind_that_aims_at_a_role_hits_no_other(drawing: str) -> None:
     found = [
         item for seed in range(8) for item in drawn(drawing, seed, aims={"kill": ["balancer"]})

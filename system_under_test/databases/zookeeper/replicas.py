@@ -24,17 +24,17 @@ def read_replica(topology: Topology, node: str) -> Replica:
     try:
         zookeeper.sync_async("/").get(timeout=limit_s)
         names = {*zookeeper.get_children_async("/").get(timeout=limit_s)} - {"zookeeper"}
-        asked = {
-            f"/{name}": (zookeeper.get_async(name), zookeeper.get_children_async(name))
-            for name in names
-        }
+        asked = {f"/{name}": zookeeper.get_async(name) for name in names}
         znodes: dict[str, str] = {}
-        for path, (value, children) in asked.items():
+        parents = {}
+        for path, value in asked.items():
             data, stat = value.get(timeout=limit_s)
             owner = f", ephemeral of {stat.ephemeralOwner:#x}" if stat.ephemeralOwner else ""
             znodes[path] = f"{data!r} (zxid {stat.mzxid:#x}{owner})"
-            for child in children.get(timeout=limit_s):
-                znodes[f"{path}/{child}"] = "present"
+            if stat.numChildren:
+                parents[path] = zookeeper.get_children_async(path)
+        for path, children in parents.items():
+            znodes |= {f"{path}/{child}": "present" for child in children.get(timeout=limit_s)}
         epoch = f"epoch {zookeeper.last_zxid >> 32}"
     finally:
         zookeeper.stop()
