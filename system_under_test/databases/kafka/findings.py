@@ -23,6 +23,12 @@ Each pause is longer than the 9 s after which the controller replaces a broker. 
 machine may start both brokers at about the same time.
 """
 
+OUTAGES = (
+    *("kill", "stop", "restart", "reboot", "power", "file-crash", "file-power"),
+    *("partition", "pause"),
+)
+"""Kinds of fault after which a partition may have no leader."""
+
 LOST = "log: lost-write inconsistent-offsets"
 """The offset of a lost record may have another value by the time it is noticed."""
 
@@ -73,6 +79,21 @@ FINDINGS = (
         "kafka-power-cut-control",
         "with `flush.messages=1` they are on the disk before they are acknowledged",
         options={"flush_messages": 1},
+    ),
+    _finding(
+        "kafka-skipped-markers",
+        "if a transaction ends while one of its partitions has no leader, that partition never "
+        "learns of it; aborted records are read later, or the transaction stays open",
+        found_as="log: failed-write-observed",
+        consequences=("log: failed-write-observed", "log: lost-write"),
+        logged="these partitions are likely deleted already and hence can be skipped",
+        caused_by=OUTAGES,
+        schedule=schedule(fault("away", "kill", 6.0, 25.0, ["n3"])),
+        options={"transactions": True, "replicas": 1, "records_per_transaction": 4},
+        helping_options=("replicas", "records_per_transaction"),
+        time_limit_s=65.0,
+        concurrency=30,
+        source="https://github.com/apache/kafka/pull/22680",
     ),
     _behind(
         "kafka-unclean-election",

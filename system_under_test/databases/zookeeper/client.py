@@ -274,12 +274,13 @@ class Leases(ZooKeeperClient):
     def lease(self, zookeeper: KazooClient, key: Value, argument: Value) -> Reply:
         item, is_revoked = cast("tuple[int, bool]", argument)
         self.ask(zookeeper.ensure_path_async(_path("leased", key)))
-        once = KazooRetry(max_tries=0)
+        once = KazooRetry(max_tries=1)
         owner: Any = KazooClient(f"{self.address}:{PORT}", SESSION_S, connection_retry=once)
         try:
             owner.start(timeout=max(0.001, self._deadline_s - time.monotonic()))
             self.create(owner, f"{_path('leased', key)}/{item}", b"", ephemeral=True)
             if not is_revoked:  # as if the owner had crashed, for which kazoo has no method
+                owner.hosts = []  # if it connected again, `stop` would end the session
                 owner._connection._socket.shutdown(socket.SHUT_RDWR)  # noqa: SLF001
         finally:
             owner.stop()

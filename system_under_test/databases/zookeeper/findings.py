@@ -92,6 +92,19 @@ FINDINGS = (
         rate_hz=100.0,
     ),
     _finding(
+        "zookeeper-unsynced-snapshot",
+        "a new server does not start after a power cut, since it has not synced its first snapshot",
+        "set",
+        "logs: crash-in-log",
+        caused_by=("power", "file-power"),
+        consequences=("logs: crash-in-log", "recovery: no-recovery"),
+        logged="No snapshot found, but there are log entries",
+        schedule=schedule(fault("outage", "power", 3.0, 0.0, ["n1"])),
+        cluster_options={"disk": "ext4"},
+        time_limit_s=15.0,
+        source="https://github.com/apache/zookeeper/pull/117",
+    ),
+    _finding(
         "zookeeper-lost-transactions",
         "before 3.9.2 committed transactions are lost when a follower crashes after writing the "
         "new epoch's number, and before writing the transactions that it received with it",
