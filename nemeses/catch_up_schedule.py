@@ -20,7 +20,7 @@ BEGINS, LASTS = (0.05, 0.15), (0.5, 0.6)
 """When the long fault begins, and how long it lasts, as shares of the time limit."""
 AGAIN_AFTER_S = (0.02, 1.5)
 """The time from its end to the second fault."""
-AGAIN_LASTS = (0.02, 0.1)
+AGAIN_LASTS = (0.05, 0.2)
 _AGAIN_SHARE = 0.5
 _LEAST_UP_S, _DOWN_S = 0.5, 0.2
 
@@ -48,4 +48,7 @@ def draw_catch_up(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -
     after = After(long.id, round(rng.log_uniform(*AGAIN_AFTER_S, 5), 3), healed=True)
     lasts_s = rng.log_uniform(*AGAIN_LASTS, 6) * limit_s
     again = faults.add(rng.choice(others, 7), after, lasts_s, rng.child("again"), earlier=long)
+    if role is None:  # with roles, its kind may be for another role
+        params = away.get(again.kind, again.params)
+        again = structs.replace(again, target={"same": long.id}, params=params)
     return Schedule((long, again))

@@ -41,5 +41,5 @@ def test_some_seeds_have_a_fault_of_the_other_kind_after_it():
     assert {len([*schedule]) for schedule in schedules} == {1, 2}
     for long, *rest in schedules:
         for again in rest:
-            assert again.kind == "kill"
+            assert (again.kind, again.target) == ("kill", {"same": long.id})
             assert again.start == After(long.id, again.start.delay_s, healed=True)

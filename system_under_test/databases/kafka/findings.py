@@ -92,7 +92,6 @@ FINDINGS = (
         options={"transactions": True, "replicas": 1, "records_per_transaction": 4},
         helping_options=("replicas", "records_per_transaction"),
         time_limit_s=65.0,
-        concurrency=30,
         source="https://github.com/apache/kafka/pull/22680",
     ),
     _behind(
