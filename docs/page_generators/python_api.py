@@ -40,7 +40,7 @@ SECTIONS: Mapping[str, Mapping[str, Sequence[str]]] = {
             *("AfterStart", "Primaries", "Settled", "Dump", "Traces", "ChangesMembers"),
             "LimitsMemberChanges",
             *("DeclaresAdminCommands", "DeclaresFailpoints", "SurvivesWipe", "SurvivesCorruption"),
-            *("RestartsAfterDiskFault", "ClientsShareMemory", "DeclaresCheckers"),
+            *("RestartsAfterDiskFault", "ClientsShareMemory", "DriverMayCrash", "DeclaresCheckers"),
             *("DeclaresDrawableOptions", "DeclaresGoals", "DeclaresGuarantees"),
             *("DeclaresLogLines", "DeclaresNodes", "DeclaresOperations", "DeclaresPackages"),
             *("DeclaresMounts", "DeclaresReleases", "ReportsVersion", "RunsFromHome", "Thresholds"),

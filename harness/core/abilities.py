@@ -73,6 +73,7 @@ class Abilities:
     packages: Sequence[str] = _value("a list of names", _are_texts, ())
     packages_with_home: Sequence[str] = _value("a list of names", _are_texts, ())
     refuses_root: bool = _value("true or false", lambda it: isinstance(it, bool), default=False)
+    driver_may_crash: bool = _value("true or false", lambda it: isinstance(it, bool), default=False)
     releases: ReleaseSource | None = _value("a source of releases", lambda it: hasattr(it, "fetch"))
     default_release: str | None = _value("a string", _is(str))
     mounts: Sequence[str] = _value("a list of paths", _are_texts, ())

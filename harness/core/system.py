@@ -191,6 +191,15 @@ class ClientsShareMemory(Protocol):
 
 
 @runtime_checkable
+class DriverMayCrash(Protocol):
+    """Optional: keep the clients out of a hunt's own process."""
+
+    @property
+    def driver_may_crash(self) -> bool:
+        """Whether its client library may abort the process, as one that is written in C can."""
+
+
+@runtime_checkable
 class AfterStart(Protocol):
     """Optional: act once all daemons are ready, before there are clients."""
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
 from splitbrain import catalog
+from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import DrawContext
 from splitbrain.core.guarantee import UNPROMISED
@@ -14,7 +15,7 @@ from splitbrain.hunt.faults import slowness_of
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
 from splitbrain.runs.plan import PlanOptions, make_plan, nodes_of_roles
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.prepare import prepare, share_memory
 
 FIXED = ("node_count", "concurrency", "options", "parameters", "drawing")
 """Fields of a plan that do not vary in emulated machines: systems take long to set up there, and
@@ -75,9 +76,13 @@ def _for_this_machine(plan: Plan, options: PlanOptions) -> Plan:
     Each further node costs time that the others lack, and clients of a node that is cut off wait.
     A system that recovers slowly gets longer runs and faults, since it would not notice short ones.
     """
-    slowness = slowness_of(catalog.system(plan.system, plan.options, seed=plan.seed))
+    system = catalog.system(plan.system, plan.options, seed=plan.seed)
+    slowness, workload = slowness_of(system), catalog.workload(plan.workload)
+    is_apart = abilities_of(system).driver_may_crash
+    is_apart = is_apart and not share_memory(system, workload, workload.vocabulary)
     return replace(
         plan,
+        client_processes=options.client_processes or (2 if is_apart else 1),
         node_count=options.node_count or nodes_of_roles(plan) or min(plan.node_count, HOSTS),
         concurrency=CLIENTS,
         time_limit_s=options.time_limit_s or plan.time_limit_s * slowness,

@@ -239,15 +239,19 @@ def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) ->
         logger.debug("no clients before there are hosts", exc_info=True)
 
 
+def share_memory(system: System, workload: Workload, vocabulary: Vocabulary) -> bool:
+    """Return whether the clients of a run must be in one process."""
+    clients_share = abilities_of(system).clients_share
+    return isinstance(workload, BringsClients) or bool(clients_share and clients_share(vocabulary))
+
+
 def _require_spreadable(
     plan: Plan, system: System, cluster: Cluster, vocabulary: Vocabulary
 ) -> None:
     """Refuse several client processes if the clients share memory."""
     if plan.client_processes == 1 or cluster.cluster_kind.is_simulated:
         return
-    clients_share = abilities_of(system).clients_share
-    is_own = isinstance(catalog.workload(plan.workload), BringsClients)
-    if is_own or (clients_share is not None and clients_share(vocabulary)):
+    if share_memory(system, catalog.workload(plan.workload), vocabulary):
         message = f"the clients of {system.name} share memory in the workload {plan.workload}"
         raise UsageError(message, advice="leave --client-processes out")
 

@@ -10,6 +10,7 @@ from itertools import groupby
 from pathlib import Path
 
 import pytest
+from empty_releases import use_empty_releases
 
 import splitbrain.hunt
 from splitbrain import catalog
@@ -125,6 +126,15 @@ def test_each_style_has_runs_with_and_without_the_drawable_options():
         assert {"waitaof": True} in options
         assert {} in options
     assert next(plan for plan in plans if plan.node_count == 1).options == {"waitaof": True}
+
+
+def test_a_driver_that_may_crash_is_kept_out_of_the_hunts_process(monkeypatch, tmp_path):
+    use_empty_releases(monkeypatch.setattr, tmp_path)
+    options = PlanOptions(cluster="embedded", system="kafka", seed=0)
+    found = {plan.workload: plan.client_processes for plan in plans_of(options, ("log", "queue"))}
+    assert found == {"log": 2, "queue": 1}  # clients of queues share memory
+    assert plans_of(replace(options, client_processes=1), ("log",))[0].client_processes == 1
+    assert {plan.client_processes for plan in planned()} == {1}
 
 
 def test_no_disks_are_asked_for_where_the_machine_has_none(monkeypatch):

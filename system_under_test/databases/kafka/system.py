@@ -104,6 +104,7 @@ class Kafka(Database):
     clients = DATA_TYPES
     default_workload = "log"
     usual_nodes = 3
+    driver_may_crash = True  # librdkafka has failed an assertion about transactions
     packages_with_home = ("default-jre-headless",)
     releases = MavenProject("org.apache.kafka", "kafka_2.13", "kafka.xml")
     default_release = "4.4.0"
