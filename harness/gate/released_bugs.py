@@ -122,8 +122,8 @@ BUGS: tuple[ReleasedBug, ...] = (
         number=4, system="etcd", title="a read transaction panics",
         source=f"{_ETCD}/14110", affected="3.5.0", repaired="3.5.37",
         failures=("logs: crash-in-log",), says="unexpected error during txn",
-        miss="A client must give up a read-only transaction in the microseconds in which it runs. "
-        "It needs clients that often cancel requests; ours do only at a timeout.",
+        miss="A client must give up a read-only transaction while it runs, which takes some "
+        "hundred cancelled requests.",
     ),
     ReleasedBug(
         number=5, system="etcd", title="a new member diverges",
@@ -156,8 +156,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         failures=("watch: lost-deletion",),
         says=r"from revision (\d+) skipped a deletion at revision \1,",
         has=(_MEMBERS_AGREE,),
-        miss="A watch must start at a deletion that is also the revision of a compaction, which "
-        "happens in one of several runs with watches.",
+        miss="A watch must start at a deletion that is also the revision of a compaction.",
     ),
     ReleasedBug(
         number=12, system="etcd", title="a future watch gets old events",
@@ -197,8 +196,8 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_JEPSEN}/nats-2.12.1", affected="2.12.1",
         failures=(*_LOSS, _TOTAL_LOSS),
         has=(_fault("corruption"), "!^nodes 1$", _no_fault(_POWER)),
-        miss="Hunts draw `corruption` only if it is named, since few systems promise to survive "
-        "it.",
+        miss="A bit must flip in a message on a follower, which must then lead. That happens in "
+        "about one of four runs with a damaged follower, and a hunt has one or two.",
     ),
     ReleasedBug(
         number=19, system="nats", title="messages are acknowledged before a sync",
@@ -218,23 +217,26 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_APACHE}/ZOOKEEPER-4785", affected="3.9.1", repaired="3.9.2",
         failures=_LOSS,
         has=(_fault(_CRASH), "!^nodes 1$", _no_fault(_DAMAGE)),
-        miss="It needs several crashes in a certain order, each between two writes of a "
-        "follower that catches up.",
+        miss="It needs several crashes in a certain order, each between two writes of a follower "
+        "that catches up. The finding `zookeeper-lost-transactions` has them; random faults "
+        "would need far more than the few runs of a hunt.",
     ),
     ReleasedBug(
         number=24, system="zookeeper", title="an ephemeral node stays",
         source=f"{_APACHE}/ZOOKEEPER-2355", affected="3.4.10", repaired="3.4.11",
         failures=(*_DIVERGED, "leases: outlived-lease"), says="/leased|still has the items",
         has=("^workload leases", "!^nodes 1$", _no_fault(_DAMAGE)),
-        miss="A follower's link must fail a second time while it catches up with a session's end.",
+        miss="A follower's link must fail a second time while it catches up with a session's end. "
+        "That needs a fault that starts at a step of the protocol, and many more runs of "
+        "`leases`.",
     ),
     ReleasedBug(
         number=26, system="mongodb", title="snapshot isolation is broken",
         source=f"{_JEPSEN}/mongodb-4.2.6", affected="4.2.6", repaired="4.2.8",
         failures=("list-append: *",),
         has=("^option retries=true", _fault("partition|packets|reset"), _no_fault(_DAMAGE)),
-        miss="`retries`, `list-append` and a partition must be drawn for one run, which must be "
-        "long.",
+        miss="Its cause, SERVER-48307, is in the router of a sharded cluster. It needs `mongos` "
+        "and two shards; we test one replica set.",
     ),
     ReleasedBug(
         number=27, system="kafka", title="transactions are torn",
