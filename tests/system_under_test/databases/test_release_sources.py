@@ -124,3 +124,11 @@ def test_a_failed_tool_reports_its_reason(stdout: str, stderr: str, reason: str)
     with pytest.raises(SetupError) as raised:
         run_tool(("sh", "-c", script, "tool", stdout, stderr), missing="")
     assert str(raised.value) == f"sh failed: {reason}"
+
+
+def test_the_go_beside_python_is_used_although_it_is_not_on_the_path(tmp_path, monkeypatch):
+    (tmp_path / "go").write_text("#!/bin/sh\necho example.test/mydb v7.7.7\n")
+    (tmp_path / "go").chmod(0o755)
+    monkeypatch.setattr("sys.executable", str(tmp_path / "python"))
+    monkeypatch.setenv("GOPROXY", "off")
+    assert GoModule("mydb", "example.test/mydb").versions() == ["7.7.7"]
