@@ -279,6 +279,13 @@ class Streams(RedisClient):
         super().open(node, session)
         self._next: dict[str, int] = {}
 
+    def invoke(self, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:
+        """Move on in a log only once a poll has succeeded; its `WAITAOF` may still fail."""
+        reply = super().invoke(f, key, argument, timeout_s)
+        if f == "poll" and isinstance(reply, Ok) and reply.value:
+            self._next[encoded(key)] = cast("list[list[int]]", reply.value)[-1][0] + 1
+        return reply
+
     def send(self, connection: RedisConnection, key: Value, value: Value) -> Reply:
         return Ok(
             _offset(self.change(connection, "XADD", encoded(key), "*", "value", encoded(value)))
@@ -290,8 +297,6 @@ class Streams(RedisClient):
         time_ms, number = divmod(start, 1 << _SEQUENCE_BITS)
         entries = connection.ask("XRANGE", name, f"{time_ms}-{number}", "+", "COUNT", _POLLED)
         found: list[Value] = [[_offset(entry_id), decoded(pair[1])] for entry_id, pair in entries]
-        if entries:
-            self._next[name] = _offset(entries[-1][0]) + 1
         return Ok(found)
 
 

@@ -40,6 +40,19 @@ def test_a_write_to_redis_is_acknowledged_only_after_its_wait(monkeypatch, answe
     assert (type(reply), commands[-1]) == (kind, "WAITAOF")
 
 
+def test_a_poll_of_redis_whose_wait_failed_is_repeated_from_the_same_position(monkeypatch):
+    entries = [("5-0", ["value", "7"])]
+    answers = [entries, 1, redis.ConnectionError(), entries, 1, [1, 0], [], 1, [1, 0]]
+    connection = Mock(ask=Mock(side_effect=answers))
+    monkeypatch.setattr(redis_client.Streams, "connect", lambda *_: connection)
+    client = redis_client.Streams(ADDRESSES, waitaof=True)
+    client.open("n1", 0)
+    client._primary = "n1"
+    assert [type(client.invoke("poll", "k", None, 1.0)) for _ in range(3)] == [Fail, Ok, Ok]
+    asked = [call.args for call in connection.ask.call_args_list]
+    assert [command[2] for command in asked if command[0] == "XRANGE"] == ["0-0", "0-0", "5-1"]
+
+
 @pytest.mark.parametrize(("retries", "kind"), [(False, Fail), (True, Info)])
 def test_a_refusal_by_redis_says_nothing_of_earlier_attempts(monkeypatch, retries, kind):
     reply, _ = add_to_redis(monkeypatch, [redis.ReadOnlyError()], retries=retries)
