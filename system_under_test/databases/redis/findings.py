@@ -4,12 +4,24 @@ from __future__ import annotations
 
 from functools import partial
 
+from splitbrain.core.fault import After
 from splitbrain.system_under_test.databases.shared.known_finding import LOST_OR_STALE, known_finding
 from splitbrain.system_under_test.schedules import fault, schedule
 
 PARTITION = schedule(fault("cut-primary", "partition", 3.0, 10.0, shape="leader"))
 TORN_WRITES = schedule(
-    *(fault(f"outage-{n}", "file-power", 2.0 * n, 0.0, "all", nth=20) for n in range(1, 11))
+    fault("outage-0", "file-power", 2.0, 0.0, "all", nth=20),
+    *(
+        fault(
+            f"outage-{n + 1}",
+            "file-power",
+            After(f"outage-{n}", 1.0, healed=True),
+            0.0,
+            "all",
+            nth=20,
+        )
+        for n in range(7)
+    ),
 )
 """Whether a cut leaves a hole in the log is chance, so there are many."""
 
@@ -55,9 +67,25 @@ FINDINGS = (
         helping_options=("waitaof",),
         cluster_options={"disk": "ext4"},
         node_count=1,
-        time_limit_s=24.0,
+        time_limit_s=45.0,
         rate_hz=2000.0,
         source="https://redis.io/docs/latest/operate/oss_and_stack/management/persistence/",
+    ),
+    _finding(
+        "redis-early-waitaof",
+        "in Valkey `WAITAOF` returns before the log is synced, so a power cut loses acknowledged "
+        "writes",
+        "set",
+        "set: lost-element",
+        caused_by=("power", "file-power"),
+        consequences=LOST_OR_STALE,
+        logged=None,
+        schedule=schedule(*(fault(f"outage-{n}", "power", 5.0 * n, 0.0, "all") for n in (1, 2, 3))),
+        options={"server": "valkey", "waitaof": True},
+        cluster_options={"disk": "ext4"},
+        node_count=1,
+        rate_hz=500.0,
+        source="https://github.com/redis/redis/pull/13793",
     ),
     _finding(
         "redis-control",
