@@ -71,7 +71,7 @@ def test_what_a_cluster_cannot_have_is_left_out_of_a_package_and_noted(tmp_path:
     assert result.failure is None
     assert result.status is Status.VALID, {k: v.reasons for k, v in result.verdicts.items()}
     assert result.schedule is not None
-    assert set(result.schedule.kinds) == {"kill", "stop", "pause", "restart"}
+    assert set(result.schedule.kinds) == {"kill", "stop", "pause", "restart", "cancel"}
     left_out = (result.path / "journal").read_bytes()
     for kind in ("partition", "packets", "reboot", "power", "stress", "disk", "clock"):
         assert f"the nemesis '{kind}' is left out: ".encode() in left_out
@@ -91,7 +91,8 @@ def test_many_kinds_take_turns_and_few_are_all_at_work() -> None:
     few = prepare(replace(PLAN, nemeses=("process",))).experiment
     assert few.optional == {"kill", "stop", "pause", "restart"}
     many = prepare(PLAN).experiment
-    assert set(many.nemeses) == set(catalog.PACKAGES["all"]) - set(catalog.PACKAGED_SINCE)
+    later = set(catalog.PACKAGED_SINCE) - {"cancel"}  # that one needs nothing but clients
+    assert set(many.nemeses) == set(catalog.PACKAGES["all"]) - later
 
 
 def test_packages_have_later_kinds_where_the_system_declares_them() -> None:
