@@ -8,7 +8,7 @@ from pathlib import Path
 from splitbrain.runs import local_files
 
 _FILES = (
-    *("bin/mongod", "bin/mysqld"),
+    *("bin/mongod", "bin/mysqld", "bin/valkey-server"),
     *("lib/apache-cassandra-{}.jar", "lib/hazelcast-{}.jar", "libs/kafka-clients-{}.jar"),
 )
 

@@ -88,10 +88,13 @@ FINDINGS = (
         consequences=("log: failed-write-observed", "log: lost-write"),
         logged="these partitions are likely deleted already and hence can be skipped",
         caused_by=OUTAGES,
-        schedule=schedule(fault("away", "kill", 6.0, 25.0, ["n3"])),
-        options={"transactions": True, "replicas": 1, "records_per_transaction": 4},
-        helping_options=("replicas", "records_per_transaction"),
-        time_limit_s=65.0,
+        schedule=schedule(*(fault(f"crash-{n}", "kill", 8.0 + 40 * n, 8.0, "all") for n in (0, 1))),
+        options={"transactions": True, "records_per_transaction": 4},
+        helping_options=("records_per_transaction",),
+        is_certain=False,  # the broker must end a transaction before it leads its partitions again
+        node_count=1,
+        time_limit_s=90.0,
+        concurrency=14,
         source="https://github.com/apache/kafka/pull/22680",
     ),
     _behind(
