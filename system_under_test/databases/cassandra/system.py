@@ -175,12 +175,7 @@ class Cassandra(Database):
         for option, level in (("read", self.read), ("write", self.write)):
             if _needed(level, replicas) > replicas:
                 raise UsageError(f"{option}={level} needs 2 nodes, and there is 1")
-        modules = [
-            f"--add-{how}={package}=ALL-UNNAMED"
-            for package in OPENED_MODULES.split()
-            for how in ("opens", "exports")
-        ]
-        options = [f"@{self.config}/jvm.options", *modules]
+        options = [f"@{self.config}/jvm.options", *_module_options()]
         if self._is_before_4():
             options = [f"-javaagent:{path}" for path in self._jar().parent.glob("jamm-*.jar")]
         argv = (
@@ -301,7 +296,8 @@ class Cassandra(Database):
     def admin_commands(self) -> Mapping[str, Command]:
         def nodetool(command: str, topology: Topology, node: str) -> object:
             java = (self._java(), "-XX:TieredStopAtLevel=1", "-cp", f"{self._jar().parent}/*")
-            argv = (*java, "org.apache.cassandra.tools.NodeTool", command, KEYSPACE)
+            modules = () if self._is_before_4() else _module_options()
+            argv = (*java, *modules, "org.apache.cassandra.tools.NodeTool", command, KEYSPACE)
             return topology.host(node).run(argv).stdout.decode(errors="replace")
 
         return {command: partial(nodetool, command) for command in ("flush", "compact", "repair")}
@@ -326,6 +322,12 @@ class Cassandra(Database):
     @staticmethod
     def _replicas(topology: Topology) -> int:
         return min(REPLICAS, len(topology.nodes))
+
+
+def _module_options() -> Sequence[str]:
+    """Return the options with which Cassandra 4 and later may use Java's internals."""
+    packages = OPENED_MODULES.split()
+    return [f"--add-{how}={one}=ALL-UNNAMED" for one in packages for how in ("opens", "exports")]
 
 
 def _java_options(host: Host) -> Sequence[str]:
