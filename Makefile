@@ -1,28 +1,31 @@
-# make install     the virtual environment with everything in it, and .venv/bin/splitbrain
-# make demo        the story: correct Raft survives, three planted bugs are caught
-# make check       format, lint, types, import contracts, and the quick tests without hosts
-# make test        make check, and the quick tests on embedded hosts: 5 minutes on two cores
-# make test-all    every test but the slow ones, with all examples: 20 minutes
-# make vagrant-demo  Raft on three virtual machines: partition, clock, power cut (root)
-# make test-vagrant  the tests that bring up virtual machines (root)
-# make test-vagrant-ci  of those, one run with faults and the box for VirtualBox
-# make test-ordinary  on Debian 13 with systemd, a user follows the README to a Vagrant cluster (root)
-# make test-containers  the tests that start Podman or Docker (root); BOTH=1 runs each on both
-# make test-kubernetes  runs on pods of a real Kubernetes with two kubelets (root)
-# make test-kubernetes-ci  of those, one run with every fault, on one kubelet
-# make test-replay  equal seeds give equal runs in emulated machines
-# make test-debian-13  demo, databases, an emulated run and make test on Debian 13 (root): ONLY=demo
-# make test-lowest  the lowest versions that pyproject.toml allows work
-# make test-slow   twenty seeds and other long ones
-# make test-defaults  every system is valid without faults, on all that it offers; hours: ONLY=postgres
-# make fuzz        inputs that no reader expects, FUZZ_S=60 seconds for each; finds: build/fuzz/found
-# make gate        finds every planted bug, and nothing in correct systems: SEEDS=1000 a pair,
-#                  BUGS=100 and DRAWN=5 a bug, PAIRS='raft/register/*'; resumes where it stopped
-# make gate-ci     a short gate: 2 seeds a pair, 5 a bug, embedded runs for three minutes
-# make findings    reproduces known findings on real databases: docs/findings.md
-# make recall      hunts releases with publicly known bugs: docs/recall.md; six hours: ONLY=etcd
-# make verdicts    each database with no option has a verdict, five seeds; 90 minutes: ONLY='nats etcd'
-# make docs        writes the generated parts of docs/reference and docs/databases
+## make install             the virtual environment with everything in it, and .venv/bin/splitbrain
+## make demo                a correct Raft survives, and three planted bugs are found
+## make vagrant-demo        Raft on three virtual machines: partition, clock, power cut (root)
+## make docs                writes the generated parts of the manual
+## make format              formats the sources
+##
+## make check               format, lint, types, import contracts, and the quick tests without hosts
+## make test                make check, and the quick tests on embedded hosts: 5 minutes on two cores
+## make test-all            every test but the slow ones, with all examples: 20 minutes
+## make test-rest           of those, what make test leaves out or shortens
+## make test-slow           twenty seeds and other long ones
+## make test-defaults       every system is valid without faults; hours: ONLY=postgres
+## make test-vagrant        the tests that bring up virtual machines (root)
+## make test-vagrant-ci     of those, one run with faults and the box for VirtualBox
+## make test-containers     the tests that start Podman or Docker (root); BOTH=1 runs each on both
+## make test-kubernetes     runs on pods of a real Kubernetes with two kubelets (root)
+## make test-kubernetes-ci  of those, one run with every fault, on one kubelet
+## make test-replay         equal seeds give equal runs in emulated machines
+## make test-ordinary       on Debian 13 with systemd, a user follows the README to a Vagrant cluster (root)
+## make test-debian-13      demo, databases, an emulated run and make test on Debian 13 (root): ONLY=demo
+## make test-lowest         the lowest versions that pyproject.toml allows work
+## make fuzz                inputs that no reader expects, FUZZ_S=60 seconds each; finds: build/fuzz/found
+##
+## make gate                finds every planted bug, and nothing in correct systems: docs/development/gate.md
+## make gate-ci             a short gate: 2 seeds a pair, 5 a bug, embedded runs for three minutes
+## make findings            reproduces known findings on real databases: docs/findings.md
+## make recall              hunts releases with publicly known bugs: docs/recall.md; six hours: ONLY=etcd
+## make verdicts            each database with no option has a verdict; 90 minutes: ONLY='nats etcd'
 SHELL := /bin/sh
 # Compiling the sources and packages anew with each start would take most of the tests' time.
 unexport PYTHONDONTWRITEBYTECODE
@@ -52,9 +55,12 @@ RELEASE ?=
 FINDINGS ?=
 RECALL ?=
 
-.PHONY: install docs findings recall recall-ci verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint format test test-all test-judging test-commands test-running test-embedded test-wheel test-slow test-seeds test-long test-defaults constraints clean
+.PHONY: install help docs findings recall recall-ci verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint format test test-all test-rest test-judging test-commands test-running test-embedded test-wheel test-slow test-seeds test-long test-defaults constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
+
+help:
+	@sed -n 's/^## \{0,1\}//p' Makefile
 
 $(STAMP): pyproject.toml constraints.txt harness/system_packages.sh harness/install_packages.sh
 	@sh harness/system_packages.sh
@@ -139,19 +145,33 @@ lint: install
 	$(BIN)/mypy -p splitbrain
 	$(BIN)/lint-imports
 
-# Four at a time, since most tests of commands wait. QUICK=--quick is for `make test`.
+# Four at a time, since most tests of commands wait. QUICK is --quick, --after-quick or nothing.
 SIDE_BY_SIDE := $(MAKE) --no-print-directory -j4 --output-sync=target
 QUICK ?=
 
+# Makes all the given targets with --quick, and ends with the totals of their tests.
+define quickly
+@totals=$$(mktemp); \
+$(SIDE_BY_SIDE) --keep-going $(1) QUICK="--quick --totals=$$totals"; status=$$?; \
+awk '{p += $$1; f += $$2; s += $$3} END {printf "%d passed, %d failed, %d skipped\n", p, f, s}' $$totals; \
+rm -f $$totals; exit $$status
+endef
+
 check: install
-	@$(SIDE_BY_SIDE) lint test-commands test-running test-judging QUICK=--quick
+	$(call quickly,lint test-commands test-running test-judging)
 
 test: install
-	@$(SIDE_BY_SIDE) lint test-embedded test-commands test-running test-judging QUICK=--quick
+	$(call quickly,lint test-embedded test-commands test-running test-judging)
 
 test-all: install
 	@$(SIDE_BY_SIDE) lint test-commands test-running test-judging
 	@$(MAKE) --no-print-directory test-embedded test-wheel
+
+test-rest: install
+	@$(SIDE_BY_SIDE) test-commands test-running test-judging QUICK=--after-quick
+	@$(MAKE) --no-print-directory test-embedded QUICK=--after-quick
+	$(ON_HOSTS) $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS))
+	@$(MAKE) --no-print-directory test-wheel
 
 # The tests that need no hosts, in three parts.
 FAST := -q $(QUICK) -p no:cacheprovider -m 'not slow and not embedded and not browser and not wheel and not vagrant and not containers and not kubernetes and not replay'
@@ -169,9 +189,9 @@ test-running: install
 QUICK_HOSTS := tests/runs/test_embedded_runs.py \
     $(patsubst %,tests/cluster/test_embedded_%.py,network daemons disks clocks)
 ALL_HOSTS := tests 'system_under_test/suites/test_reference_systems.py::test_raft[register]'
+ON_HOSTS := $(AS_ROOT) $(BIN)/python -m pytest -q -m '(embedded or browser) and not slow' --cluster embedded
 test-embedded: install
-	$(AS_ROOT) $(BIN)/python -m pytest -q $(QUICK) -m '(embedded or browser) and not slow' \
-	    --cluster embedded $(if $(QUICK),$(QUICK_HOSTS),$(ALL_HOSTS))
+	$(ON_HOSTS) $(if $(QUICK),$(QUICK) $(QUICK_HOSTS),$(ALL_HOSTS))
 
 test-wheel: install
 	$(BIN)/python -m pytest -q -m wheel tests

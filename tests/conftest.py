@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
-from scaling import EXAMPLES
+from scaling import EXAMPLES, is_scaled
 
 from splitbrain.cluster.embedded import user_namespace
 from splitbrain.cluster.embedded.state import parent
@@ -24,6 +24,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--quick",
         action="store_true",
         help="leave out tests marked thorough, and try a tenth of the examples and seeds",
+    )
+    parser.addoption(
+        "--after-quick",
+        action="store_true",
+        help="run only the tests that --quick leaves out or shortens",
+    )
+    parser.addoption(
+        "--totals",
+        type=Path,
+        help="append the numbers of passed, failed and skipped tests to this file",
     )
 
 
@@ -41,16 +51,28 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Skip embedded tests if root or a program is missing. In CI they fail."""
-    if config.getoption("--quick"):
-        left_out = [item for item in items if item.get_closest_marker("thorough")]
-        config.hook.pytest_deselected(items=left_out)
-        items[:] = [item for item in items if not item.get_closest_marker("thorough")]
+    config.hook.pytest_deselected(items=[item for item in items if not _is_selected(item)])
+    items[:] = filter(_is_selected, items)
     reason = _no_embedded_hosts()
     if reason is None or IN_CI:
         return
     for item in items:
         if item.get_closest_marker("embedded"):
             item.add_marker(pytest.mark.skip(reason=reason))
+
+
+def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
+    if path := config.getoption("--totals"):
+        stats = terminalreporter.stats
+        columns = [("passed", "xpassed"), ("failed", "error"), ("skipped", "xfailed")]
+        with path.open("a") as file:
+            print(*(sum(len(stats.get(n, ())) for n in names) for names in columns), file=file)
+
+
+def _is_selected(item: pytest.Item) -> bool:
+    if item.get_closest_marker("thorough"):
+        return not item.config.getoption("--quick")
+    return not item.config.getoption("--after-quick") or is_scaled(item.path, item.originalname)
 
 
 def _no_embedded_hosts() -> str | None:

@@ -1,0 +1,52 @@
+"""`make test` and `make test-rest` share the tests between them, and count them."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import pytest
+from scaling import is_scaled
+
+TESTS = """
+import pytest
+from scaling import scaled
+
+def test_plain(): pytest.skip()
+
+@pytest.mark.thorough
+def test_thorough(): assert False
+
+@pytest.mark.parametrize("seed", range(scaled(20)))
+def test_seeds(seed): pass
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("option", "totals"), [("--quick", "2 0 1"), ("--after-quick", "20 1 0")])
+def test_only_shortened_tests_come_again(repository, tmp_path, option, totals):
+    (tmp_path / "test_some.py").write_text(TESTS)
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "conftest", option, "--totals=totals"],
+        cwd=tmp_path,
+        env=os.environ | {"PYTHONPATH": str(repository / "tests")},
+        capture_output=True,
+        check=False,
+    )
+    assert (tmp_path / "totals").read_text().strip() == totals, done.stdout
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        ("@given(x)\ndef test_a(): ...", True),
+        ("@hypothesis.given(x)\ndef test_a(): ...", True),
+        ("@given(x)\ndef test_b(): ...", False),
+        ("SEEDS = scaled(10)", True),
+        ("def seeds(): return scaled(10)", True),
+    ],
+)
+def test_a_test_is_scaled_by_itself_or_by_a_helper(tmp_path, source, expected):
+    (tmp_path / "test_some.py").write_text(source)
+    assert is_scaled(tmp_path / "test_some.py", "test_a") is expected
