@@ -6,11 +6,12 @@ Then the daemons are killed, or the power is cut. `FileTrap` has the parameters.
 
 from __future__ import annotations
 
+import time
 from typing import Any
 
 from msgspec import structs
 
-from splitbrain.core.errors import NotInjectedYetError
+from splitbrain.core.errors import HarnessError, NotInjectedYetError
 from splitbrain.core.facets import FileTrap, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
@@ -32,7 +33,7 @@ class FileCrash(VariedFault[FileTrap]):
     """A kill loses only what has not been written; a power cut also what has not been synced."""
 
     def __init__(self) -> None:
-        self._begun: set[str] = set()
+        self._begun: dict[str, float] = {}
 
     def unavailable(self, testbed: Testbed) -> str | None:
         return self.lack if testbed.data_files is None else testbed.data_files.cannot_trap()
@@ -65,14 +66,17 @@ class FileCrash(VariedFault[FileTrap]):
         files, layer = required(testbed.data_files, self.lack), resolved.fault.id
         nodes, trap = pinned(testbed, resolved), self.read_parameters(resolved.fault)
         restarts = trap.at_start and layer not in self._begun
-        self._begun.add(layer)
         if restarts:
             testbed.daemons.kill(layer, nodes, trap.daemon)
         found: Any = files.trap(layer, nodes, trap, detail_of(resolved, "seed", int))
         if restarts:
             testbed.daemons.heal(layer)
+        began_s = self._begun.setdefault(layer, time.monotonic())
         if all("waits" in item for item in found.values()):
-            raise NotInjectedYetError(f"{nodes[0]}: {found[nodes[0]]['waits']}")
+            why = f"{nodes[0]}: {found[nodes[0]]['waits']}"
+            if trap.wait_s and time.monotonic() > began_s + trap.wait_s * testbed.pace:
+                raise HarnessError(f"{why}, for {trap.wait_s * testbed.pace:g} s now")
+            raise NotInjectedYetError(why)
         held: Value = {node: call for node, call in found.items() if "waits" not in call}
         proof = {"held": held, **self._crash(testbed, resolved)}
         files.heal(layer)
@@ -85,7 +89,7 @@ class FileCrash(VariedFault[FileTrap]):
     def heal(self, testbed: Testbed, injection: Injection) -> None:
         """Remove the traps, and start the daemons. Raises: NotReadyYetError until ready."""
         super().heal(testbed, injection)
-        self._begun.discard(injection.layer)
+        self._begun.pop(injection.layer, None)
         testbed.daemons.heal(injection.layer)
         require_ready(testbed, injection.resolved.nodes)
 

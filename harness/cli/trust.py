@@ -53,7 +53,8 @@ def _of_cluster(options: Mapping[str, object]) -> Iterator[str]:
 
 _HARMLESS: Mapping[str, Callable[[Any], Iterable[str]]] = {
     **dict.fromkeys((*LIMITS, "seed", "drawing", "overtime", "bug", "release"), _unless_plain),
-    "package_edition": _unless_plain,
+    **dict.fromkeys(("package_edition", "observes", "data_dirs"), _unless_plain),
+    **dict.fromkeys(("patient_timeout_s", "reader_timeout_s"), _unless_plain),
     **dict.fromkeys(("system", "workload", "nemeses", "checkers", "cluster"), _unless_plain),
     # A setting of a database can be a command, such as PostgreSQL's archive_command.
     **dict.fromkeys(("options", "parameters"), _unless_plain),

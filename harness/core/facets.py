@@ -238,6 +238,10 @@ class FileTrap(_Fault, frozen=True, kw_only=True):
     """How long the other threads go on while the call is held."""
     daemon: str | None = None
     """Whose calls; None means all daemons."""
+    after: bool = False
+    """Whether the call takes effect, and is held before it returns."""
+    wait_s: Annotated[float, msgspec.Meta(gt=0, le=15)] | None = None
+    """The fault is missed if the call has not come by then."""
 
 
 class DataFiles(_Layered, Protocol):
@@ -394,6 +398,8 @@ class Testbed(Facets):
     """Controls the system's daemons."""
     primaries: Callable[[], tuple[str, ...]] | None = None
     """Asks the system which nodes lead; None if it cannot tell."""
+    hub: Callable[[], str | None] | None = None
+    """Set if `primaries` only guesses: returns the node that stands out by its traffic, if any."""
     members: Members | None = None
     """Queries and changes the membership; None if not supported."""
     facts: Mapping[str, Value] = field(default_factory=dict)

@@ -64,6 +64,16 @@ class Plan:
     """Whether the load goes on after its time limit while too little was tested."""
     operation_timeout_s: float = 2.0
     """Time after which the outcome of an operation is unknown, on plain hardware."""
+    patient_timeout_s: float | None = None
+    """If set, one client of each node waits this long during the load, and so outwaits faults."""
+    reader_timeout_s: float | None = None
+    """If set, one client of each node only reads during the load, with this timeout."""
+    observes: bool = False
+    """Whether file operations are recorded, and a leader and data directories that the system does
+    not declare are inferred."""
+    data_dirs: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Inferred ones, by the name of a daemon that declares none. {node} stands for the node's name;
+    a last part with * for some files of a directory that has others too."""
     seed: int = 0
     bug: str | None = None
     checkers: tuple[str, ...] = ()

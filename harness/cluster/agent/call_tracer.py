@@ -48,6 +48,14 @@ class CallTracer:
                     yield thread, number, arguments
             self._ptrace(_SYSCALL, thread, 0, 0)
 
+    def complete(self, thread: int) -> None:
+        """Let the last call take effect; its thread waits before it learns the result."""
+        self._ptrace(_SYSCALL, thread, 0, 0)
+        for other in self._stops(_SYSCALL, float("inf")):
+            if other == thread:
+                return
+            self._ptrace(_CONT, other, 0, 0)
+
     def hold(self, seconds: float) -> None:
         """Keep the thread of the last call waiting, while all others run at their full speed."""
         for thread in self._stops(_CONT, time.monotonic() + seconds):

@@ -100,6 +100,8 @@ def _watch(wanted: dict[str, Any], result: Path) -> None:
     for thread, number, arguments in tracer.calls():
         call = files.describe(thread, number, arguments)
         if call is not None and choice.takes(call[1], call[2], time.monotonic()):
+            if wanted["after"]:
+                tracer.complete(thread)
             tracer.hold(wanted["hold_ms"] / 1000)
             paths.write_whole(result, json.dumps({"call": call[0], "file": call[2]}))
             tracer.freeze()  # until the controller's kill, which takes longer than many a hold

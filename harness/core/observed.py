@@ -1,0 +1,87 @@
+"""What a run has observed of its system. It aims faults, and no checker may rely on it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from pathlib import PurePosixPath
+
+import msgspec
+
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.value import Value
+
+OBSERVED = "observed"
+"""The name of the fact that holds it."""
+
+
+class FileOperation(msgspec.Struct, frozen=True):
+    """A call of a daemon on the files that match a pattern, as in `FileTrap`."""
+
+    daemon: str
+    call: str
+    files: str
+    count: int = 1
+    """Calls in quick succession count as one."""
+    at_start: bool = False
+    """Whether it was seen only just after the daemon had been restarted."""
+
+    @property
+    def name(self) -> str:
+        return f"{self.call} {self.files}"
+
+    def params(self, *, after: bool = False, wait_s: float = 3.0) -> dict[str, Value]:
+        """Return the parameters with which `file-crash` or `file-power` crashes there."""
+        own = {name: getattr(self, name) for name in ("daemon", "call", "files", "at_start")}
+        return {**own, "after": after, "wait_s": wait_s}
+
+
+class Observed(msgspec.Struct, frozen=True, kw_only=True):
+    """The observations of one run, or of several."""
+
+    data_dirs: Mapping[str, tuple[str, ...]] = {}
+    """As in `Plan`; none for a daemon that wrote no data."""
+    file_operations: tuple[FileOperation, ...] = ()
+    """The rarest first."""
+    guesses: Mapping[str, int] = {}
+    """How often the leader was guessed from the traffic of "peers", of "clients", or by "turn"."""
+    reason: str | None = None
+    """What could not be observed, and why."""
+
+    @property
+    def stood_out(self) -> bool:
+        """Whether traffic pointed at a node more often than not."""
+        return sum(self.guesses.values()) > 2 * self.guesses.get("turn", 0)
+
+    @property
+    def has_directory(self) -> bool:
+        """Whether `data_dirs` has a whole directory, which the fault `disk` needs."""
+        return any("*" not in path for paths in self.data_dirs.values() for path in paths)
+
+    def merged(self, other: Observed) -> Observed:
+        """Return the observations of both."""
+        alike: dict[tuple[str, str, str], list[FileOperation]] = {}
+        for item in (*self.file_operations, *other.file_operations):
+            alike.setdefault((item.daemon, item.call, item.files), []).append(item)
+        operations = [
+            FileOperation(*key, sum(one.count for one in same), all(one.at_start for one in same))
+            for key, same in sorted(alike.items())
+        ]
+        return Observed(
+            data_dirs={
+                name: _outermost({*self.data_dirs.get(name, ()), *other.data_dirs.get(name, ())})
+                for name in sorted({*self.data_dirs, *other.data_dirs})
+            },
+            file_operations=tuple(sorted(operations, key=lambda item: item.count)),
+            guesses=dict(Counter(self.guesses) + Counter(other.guesses)),
+            reason=other.reason or self.reason,
+        )
+
+
+def observed_in(evidence: Evidence) -> Observed:
+    """Return what a run has observed; nothing unless its plan `observes`."""
+    return msgspec.convert(evidence.facts.get(OBSERVED, {}), Observed)
+
+
+def _outermost(paths: set[str]) -> tuple[str, ...]:
+    return tuple(sorted(p for p in paths if paths.isdisjoint(map(str, PurePosixPath(p).parents))))
