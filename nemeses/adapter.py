@@ -9,18 +9,18 @@ import inspect
 from collections.abc import Callable, Sequence
 from typing import Protocol, cast
 
+from splitbrain.core.effects import Effect, declared_effects
 from splitbrain.core.errors import ContractError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import (
+    OPTIONAL_MEMBERS,
     ClusterView,
-    DeclaresParams,
     DrawContext,
     Fault,
     Injection,
     Nemesis,
     ResolvedFault,
     SimpleNemesis,
-    Varies,
 )
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value, require_value
@@ -63,6 +63,11 @@ def complete(thing: object, name: str) -> Nemesis:
     kind = getattr(made, "kind", None) or name.rpartition(":")[2]
     if not isinstance(kind, str):
         raise ContractError(f"{name}: the kind of a nemesis is a name, not {kind!r}")
+    try:
+        declared_effects(made)
+    except (TypeError, ValueError) as error:
+        message = f"{name}: `effects` must be a list of some of {', '.join(Effect)}"
+        raise ContractError(message) from error
     whole = all(hasattr(made, method) for method in (*_ARGUMENTS, "kind"))
     return cast("Nemesis", made) if whole else _Completed(cast("SimpleNemesis", made), kind)
 
@@ -74,10 +79,9 @@ class _Completed:
         self._simple = simple
         self._optional = cast("_Optional", simple)
         self.kind = kind
-        if isinstance(simple, DeclaresParams):
-            self.params = simple.params
-        if isinstance(simple, Varies):
-            self.varied = simple.varied
+        for name in OPTIONAL_MEMBERS:
+            if hasattr(simple, name):
+                setattr(self, name, getattr(simple, name))
 
     def unavailable(self, testbed: Testbed) -> str | None:
         return self._optional.unavailable(testbed) if self._has("unavailable") else None

@@ -16,6 +16,7 @@ from typing import Annotated
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import ESCAPES, NotInjectedYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -65,7 +66,7 @@ class _Repetition:
 class Admin(VariedFault[AdminParameters]):
     """Runs a system's own commands of administration; see the module."""
 
-    kind = "admin"
+    kind, effects = "admin", (Effect.ADMINISTERS,)
     parameters = AdminParameters
     facet, lack = "admin", "this system declares no `admin_commands`, or has no real nodes"
     invites_crash = True

@@ -28,7 +28,7 @@ class BranchParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Branch(NodeFault[BranchParameters]):
     """Saves the machine; the proof is the seed with which it continues."""
 
-    kind = BRANCH
+    kind, effects = BRANCH, ()
     parameters = BranchParameters
     facet, lack = "branches", "only an emulated machine can be saved: use --cluster replay"
 

@@ -11,6 +11,7 @@ from typing import Annotated
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import NotInjectedYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import DrawContext, Fault, Injection, ResolvedFault
@@ -27,7 +28,7 @@ class CancelParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Cancel(VariedFault[CancelParameters]):
     """Makes clients give up requests before the reply."""
 
-    kind = "cancel"
+    kind, effects = "cancel", (Effect.BREAKS_REQUESTS,)
     parameters = CancelParameters
     facet, lack = "cancels", "simulated clients cannot give up requests early"
 

@@ -19,6 +19,7 @@ from typing import Annotated, Literal, get_args
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import NotInjectedYetError
 from splitbrain.core.facets import Skew, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -65,7 +66,7 @@ class ClockParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Clock(NodeFault[ClockParameters]):
     """Skews the wall clocks of daemons; see the module for the shapes."""
 
-    kind = "clock"
+    kind, effects = "clock", (Effect.CHANGES_CLOCKS,)
     parameters = ClockParameters
     facet, lack = "clocks", "this cluster cannot skew its clocks"
 

@@ -15,6 +15,7 @@ from typing import Annotated, Literal, get_args
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import KILL, Effect
 from splitbrain.core.facets import FileCorruption, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
@@ -52,7 +53,7 @@ class CorruptionParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Corruption(NodeFault[CorruptionParameters]):
     """Corrupts data files permanently; see the module for the shapes."""
 
-    kind = "corruption"
+    kind, effects = "corruption", (*KILL, Effect.DAMAGES_FILES)
     parameters = CorruptionParameters
     facet, lack = "disks", Disk.lack
 

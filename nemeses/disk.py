@@ -20,6 +20,7 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.facets import DiskFault, Testbed
 from splitbrain.core.fault import Injection
 from splitbrain.core.randomness import Keyed
@@ -54,7 +55,7 @@ class DiskParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Disk(UniformFault[DiskParameters]):
     """Makes disks fail; the proof is the result of a test write to each data folder."""
 
-    kind = "disk"
+    kind, effects = "disk", (Effect.DENIES_WRITES, Effect.SLOWS_DISK)
     parameters = DiskParameters
     facet, lack = "disks", "this cluster does not support faults of disks"
     shapes = get_args(Shape)

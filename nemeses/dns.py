@@ -15,6 +15,7 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.facets import DnsFault, Testbed
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
@@ -47,7 +48,7 @@ class DnsParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Dns(UniformFault[DnsParameters]):
     """Breaks name resolution; the proof is the result of looking up another node's name."""
 
-    kind = "dns"
+    kind, effects = "dns", (Effect.BREAKS_DNS,)
     parameters = DnsParameters
     facet, lack = "dns", "this cluster cannot change how its hosts look names up"
     shapes = get_args(Shape)

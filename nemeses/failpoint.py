@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import KILL, Effect
 from splitbrain.core.errors import HarnessError, NotHealedYetError, NotInjectedYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -76,7 +77,7 @@ class _Server:
 class Failpoint(VariedFault[FailpointParameters]):
     """Activates failpoints; see the module."""
 
-    kind = "failpoint"
+    kind, effects = "failpoint", (*KILL, Effect.SLOWS_PROCESS)
     parameters = FailpointParameters
     facet, lack = "failpoints", "this system declares no `failpoint_port`"
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec import structs
 
+from splitbrain.core.effects import KILL, POWER_CUT
 from splitbrain.core.errors import HarnessError, NotInjectedYetError
 from splitbrain.core.facets import FileTrap, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -26,7 +27,7 @@ _SEEDS = 2**31
 class FileCrash(VariedFault[FileTrap]):
     """Kills daemons at a file operation, holds them down, and restarts them."""
 
-    kind = "file-crash"
+    kind, effects = "file-crash", KILL
     parameters = FileTrap
     facet, lack = "data_files", "this cluster cannot hold the system calls of its daemons"
     usual_call = "write"
@@ -97,7 +98,7 @@ class FileCrash(VariedFault[FileTrap]):
 class FilePower(FileCrash):
     """Cuts the power at a file operation; a random part of the unsynced data reaches the disk."""
 
-    kind = "file-power"
+    kind, effects = "file-power", POWER_CUT
     usual_call = "any"
 
     def unavailable(self, testbed: Testbed) -> str | None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 
+from splitbrain.core.effects import POWER_CUT, REBOOT
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Injection, ResolvedFault
@@ -22,7 +23,7 @@ _ANSWER_LIMIT_S = 5.0
 class Reboot(NodeFault[NoParameters]):
     """Restarts machines, with everything that runs on them."""
 
-    kind = "reboot"
+    kind, effects = "reboot", REBOOT
     facet, lack = "hosts", "this cluster cannot restart its hosts"
 
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
@@ -58,7 +59,7 @@ class Reboot(NodeFault[NoParameters]):
 class Power(Reboot):
     """Cuts the power of machines; see the module for what that loses."""
 
-    kind = "power"
+    kind, effects = "power", POWER_CUT
 
     def unavailable(self, testbed: Testbed) -> str | None:
         """Return why power cannot be cut here, or would prove nothing; None if it can."""

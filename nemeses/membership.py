@@ -19,6 +19,7 @@ from typing import Literal
 
 import msgspec
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, NotHealedYetError, NotInjectedYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -47,7 +48,7 @@ class MembershipParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Membership(NodeFault[MembershipParameters]):
     """Removes members and adds them again."""
 
-    kind = "membership"
+    kind, effects = "membership", (Effect.CHANGES_MEMBERS,)
     parameters = MembershipParameters
     facet, lack = "members", _LACK
 

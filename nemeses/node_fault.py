@@ -8,8 +8,9 @@ from typing import Any, ClassVar, Generic, TypeVar
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, NotReadyYetError
-from splitbrain.core.facets import TellsStarting, Testbed
+from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.options import options_of
 from splitbrain.core.randomness import Keyed
@@ -29,10 +30,11 @@ class NoParameters(msgspec.Struct, frozen=True):
 class NodeFault(Generic[P]):
     """Base class for nemeses: draws targets in turn, resolves them to nodes, heals its layer.
 
-    Subclasses define `kind`, the struct `parameters`, and `inject`.
+    Subclasses define `kind`, `effects`, the struct `parameters`, and `inject`.
     """
 
     kind: ClassVar[str]
+    effects: ClassVar[tuple[Effect, ...]]
     parameters: ClassVar[type[msgspec.Struct]] = NoParameters
     facet: ClassVar[str] = "daemons"
     """The facet of the testbed that it acts on."""
@@ -191,10 +193,9 @@ def require_ready(testbed: Testbed, nodes: Sequence[str]) -> None:
     Raises: NotReadyYetError, so that healing is retried soon: a slow system should be up before the
     next fault.
     """
-    if isinstance(testbed.daemons, TellsStarting):
-        reason = testbed.daemons.starting(nodes)
-        if reason is not None:
-            raise NotReadyYetError(reason)
+    starting = getattr(testbed.daemons, "starting", None)  # see `TellsStarting`
+    if starting is not None and (reason := starting(nodes)) is not None:
+        raise NotReadyYetError(reason)
 
 
 def clients_reason(testbed: Testbed) -> str | None:

@@ -24,6 +24,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.facets import CLIENTS, DISTRIBUTIONS, PacketFault, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -92,7 +93,7 @@ class PacketParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Packets(ShapedFault[PacketParameters]):
     """Shapes packets between nodes; see the module for how."""
 
-    kind = "packets"
+    kind, effects = "packets", (Effect.DELAYS_MESSAGES,)
     parameters = PacketParameters
     facet, lack = "network", "this cluster does not support network faults"
     shapes = tuple(_RANDOM)

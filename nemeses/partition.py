@@ -29,6 +29,7 @@ from typing import Any, Literal, get_args
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.facets import CLIENTS, Grudge, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -69,7 +70,7 @@ class PartitionParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Partition(NodeFault[PartitionParameters]):
     """Cuts the network between nodes; see the module for the shapes."""
 
-    kind = "partition"
+    kind, effects = "partition", (Effect.CUTS_MESSAGES,)
     parameters = PartitionParameters
     facet, lack = "network", "this cluster does not support network partitions"
 

@@ -10,6 +10,7 @@ from typing import Annotated
 
 import msgspec
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import NotInjectedYetError, StillInjectingError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Injection, ResolvedFault
@@ -26,7 +27,7 @@ class RemovalParameters(msgspec.Struct, frozen=True, kw_only=True):
 class PodDelete(NodeFault[RemovalParameters]):
     """Deletes pods, like `kubectl delete pod`."""
 
-    kind = "pod-delete"
+    kind, effects = "pod-delete", (Effect.ENDS_PROCESS,)
     parameters = RemovalParameters
     facet, lack = "pods", "only pods can be deleted or evicted: see --cluster kubernetes"
     evicts = False

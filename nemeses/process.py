@@ -14,6 +14,7 @@ from typing import Annotated, ClassVar
 
 import msgspec
 
+from splitbrain.core.effects import KILL, Effect
 from splitbrain.core.errors import HarnessError, NotInjectedYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -67,19 +68,20 @@ class _DaemonFault(NodeFault[DaemonParameters]):
 class Kill(_DaemonFault):
     """Kills daemons with SIGKILL, holds them down, and restarts them."""
 
-    kind = "kill"
+    kind, effects = "kill", KILL
 
 
 class Pause(_DaemonFault):
     """Pauses daemons with SIGSTOP, and resumes them."""
 
     kind = action = "pause"
+    effects = (Effect.PAUSES_PROCESS, Effect.HOLDS_DOWN)
 
 
 class Stop(_DaemonFault):
     """Terminates daemons with SIGTERM, holds them down, and restarts them."""
 
-    kind, action = "stop", "terminate"
+    kind, action, effects = "stop", "terminate", KILL
 
 
 @dataclass(slots=True)
@@ -130,7 +132,7 @@ class _Loop:
 class Restart(_DaemonFault):
     """Kills daemons and starts them, repeatedly, for as long as the fault lasts."""
 
-    kind = "restart"
+    kind, effects = "restart", KILL
     parameters = RestartParameters
 
     def __init__(self) -> None:

@@ -12,6 +12,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import NotInjectedYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -30,7 +31,7 @@ class ResetParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Reset(VariedFault[ResetParameters]):
     """Resets connections between a request and its reply."""
 
-    kind = "reset"
+    kind, effects = "reset", (Effect.BREAKS_REQUESTS,)
     parameters = ResetParameters
     facet, lack = "resets", "this cluster cannot reset connections"
 

@@ -13,6 +13,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.facets import StressLoad
 from splitbrain.core.fault import DrawContext, Fault
 from splitbrain.core.randomness import Keyed
@@ -56,7 +57,7 @@ class StressParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Stress(UniformFault[StressParameters]):
     """Loads hosts; the proof is what the load used in its first moments."""
 
-    kind = "stress"
+    kind, effects = "stress", (Effect.SLOWS_PROCESS,)
     parameters = StressParameters
     facet, lack = "stress", "this cluster cannot load its hosts"
     shapes = tuple(_RANDOM)

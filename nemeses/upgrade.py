@@ -14,6 +14,7 @@ from functools import partial
 import msgspec
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, StillInjectingError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
@@ -36,7 +37,7 @@ class UpgradeParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Upgrade(NodeFault[UpgradeParameters]):
     """Upgrades nodes to another release; see the module."""
 
-    kind = "upgrade"
+    kind, effects = "upgrade", (Effect.UPGRADES,)
     parameters = UpgradeParameters
     facet, lack = "upgrade", "splitbrain does not start programs on this cluster"
 

@@ -12,6 +12,7 @@ from functools import partial
 
 from msgspec import structs
 
+from splitbrain.core.effects import KILL, Effect
 from splitbrain.core.episode import failover_s
 from splitbrain.core.errors import HarnessError, StillInjectingError, UsageError
 from splitbrain.core.facets import Testbed
@@ -28,7 +29,7 @@ _POLL_S = 0.2
 class Wipe(VariedFault[NoParameters]):
     """Replaces the disk of one node with an empty one; see the module."""
 
-    kind = "wipe"
+    kind, effects = "wipe", (*KILL, Effect.LOSES_ALL_DATA)
     facet = "kept_by_wipe"
     lack = "this system does not declare by `survives_wipe` and `unsettled` that it survives it"
     runs_alone = True

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from splitbrain.checkers.shared.checker import HistoryChecker, UnsupportedHistoryError
 from splitbrain.checkers.shared.findings import Findings, final_phase, has_settled
 from splitbrain.checkers.shared.phrases import Phrases, shown
+from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import History
@@ -36,7 +37,7 @@ class Leases(HistoryChecker):
         leases = {_item(lease): lease for lease in done if lease.f == "lease"}
         reads = [(read, _items(read)) for read in done if read.f == "leased"]
         lasting, later = dict[tuple[str, str], Operation](), [*reversed(leases.items())]
-        if any(life.kind == "clock" for life in fault_lives(evidence.faults)):
+        if any(Effect.CHANGES_CLOCKS in life.effects for life in fault_lives(evidence.faults)):
             later.clear()
             found.notes.append("early expiry was not checked, since a fault changed clocks")
         for read, items in reads:

@@ -23,9 +23,10 @@ from splitbrain.checkers.every_run.stack_traces import (
     NETWORK_ERRORS,
     StackTrace,
 )
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Log, Need
-from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.fault_history import fault_lives, nodes_hit
 from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown
@@ -159,10 +160,9 @@ class Logs:
         firsts: dict[tuple[str, str, str], _Match] = {}
         counts = Counter[tuple[str, str, str]]()
         for log in logs:
-            kinds = {life.kind for life in lives if log.node in life.nodes}
             injected = [self._network_errors] if any(life.nodes for life in lives) else []
-            injected += [self._disk_errors] * ("disk" in kinds)
-            injected += [self._damage_errors] * ("corruption" in kinds)
+            injected += [self._disk_errors] * (log.node in nodes_hit(lives, Effect.DENIES_WRITES))
+            injected += [self._damage_errors] * (log.node in nodes_hit(lives, Effect.DAMAGES_FILES))
             for match in self._matches(log, injected, has_died=_has_died(log, evidence)):
                 firsts.setdefault((log.node, log.daemon, match.pattern), match)
                 counts[log.node, log.daemon, match.pattern] += 1

@@ -18,6 +18,7 @@ from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.core.columns import Booleans
 from splitbrain.core.controller_pause import paused_load_s
 from splitbrain.core.crash import is_programming_error
+from splitbrain.core.effects import STOPPING
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
@@ -34,10 +35,6 @@ OUTAGE_S = 1.0
 """So long without any success is an outage."""
 ERROR_SHOWN = 200
 """Number of characters of an error that are shown."""
-STOPS_NODES = frozenset(
-    {"kill", "stop", "pause", "restart", "reboot", "power", "file-crash", "file-power"}
-)
-"""The kinds of fault during which a node does not answer."""
 END = np.iinfo(np.int64).max
 """After every index of the journal."""
 _ROWS_AT_ONCE = 1 << 16
@@ -118,7 +115,7 @@ def active_spans(
 
 def _going_down(events: Sequence[tuple[int, FaultEvent]]) -> Sequence[Span]:
     """Return the spans before faults were proved: a power cut is so only once its node is back."""
-    lives = [life for life in fault_lives(events) if life.kind in STOPS_NODES]
+    lives = [life for life in fault_lives(events) if STOPPING & life.effects.keys()]
     return [(life.begun_index or 0, life.active[0]) for life in lives if life.active]
 
 
@@ -127,11 +124,7 @@ def _outages(
 ) -> Sequence[Span]:
     """Return the spans of the journal in which one fault kept every node from answering."""
     nodes = {from_canonical(name) for name in history.node.dictionary}
-    total = {
-        life.id
-        for life in fault_lives(events)
-        if life.kind in STOPS_NODES and nodes and nodes <= {*life.nodes}
-    }
+    total = {life.id for life in fault_lives(events) if nodes and nodes <= life.hit(*STOPPING)}
     return active_spans([item for item in events if item[1].fault in total], main)
 
 

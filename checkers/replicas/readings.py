@@ -9,6 +9,7 @@ import msgspec
 
 from splitbrain.checkers.shared.findings import Findings, unsettled_reason
 from splitbrain.checkers.shared.phrases import listed
+from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.replica import NodeReadings, Reading, by_part, conflicts, differ, text_of
@@ -32,10 +33,7 @@ def compare_readings(evidence: Evidence) -> Verdict | None:
         return None
     findings, parts = Findings(), by_part(nodes)
     findings.notes += [f"{node} was not read: {it.error}" for node, it in nodes.items() if it.error]
-    is_damaged = any(
-        life.kind == "corruption" and life.begun_ns is not None
-        for life in fault_lives(evidence.faults)
-    )
+    is_damaged = any(Effect.DAMAGES_FILES in life.effects for life in fault_lives(evidence.faults))
     for part, readings in parts.items():
         of = f" of {part}" if part else ""
         groups = [

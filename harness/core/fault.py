@@ -25,6 +25,8 @@ FORMER_KINDS: Mapping[str, str] = {"damage": "corruption"}
 """Former names of fault kinds, which stored runs and schedules may have, to the current names."""
 BRANCH = "branch"
 """The kind of a fault that saves an emulated machine, and changes nothing in it."""
+OPTIONAL_MEMBERS = ("effects", "params", "varied", "refused", "runs_alone", "invites_crash")
+"""What a nemesis may have, and its wrappers pass on."""
 
 Name = Annotated[str, msgspec.Meta(min_length=1)]
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
+from splitbrain.core.effects import OF_OLDER_RUNS, Effect
 from splitbrain.core.fault import unproved
 from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.value import Value
@@ -45,6 +46,21 @@ class FaultLife:
     reason: str | None = None
     """Why it was missed, or what went wrong in healing."""
     unproved: str | None = None
+    recorded: Mapping[str, Sequence[str]] | None = field(default=None, hash=False)
+
+    @property
+    def effects(self) -> Mapping[Effect, Sequence[str]]:
+        """The nodes by what it did to them, even if its injection then failed."""
+        if self.recorded is not None:
+            return {effect: self.recorded[effect] for effect in Effect if effect in self.recorded}
+        if self.begun_ns is None and not self.nodes:
+            return {}
+        return dict.fromkeys(OF_OLDER_RUNS.get(self.kind, (Effect.UNKNOWN,)), self.nodes)
+
+    def hit(self, *effects: Effect) -> frozenset[str]:
+        """Return the nodes on which it had one of these effects."""
+        found = self.effects
+        return frozenset(node for effect in effects for node in found.get(effect, ()))
 
     @property
     def took_hold(self) -> bool:
@@ -68,6 +84,11 @@ def fault_lives(events: Iterable[tuple[int, FaultEvent]] | None) -> tuple[FaultL
     return tuple(lives.values())
 
 
+def nodes_hit(lives: Iterable[FaultLife], *effects: Effect) -> frozenset[str]:
+    """Return the nodes on which any of the faults had one of these effects."""
+    return frozenset(node for life in lives for node in life.hit(*effects))
+
+
 def by_beginning(lives: Iterable[FaultLife]) -> tuple[FaultLife, ...]:
     """Return the faults by the time their injection began, then those that never began."""
     return tuple(sorted(lives, key=lambda life: (life.begun_ns is None, life.begun_ns or 0)))
@@ -76,7 +97,8 @@ def by_beginning(lives: Iterable[FaultLife]) -> tuple[FaultLife, ...]:
 def _advanced(life: FaultLife, index: int, event: FaultEvent) -> FaultLife:
     state, at_ns = event.state, event.time_ns
     reason = event.error or life.reason
-    life = replace(life, state=state, steps=life.steps | {state}, reason=reason)
+    recorded = life.recorded if event.effects is None else event.effects
+    life = replace(life, state=state, steps=life.steps | {state}, reason=reason, recorded=recorded)
     if event.resolved is not None:
         nodes, shape = _nodes(event.resolved), _shape(event.resolved)
         life = replace(life, resolved=event.resolved, nodes=nodes, shape=shape)
@@ -87,7 +109,7 @@ def _advanced(life: FaultLife, index: int, event: FaultEvent) -> FaultLife:
     if state == FaultState.ACTIVE:
         why = unproved(event.proof)
         felt_ns = max(life.begun_ns or at_ns, at_ns - _away_ns(event.proof))
-        since = life.begun_index if life.kind == "upgrade" else None
+        since = life.begun_index if Effect.UPGRADES in life.effects else None
         active = (index if since is None else since, None)
         return replace(life, active_ns=felt_ns, active=active, unproved=why)
     if life.active is not None and life.active[1] is None:

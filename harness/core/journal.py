@@ -108,6 +108,8 @@ class FaultEvent(_Record, frozen=True, kw_only=True, tag="fault"):
     """Evidence that it is active."""
     error: str | None = None
     """Why it was missed, or what went wrong in healing."""
+    effects: dict[str, list[str]] | None = None
+    """By `Effect`, the nodes that it has hit so far; older runs have none."""
 
 
 class Phase(_Record, frozen=True, kw_only=True, tag="phase"):

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import cast
 
 from splitbrain.core.facets import HostStress, Testbed
-from splitbrain.core.fault import Nemesis
+from splitbrain.core.fault import OPTIONAL_MEMBERS, Nemesis
 from splitbrain.deprecated.forwarding import warn_once
 
 METHODS: Mapping[str, Mapping[str, str]] = {
@@ -66,7 +66,7 @@ def with_former_testbed(nemesis: Nemesis) -> Nemesis:
         return lambda testbed, *rest: method(FormerTestbed.of(testbed), *rest)
 
     found = SimpleNamespace()
-    for name in ("kind", "params", "varied", "draw", "resolve"):
+    for name in ("kind", "draw", "resolve", *OPTIONAL_MEMBERS):
         if hasattr(nemesis, name):
             setattr(found, name, getattr(nemesis, name))
     for name in ("unavailable", "prepare", "inject", "heal"):

@@ -15,12 +15,12 @@ from dataclasses import dataclass, field, replace
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import daemons_of
+from splitbrain.core.effects import TRANSIENT
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault import Prepares
 from splitbrain.core.operation import TXN, Vocabulary
 from splitbrain.core.system import System
 from splitbrain.core.value import canonical
-from splitbrain.hunt.styles import HARMLESS
 from splitbrain.runtime.hosts import CleanEnd, RunHosts, Specs
 from splitbrain.runtime.lifecycle import Experiment
 from splitbrain.workloads.derived import Names, NewKeys
@@ -106,7 +106,7 @@ class KeptHosts(RunHosts):
 def _is_harmless(run: CleanEnd) -> bool:
     # Log files that a system names itself cannot be emptied for the next run.
     has_own_logs = any(spec.logs for specs in run.specs.values() for spec in specs)
-    return not has_own_logs and set(run.schedule.kinds) <= HARMLESS
+    return not has_own_logs and run.effects <= TRANSIENT
 
 
 def _setup_of(experiment: Experiment) -> str:

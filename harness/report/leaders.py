@@ -6,8 +6,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, Log
-from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.fault_history import FaultLife, nodes_hit
 from splitbrain.core.node_time import NodeTime, dated_lines
 from splitbrain.core.value import Value
 
@@ -65,12 +66,10 @@ class NodeRecords:
         for _, sample in evidence.clocks or ():
             is_off = abs(sample.offset_ns) > sample.uncertainty_ns
             self._offsets.setdefault(sample.node, sample.offset_ns if is_off else 0)
-        hits = {(fault.kind, node) for fault in faults if fault.took_hold for node in fault.nodes}
-        self.skewed = frozenset(node for kind, node in hits if kind == "clock")
+        held = [fault for fault in faults if fault.took_hold]
+        self.skewed = nodes_hit(held, Effect.CHANGES_CLOCKS)
         """Nodes whose wall clocks were wrong at some time."""
-        self._rebooted = frozenset(
-            node for kind, node in hits if kind in ("reboot", "power", "file-power")
-        )
+        self._rebooted = nodes_hit(held, Effect.REBOOTS)
 
     def elections(self, node: str) -> Sequence[Election]:
         """Return when a node became leader; nothing if the times of its records are not certain."""

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from math import inf
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.operation import Operation, Outcome
@@ -30,8 +31,6 @@ from splitbrain.report.page.losses import Written, disappearance
 VALUE_LIMIT = 24
 TRANSACTION = "txn"
 CHANGES_WITHOUT_ARGUMENT = frozenset({"delete"})
-MOMENTARY = frozenset({"kill", "stop", "restart", "reboot", "power", "file-crash", "file-power"})
-"""Kinds of fault whose end is not worth a mention: the node was up again when it answered."""
 FAULTS_SHOWN = 2
 """The most faults of one node beside one operation."""
 FAULTS_BETWEEN = 4
@@ -136,7 +135,7 @@ class Reasons:
         if not between or not own:
             return ()
         during = self._faults_around(own[0], own, own[0].time_ns, is_first=False)
-        between.sort(key=lambda fault: fault.kind not in MOMENTARY)
+        between.sort(key=lambda fault: Effect.ENDS_PROCESS not in fault.effects)
         hits: dict[str, Step] = {}
         for fault in (*during, *between[:FAULTS_BETWEEN]):
             nodes = (write.node, seen.node, missed.node, *fault.nodes)
@@ -181,12 +180,13 @@ class Reasons:
         begun, active = self._moment(begun_ns), self._moment(fault.active_ns)
         is_slow = any(begun_ns < step.time_ns < fault.active_ns for step in own)
         time_ns, when, more = fault.active_ns, f"at {active}", list[str]()
-        if is_slow and fault.kind in MOMENTARY:
+        is_momentary = Effect.ENDS_PROCESS in fault.effects  # it was up again when it answered
+        if is_slow and is_momentary:
             when = f"between {begun} and {active}"
         elif is_slow:
             time_ns, when, more = begun_ns, "", [f"beginning at {begun}", f"complete at {active}"]
         is_over = fault.healed_ns is not None and _ended_before(fault, own[-1])
-        if is_over and fault.kind not in MOMENTARY:
+        if is_over and not is_momentary:
             more.append(f"healed by {self._moment(fault.healed_ns or 0)}")
         words = (effect_on(fault, node), when, f"({', '.join(more)})" if more else "")
         return Step(time_ns=time_ns, node=node, text=" ".join(filter(None, words)))

@@ -21,6 +21,7 @@ from splitbrain.core.cluster import (
     Cluster,
     daemons_of,
 )
+from splitbrain.core.effects import STOPPING, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
 from splitbrain.core.errors import ESCAPES, ContractError, UsageError
 from splitbrain.core.evidence import PLAN_WARNINGS
@@ -357,12 +358,12 @@ def _overtime(
     system: System,
     cluster: Cluster,
     checkers: Sequence[Checker],
-    nemeses: Collection[str],
+    nemeses: Mapping[str, Nemesis],
     *,
     spare: frozenset[str],
 ) -> Overtime | None:
     """Return what a load needs to go on after its time limit; None if it must not."""
-    from splitbrain.checkers.every_run.stats import STOPS_NODES, Stats  # noqa: PLC0415 - slow
+    from splitbrain.checkers.every_run.stats import Stats  # noqa: PLC0415 - slow
 
     if not (plan.overtime and nemeses) or plan.operations is not None or BRANCH in nemeses:
         return None
@@ -373,7 +374,8 @@ def _overtime(
         return FailoverEpisodes(kinds, plan.seed, replace(context, pace=pace))
 
     floor = max((item.floor_during for item in checkers if isinstance(item, Stats)), default=0)
-    can_answer = len(context.nodes) > 1 or not STOPS_NODES.issuperset(nemeses)
+    all_stop = all(STOPPING & declared_effects(nemesis) for nemesis in nemeses.values())
+    can_answer = len(context.nodes) > 1 or not all_stop
     return Overtime(
         episodes=episodes,
         replaces_schedule=is_drawn and plan.drawing == FOR_FAILOVER,

@@ -33,6 +33,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from splitbrain.core.crash import located_error
+from splitbrain.core.effects import Effect, declared_effects
 from splitbrain.core.errors import (
     HarnessError,
     NobodyToHitError,
@@ -62,6 +63,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.conditions import Watch
+from splitbrain.runtime.effect_recorder import EffectRecorder
 from splitbrain.runtime.fault_progress import FaultProgress
 from splitbrain.store.journal_file import Journal
 
@@ -102,6 +104,7 @@ class _ScheduledFault:
     """When its daemons were started again, not when they were ready. Other faults count from it."""
     watch: Watch | None = None
     injection: Injection | None = None
+    recorder: EffectRecorder | None = None
     is_starting: bool = False
     """It is healed except for daemons that are not ready yet."""
     is_missed: bool = False
@@ -227,6 +230,10 @@ class ActiveSchedule:
         """Return the schedule with all faults that were added to it."""
         return Schedule(tuple(entry.fault for entry in self._entries))
 
+    def effects(self) -> frozenset[Effect]:
+        """Return what the faults have done so far."""
+        return frozenset().union(*(one.recorder.effects() for one in self._entries if one.recorder))
+
     def elapsed_s(self) -> float:
         """Return the time since the start, in which the schedule counts."""
         return (self.now_ns() - self._started_ns) / 1e9
@@ -343,9 +350,10 @@ class ActiveSchedule:
 
     def _injected(self, entry: _ScheduledFault, resolved: ResolvedFault) -> Injection:
         """Inject a fault. While that goes on, heal the others, whose nodes it may wait for."""
+        assert entry.recorder is not None
         while True:
             with contextlib.suppress(StillInjectingError):
-                return self.nemeses[entry.fault.kind].inject(self.testbed, resolved)
+                return self.nemeses[entry.fault.kind].inject(entry.recorder.testbed, resolved)
             for other in self._entries:
                 if self._ended and other.state == FaultState.ACTIVE:
                     other.heal_at_s = 0.0
@@ -362,6 +370,8 @@ class ActiveSchedule:
         self._watch_effects(entry.fault.id)
         entry.patient_until_s = None
         entry.nodes = resolved.nodes
+        declared = declared_effects(self.nemeses[entry.fault.kind])
+        entry.recorder = EffectRecorder(self.testbed, declared, resolved.nodes)
         entry.state = FaultState.INJECTING
         entry.injection = Injection(resolved=resolved)
         self._write(entry, FaultState.INJECTING, resolved=resolved.to_value())
@@ -425,6 +435,7 @@ class ActiveSchedule:
     def _heal(self, entry: _ScheduledFault) -> str | None:
         """Heal a fault; return the reason if it is not healed, with the next try in `heal_at_s`."""
         assert entry.injection is not None
+        assert entry.recorder is not None
         nemesis = self.nemeses[entry.fault.kind]
         goes_on = entry.state == FaultState.HEALING and entry.heal_at_s is not None
         entry.state = FaultState.HEALING
@@ -437,7 +448,7 @@ class ActiveSchedule:
                 with contextlib.ExitStack() as stack:
                     if self.hurried():
                         stack.enter_context(contextlib.suppress(NotReadyYetError))
-                    nemesis.heal(self.testbed, entry.injection)
+                    nemesis.heal(entry.recorder.testbed, entry.injection)
             except NotHealedYetError as later:  # what blocks it waits for this very thread
                 entry.heal_at_s = self.elapsed_s() + RETRY_S
                 entry.is_starting = isinstance(later, NotReadyYetError)
@@ -476,6 +487,7 @@ class ActiveSchedule:
             resolved=resolved,
             proof=proof,
             error=error,
+            effects=entry.recorder.entered(state) if entry.recorder else None,
         )
         try:
             self._append(event)

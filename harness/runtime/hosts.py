@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeAlias, TypeVar
 
 from splitbrain.core.cluster import Cluster
-from splitbrain.core.fault import Schedule
+from splitbrain.core.effects import Effect
 from splitbrain.core.system import DaemonSpec
 from splitbrain.runtime.background import in_background
 
@@ -22,7 +22,7 @@ class CleanEnd:
     """A run that reached its end: the controller healed all faults, and the system settled."""
 
     specs: Specs
-    schedule: Schedule
+    effects: frozenset[Effect]
 
 
 class RunHosts(Protocol):

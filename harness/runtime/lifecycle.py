@@ -609,9 +609,9 @@ class Lifecycle:
                 self._monitor.message(f"teardown: {error}")
 
     def _clean_end(self) -> CleanEnd | None:
-        if self._cut_short() is not None or not self._is_sound or self._schedule is None:
+        if self._cut_short() is not None or not self._is_sound or self._scheduler is None:
             return None
-        return CleanEnd(self._specs, self._schedule)
+        return CleanEnd(self._specs, self._scheduler.effects())
 
     def _outcome(
         self, extra: Evidence, failure: HarnessError | None, *, interrupted: bool

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState
@@ -107,13 +108,8 @@ def clocks_of(history: History) -> Mapping[tuple[str, int], Clock]:
     return clocks
 
 
-SILENCING = ("kill", "stop", "pause", "power")
-"""Faults that keep a member silent from when they take effect until their healing.
-
-Others may let it send in between, as restarts do.
-"""
-HARMLESS = ("packets", "clock")
-"""Faults that a detector must tolerate.
+TOLERATED = frozenset({Effect.DELAYS_MESSAGES, Effect.CHANGES_CLOCKS})
+"""Effects that a detector must tolerate.
 
 They delay or drop heartbeats, or change wall clocks, which it does not use.
 """
@@ -159,13 +155,13 @@ class Outages:
     def _take(self, life: FaultLife, healing_ns: int, end_ns: int) -> None:
         if life.begun_ns is None:
             return
-        if life.kind in SILENCING and life.active_ns is not None and life.unproved is None:
-            for node in life.nodes:
+        if life.active_ns is not None and life.unproved is None:
+            for node in sorted(life.hit(Effect.HOLDS_DOWN)):
                 self.silent.setdefault(node, []).append((life.active_ns, healing_ns))
-        if life.kind in HARMLESS:
-            return
         healed_ns = end_ns if life.healed_ns is None else life.healed_ns
-        for subject in _cuts(life.resolved) or life.nodes:
+        cuts = _cuts(life.resolved)
+        others = life.effects.keys() - TOLERATED - ({Effect.CUTS_MESSAGES} if cuts else set())
+        for subject in (*cuts, *sorted(life.hit(*others))):
             span = (life.begun_ns, healed_ns + AFTERMATH_NS)
             self.troubled.setdefault(subject, []).append(span)
 
