@@ -8,7 +8,7 @@
 # As root: apt-get. Otherwise sudo, if it asks no password or there is a terminal to ask on. Without
 # either, the packages are downloaded and unpacked into the user's cache, from where embedded hosts
 # without root take them. No service is enabled or started: whatever this machine ran or did not run
-# before, it does so afterwards.
+# before, it does so afterwards. No package is removed: a conflict is an error.
 set -eu
 
 files=""
@@ -128,9 +128,15 @@ what=$missing
 apt() { # ARGUMENT...; another apt-get may be at work
     # shellcheck disable=SC2086 # a list of words
     LC_ALL=C $as_root env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 \
-        "$@" install --no-install-recommends $what >"$log" 2>&1
+        "$@" install --no-remove --no-install-recommends $what >"$log" 2>&1
 }
 refused() {
+    removed=$(sed -n '/will be REMOVED:$/,/^[^ ]/s/^  //p' "$log" | xargs)
+    if [ -n "$removed" ]; then
+        echo "packages: installing $missing would remove $removed, so nothing was installed;" \
+            "use other hosts, such as --cluster vagrant, or another build: --release or --home" >&2
+        exit 1
+    fi
     echo "packages: apt-get cannot install $missing:" >&2
     grep -v '^W:' "$log" | tail -n 5 >&2
     exit 1

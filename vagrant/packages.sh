@@ -2,7 +2,7 @@
 # Installs the Debian packages for virtual machines and their box: packages.sh [libvirt|virtualbox]
 #
 # No service is started by it: where systemd does not run, splitbrain starts libvirt's daemons
-# itself, in private namespaces; otherwise Debian enables them.
+# itself, in private namespaces; otherwise Debian enables them. No package is removed.
 set -eu
 has() { command -v "$1" >/dev/null 2>&1 || [ -x "/usr/sbin/$1" ] || [ -x "/sbin/$1" ]; }
 
@@ -19,7 +19,9 @@ if [ "${1:-libvirt}" = libvirt ]; then
     want qemu-system-x86_64 qemu-system-x86
     want dnsmasq dnsmasq-base
     want dbus-daemon dbus
-    [ -n "$(find /usr/share/rubygems-integration -name 'vagrant-libvirt-*.gemspec' 2>/dev/null)" ] ||
+    # The Vagrant of its makers does not load Debian's plugin.
+    [ -d /opt/vagrant ] ||
+        [ -n "$(find /usr/share/rubygems-integration -name 'vagrant-libvirt-*.gemspec' 2>/dev/null)" ] ||
         missing="$missing vagrant-libvirt"
 fi
 
@@ -58,14 +60,15 @@ restore() {
 trap restore EXIT
 install() {
     # shellcheck disable=SC2086 # a list of words
-    $as_root env DEBIAN_FRONTEND=noninteractive \
-        apt-get -o DPkg::Lock::Timeout=300 install -y --no-install-recommends $missing >"$log" 2>&1
+    $as_root env LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 \
+        install -y --no-remove --no-install-recommends $missing >"$log" 2>&1
 }
 if ! install; then
     $as_root apt-get update >>"$log" 2>&1 || true
     if ! install; then
         echo "machine packages: apt-get failed:" >&2
         tail -n 5 "$log" >&2
+        sed -n '/will be REMOVED:$/,/^[^ ]/s/^  /in the way: /p' "$log" >&2
         exit 1
     fi
 fi

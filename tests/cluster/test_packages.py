@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 
@@ -80,6 +81,31 @@ def test_script_reports_installed_packages_and_rejects_options():
     assert lines == ["packages: all there"]
     with pytest.raises(SetupError, match="no name of a package"):
         run_script(SCRIPT, ("--purge",), lines.append)
+
+
+@pytest.mark.skipif(shutil.which("apt-get") is None, reason="this is no Debian")
+@pytest.mark.parametrize("wanted", ["our-db", "their-db-"])  # to apt the second means: remove it
+def test_no_package_is_removed(tmp_path, monkeypatch, wanted):
+    """The real apt-get decides, but it only simulates, and knows only two invented packages."""
+    for folder in ("bin", "lists", "etc/apt/apt.conf.d"):
+        (tmp_path / folder).mkdir(parents=True)
+    entry = "Package: {}\nVersion: 1\nArchitecture: all\n{}\n".format
+    apt = f"APT_CONFIG={tmp_path}/config {shutil.which('apt-get')} -s --with-source Packages"
+    files = {
+        "status": entry("their-db", "Status: install ok installed"),
+        "Packages": entry("our-db", "Conflicts: their-db\nFilename: our.deb\nSize: 1"),
+        "config": f'Dir "{tmp_path}"; Dir::Cache ""; Dir::State::status "{tmp_path}/status";',
+        "bin/apt-get": f'#!/bin/sh\ncase "$*" in *update) ;; *) {apt} "$@" ;; esac',
+        "bin/id": "#!/bin/sh\necho 1000",
+        "bin/sudo": '#!/bin/sh\n[ "$1" != env ] || exec "$@"',
+    }
+    for name, text in files.items():
+        (tmp_path / name).write_text(f"{text}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
+    with pytest.raises(SetupError, match=f"installing {wanted} would remove their-db, so nothing"):
+        run_script(SCRIPT, (wanted,), print)
 
 
 def test_system_packages_must_be_package_names():
