@@ -10,7 +10,7 @@ from pathlib import Path
 from splitbrain.cluster.programs import has_program
 from splitbrain.cluster.vagrant.as_root import can_become_root, run_as_root
 from splitbrain.cluster.vagrant.box import build_variables, cached_box, copy_files, drop_old_boxes
-from splitbrain.cluster.vagrant.preflight import cannot_build, software_lacks
+from splitbrain.cluster.vagrant.preflight import cannot_build, software_lacks, vagrant_is_unpackaged
 from splitbrain.cluster.vagrant.settings import choose, read_settings
 
 
@@ -26,7 +26,7 @@ def set_up(report: Callable[[str], None]) -> None:
         steps.append("install Vagrant, libvirt and QEMU, and let you use libvirt")
     if builds:
         steps.append("build the box with debootstrap")
-    if not steps or not has_program("apt-get") or not can_become_root():
+    if not steps or not has_program("apt-get") or vagrant_is_unpackaged() or not can_become_root():
         return
     variables = build_variables(settings.cache, choice.suite)
     with tempfile.TemporaryDirectory(prefix="splitbrain-setup-") as folder:

@@ -30,7 +30,7 @@ ROOM_FOR_THE_BOX_MB = 2048
 FIX = "splitbrain doctor --fix --cluster vagrant"
 _OR_FIX = f"   # or all at once: {FIX}"
 LIBVIRT_LINE = (
-    "apt-get install --no-install-recommends vagrant vagrant-libvirt libvirt-daemon-system "
+    "apt-get install --no-install-recommends libvirt-daemon-system "
     f"libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base{_OR_FIX}"
 )
 _FROM_MAKERS = "install the current Vagrant from its makers"
@@ -51,7 +51,9 @@ def find_missing(settings: Settings, choice: Choice) -> list[Missing]:
     if choice.provider is None:
         what = "a provider of machines: there is neither libvirt (virsh) nor VirtualBox"
         advice = FIX if has_program("apt-get") else "install Vagrant, and libvirt or VirtualBox"
-        return [(what, advice)]
+        if vagrant_is_unpackaged():
+            advice = f"{_FROM_MAKERS}, since apt has none; then: {FIX}"
+        return [(what, advice), *_of_windows()]
     missing = [*software_lacks(choice), *_box_lacks(settings, choice)]
     if choice.provider == "libvirt" and settings.driver == "kvm" and not KVM.exists():
         missing.append((f"{KVM}, since SPLITBRAIN_DRIVER is kvm", "unset SPLITBRAIN_DRIVER"))
@@ -68,7 +70,22 @@ def software_lacks(choice: Choice) -> list[Missing]:
     if has_program("vagrant"):
         return missing
     line = f"apt-get install --no-install-recommends vagrant{_OR_FIX}"
-    return [("the program vagrant", line if is_libvirt else _FROM_MAKERS), *missing]
+    is_packaged = is_libvirt and not vagrant_is_unpackaged()
+    return [("the program vagrant", line if is_packaged else _FROM_MAKERS), *missing]
+
+
+def vagrant_is_unpackaged() -> bool:
+    """Return whether Vagrant is missing, and apt has lists without it, as on Ubuntu 24.04."""
+    if has_program("vagrant"):
+        return False
+    done = try_tool(("apt-cache", "madison", "vagrant", "debootstrap"), limit_s=_LIMIT_S)
+    return done is not None and "debootstrap |" in done.stdout and "vagrant |" not in done.stdout
+
+
+def _of_windows() -> list[Missing]:
+    what = f"a provider inside WSL: splitbrain cannot use the {VIRTUALBOX}.exe of Windows"
+    advice = "use libvirt, or --cluster embedded"
+    return [(what, advice)] if has_program(f"{VIRTUALBOX}.exe") else []
 
 
 def cannot_build() -> list[Missing]:
@@ -106,6 +123,8 @@ def _libvirt_lacks(choice: Choice) -> list[Missing]:
     missing: list[Missing] = []
     if has_program("vagrant") and not _has_plugin():
         line = f"apt-get install --no-install-recommends vagrant-libvirt{_OR_FIX}"
+        if (_ROOT / "opt/vagrant").is_dir():  # that of its makers
+            line = "vagrant plugin install vagrant-libvirt   # it needs gcc, make and libvirt-dev"
         missing.append(("Vagrant's plugin vagrant-libvirt", line))
     programs = [QEMU, "qemu-img", "virsh", "dnsmasq"]
     if choice.private:
@@ -135,7 +154,8 @@ def _silent_libvirt() -> list[Missing]:
 def _virtualbox_lacks() -> list[Missing]:
     done = try_tool((VIRTUALBOX, "--version"), limit_s=_LIMIT_S)
     if done is None:
-        return [(f"the program {VIRTUALBOX}", "install VirtualBox from its makers")]
+        absent = f"the program {VIRTUALBOX}", "install VirtualBox from its makers"
+        return _of_windows() or [absent]
     if "WARNING" in done.stdout:
         return [("VirtualBox's kernel module", "sudo /sbin/vboxconfig")]
     # Vagrant has a driver for each version of VirtualBox that it knows, and refuses all others.

@@ -132,6 +132,7 @@ def lacks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, made: Choice, *absent: str
 ) -> list[tuple[str, str]]:
     monkeypatch.setattr(preflight, "has_program", lambda name: name not in absent)
+    monkeypatch.setattr(preflight, "vagrant_is_unpackaged", lambda: False)
     monkeypatch.setattr(preflight, "_has_plugin", lambda: "plugin" not in absent)
     monkeypatch.setattr(preflight.os, "geteuid", lambda: 0)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))

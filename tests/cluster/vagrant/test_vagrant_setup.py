@@ -12,7 +12,7 @@ import pytest
 
 from splitbrain.cli import doctor
 from splitbrain.cluster.embedded import preflight as embedded
-from splitbrain.cluster.vagrant import fleet, preflight, settings
+from splitbrain.cluster.vagrant import fleet, installation, preflight, settings
 from splitbrain.cluster.vagrant.access import ROSTER, Entrance, Roster, write_roster
 from splitbrain.cluster.vagrant.box import built_box, cached_box
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
@@ -120,6 +120,25 @@ def test_vagrant_must_know_virtualbox(program, tmp_path, monkeypatch, version, l
     monkeypatch.setenv("SPLITBRAIN_PROVIDER", "virtualbox")
     program("VBoxManage", f"echo '{version}'")
     assert missing() == lacks
+
+
+@pytest.mark.parametrize(
+    ("listed", "is_fixed"), [("vagrant debootstrap", True), ("", True), ("debootstrap", False)]
+)
+def test_apt_is_advised_unless_its_lists_lack_vagrant(program, monkeypatch, listed, is_fixed):
+    program("apt-cache", f'for name in {listed}; do echo " $name | 1 | main"; done')
+    monkeypatch.setattr(preflight, "has_program", lambda name: name != "vagrant")
+    scripts = []
+    monkeypatch.setattr(installation, "run_as_root", lambda it, *_, **__: scripts.append(it))
+    installation.set_up(print)
+    advice = dict(preflight.software_lacks(choose(read_settings(3))))["the program vagrant"]
+    assert (bool(scripts), "apt-get" in advice) == (is_fixed, is_fixed)
+
+
+def test_virtualbox_of_windows_is_named_as_unusable(program, monkeypatch):
+    program("VBoxManage.exe", "")
+    monkeypatch.setattr(settings, "has_program", lambda _: False)
+    assert "cannot use the VBoxManage.exe of Windows" in missing()[-1]
 
 
 def test_virtualbox_starts_a_machine_once_it_is_unlocked(program, tmp_path):
