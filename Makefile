@@ -25,6 +25,7 @@
 ## make gate-ci             a short gate: 2 seeds a pair, 5 a bug, embedded runs for three minutes
 ## make findings            reproduces known findings on real databases: docs/findings.md
 ## make recall              hunts releases with publicly known bugs: docs/recall.md; six hours: ONLY=etcd
+## make blind               hunts 18 mistakes of a store that the hunt does not know; an hour: ONLY=seen
 ## make verdicts            each database with no option has a verdict; 90 minutes: ONLY='nats etcd'
 SHELL := /bin/sh
 # Compiling the sources and packages anew with each start would take most of the tests' time.
@@ -54,8 +55,9 @@ ONLY ?=
 RELEASE ?=
 FINDINGS ?=
 RECALL ?=
+BLIND ?=
 
-.PHONY: install help docs findings recall recall-ci verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint format test test-all test-rest test-judging test-commands test-running test-embedded test-wheel test-slow test-seeds test-long test-defaults constraints clean
+.PHONY: install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint format test test-all test-rest test-judging test-commands test-running test-embedded test-wheel test-slow test-seeds test-long test-defaults constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
 
@@ -125,6 +127,9 @@ recall: install
 recall-ci: install
 	@rm -rf build/recall-ci
 	@$(MAKE) recall ONLY=21 RECALL='--for 60 --expect 1 --store build/recall-ci'
+
+blind: install
+	$(BIN)/python benchmarks/blind/measure.py $(ONLY) $(BLIND)
 
 verdicts: install
 	$(AS_ROOT) $(BIN)/python benchmarks/default_runs.py $(ONLY)
