@@ -203,7 +203,8 @@ class _Work:
     def _left(self, current: Sequence[str], nodes: Sequence[str]) -> list[str]:
         """Return the nodes that still need a change, as far as that is known."""
         if self.wish == "transfer":
-            leading = self.testbed.primaries() if self.testbed.primaries is not None else ()
+            primaries = None if self.testbed.hub else self.testbed.primaries  # a guess is no proof
+            leading = primaries() if primaries else ()
             return [] if leading[:1] == nodes[:1] else list(nodes[:1])
         if not current:
             return list(nodes)

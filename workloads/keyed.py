@@ -146,7 +146,8 @@ class KeyedWorkload(ABC, Generic[P]):
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         """Return a read of every key, the last used first."""
         reads = (Invocation("read", key) for key in reversed(keys))
-        return final_reads(load, reads, everywhere=self.read_everywhere)
+        is_all = self.read_everywhere and load.reads_all_everywhere
+        return final_reads(load, reads, everywhere=len(keys) if is_all else self.read_everywhere)
 
     def checkers(self, load: Load) -> Sequence[Checker]:
         """Return the workload's own checkers, and the statistics that enforce the floor."""

@@ -68,6 +68,7 @@ class AgentCluster(Cluster, Generic[H]):
         self.dns = AgentDns(self.host, addresses)
         self.data_files: AgentDataFiles | None = AgentDataFiles(self.host, addresses)
         self.resets: AgentResets | None = AgentResets(self.host, addresses)
+        self._observing: dict[str, Mapping[str, Value]] = {}
         environment = ChainMap(self._variables, {} if real_clock else {**ENVIRONMENT})
         self.daemons: AgentDaemons = AgentDaemons(self.host, addresses, environment)
 
@@ -117,8 +118,15 @@ class AgentCluster(Cluster, Generic[H]):
         found = on_nodes(self._reached(), events)
         return {node: undone for node, undone in found.items() if undone}
 
+    def observe(self, node: str, request: Mapping[str, Value]) -> Value:
+        """Return the report of a node's observer; see `agent/observer.py`."""
+        self._observing[node] = request
+        return ask(self.host(node), "observe", request)
+
     def _inject_again(self, node: str) -> None:
-        """Restore the faults of a node that has booted."""
+        """Restore the observer and the faults of a node that has booted."""
+        if node in self._observing:
+            self.observe(node, self._observing[node])
         for facet in (self.network, self.clocks, self.stress, self.disks, self.dns):
             if facet is not None:
                 facet.apply_again(node)

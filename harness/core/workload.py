@@ -41,6 +41,8 @@ class Load:
     """The workload's parameters, by name."""
     functions: frozenset[str] | None = None
     """Those of the vocabulary that the system supports, None for all; see `DoesWithout`."""
+    reads_all_everywhere: bool = False
+    """Whether final reads that go to every node do so for all keys, not only for the last ones."""
 
 
 class Workload(Protocol):

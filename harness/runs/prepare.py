@@ -61,6 +61,7 @@ from splitbrain.runtime.fault_progress import Overtime
 from splitbrain.runtime.lifecycle import Experiment
 from splitbrain.runtime.testbed import left_out, make_testbed, require_allowed
 from splitbrain.workloads.derived import Names, NewKeys, Replayed
+from splitbrain.workloads.readers import WithReaders, own_timeouts, reader_count
 
 logger = logging.getLogger(__name__)
 
@@ -99,6 +100,10 @@ def prepare(plan: Plan, enough_faults: int | None = None) -> Prepared:
     if plan.operations is not None:
         workload = Replayed(workload, plan.operations)
     cluster = cluster_for_systems(plan.cluster, plan.node_count, plan.cluster_options, system)
+    asked_nodes = len(cluster.topology.client_nodes)
+    readers = reader_count(plan, workload.vocabulary, asked_nodes)
+    if readers and plan.operations is None:
+        workload = WithReaders(workload, readers)
     nemeses, optional = _nemeses(plan, system, cluster)
     if cluster.is_attached:  # data of earlier runs is still there
         workload = NewKeys(workload, Names(time.time_ns() // 1_000_000))
@@ -153,6 +158,7 @@ def prepare(plan: Plan, enough_faults: int | None = None) -> Prepared:
         facts={**facts, PLAN_WARNINGS: [*warnings]} if warnings else facts,
         checkers=tuple(str(checker.name) for checker in checkers),
         roles=cluster.topology.roles,
+        own_timeouts=own_timeouts(plan, readers, asked_nodes),
         overtime=_overtime(plan, system, cluster, checkers, nemeses, spare=spare),
     )
     recipes = tuple(_recipe(checker) for checker in checkers)
@@ -258,7 +264,8 @@ def _require_spreadable(
 
 
 def _require_limits(plan: Plan) -> None:
-    for name, (least, most) in LIMITS.items():
+    own = dict.fromkeys(("patient_timeout_s", "reader_timeout_s"), LIMITS["operation_timeout_s"])
+    for name, (least, most) in {**LIMITS, **own}.items():
         value = getattr(plan, name)
         if value is not None and not least <= value <= most:
             raise UsageError(f"{name} must be from {least:g} to {most:g}, not {value:g}")
@@ -387,7 +394,7 @@ def _overtime(
 
 def _draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
     interval = {} if plan.interval_s is None else {"interval_s": plan.interval_s}
-    powers = {"primaries"} if abilities_of(system).primaries else set()
+    powers = {"primaries"} if abilities_of(system).primaries or plan.observes else set()
     if clients_reason(make_testbed(system, cluster)) is None:
         powers.add("clients")
     return DrawContext(

@@ -21,7 +21,7 @@ CLOSE_LIMIT_S = 5.0
 
 Task = tuple[int, str, Value, Value, int, float]
 """An operation: the index of its Invoke, function, key and argument, when it is given up, and a
-short timeout in place of the usual one, or 0."""
+timeout in place of the usual one, or 0."""
 
 _now = time.monotonic_ns
 

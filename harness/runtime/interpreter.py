@@ -92,6 +92,8 @@ class RealTimeInterpreter(EventInterpreter):
         self._given_up: dict[int, Worker] = {}
         self._failure: BaseException | None = None
         self.cancellations = Cancellations()
+        self.own_timeouts: Mapping[int, float] = {}
+        """By worker, the timeouts that replace the usual one until the next phase ends."""
         self.abandoned = 0
         """Number of threads that were abandoned in clients that did not return."""
 
@@ -131,6 +133,20 @@ class RealTimeInterpreter(EventInterpreter):
                 self._failure = error  # a KeyboardInterrupt ends only this phase
             self._end_early()
             raise
+
+    def _end_phase(self, *, cut: bool) -> None:
+        self.own_timeouts = {}
+        super()._end_phase(cut=cut)
+
+    def _timeout_s(self, index: int, worker: Worker) -> float:
+        """Return the timeout of an operation, or 0 for the usual one."""
+        own_s = self.own_timeouts.get(worker.number, 0.0)
+        return self.cancellations.timeout_s(index, worker) or own_s
+
+    def _is_overdue(self, worker: Worker, now: int) -> bool:
+        own_s = self.own_timeouts.get(worker.number)
+        is_patient = own_s is not None and now <= worker.invoked_ns + (own_s + GRACE_S) * 1e9
+        return now > worker.deadline_ns and not is_patient
 
     def _require_intact(self) -> None:
         if self._failure is not None:
@@ -202,7 +218,7 @@ class RealTimeInterpreter(EventInterpreter):
             overdue = {
                 index: worker
                 for index, worker in self._in_flight.items()
-                if hurry or now > worker.deadline_ns
+                if hurry or self._is_overdue(worker, now)
             }
             self._given_up |= overdue
             self.abandoned += len(overdue)
@@ -246,7 +262,7 @@ class Interpreter(RealTimeInterpreter):
         assert held is not None
         assert index is not None
         self._in_flight[index] = worker
-        short_s = self.cancellations.timeout_s(index, worker)
+        short_s = self._timeout_s(index, worker)
         task = (index, held.f, held.key, held.argument, worker.deadline_ns, short_s)
         self._clients.perform(worker.process, worker.node, task)
 

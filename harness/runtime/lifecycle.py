@@ -12,6 +12,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
 
+from msgspec import json
+
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.client import ClientFactory
 from splitbrain.core.cluster import Cluster
@@ -31,6 +33,7 @@ from splitbrain.core.journal import (
     INTERRUPTED,
     Phase,
 )
+from splitbrain.core.observed import OBSERVED
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.polling import pause_after
 from splitbrain.core.roles import Roles
@@ -55,6 +58,7 @@ from splitbrain.runtime.fault_scheduler import ActiveSchedule
 from splitbrain.runtime.fetcher import Fetcher
 from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts
 from splitbrain.runtime.interpreter import GRACE_S, RealTimeInterpreter
+from splitbrain.runtime.observer import Observer
 from splitbrain.runtime.progress import ProgressReporter
 from splitbrain.runtime.replica_reader import ReplicaReader
 from splitbrain.runtime.run_journal import RunJournal
@@ -102,6 +106,8 @@ class Experiment:
     """Names of the checkers that will judge the run."""
     roles: Roles = field(default_factory=dict)
     """Each with its nodes."""
+    own_timeouts: Mapping[int, float] = field(default_factory=dict)
+    """By worker, the timeouts that replace the plan's during the load."""
     overtime: Overtime | None = None
     """None if the load ends at its time limit in any case."""
     patience_s: float | None = None
@@ -160,6 +166,7 @@ class Lifecycle:
         )
         self._healed_s = 0.0
         self._is_loading = False
+        self._observer = Observer(experiment.plan, experiment.cluster)
         self._fetcher = Fetcher(experiment.cluster, experiment.system, run.path)
         self._specs: Mapping[str, Sequence[DaemonSpec]] = {}
         self._failure: HarnessError | None = None
@@ -300,6 +307,7 @@ class Lifecycle:
 
         Raises: UsageError for one that was requested by name and cannot work.
         """
+        self._observer.prepare()
         testbed, nemeses = self._testbed(), self._experiment.nemeses
         reasons = left_out(nemeses, self._experiment.optional, testbed, self._cluster)
         for kind, reason in reasons.items():
@@ -433,6 +441,10 @@ class Lifecycle:
         """Perform the load with its faults; return for how long it went on after its time limit."""
         assert self._interpreter is not None
         progress = self._fault_progress(load)
+        self._observer.begin(self._specs)
+        if isinstance(self._interpreter, RealTimeInterpreter):
+            own, pace = self._experiment.own_timeouts, self._cluster.topology.pace
+            self._interpreter.own_timeouts = {worker: own[worker] * pace for worker in own}
         self._phase("main", limit_s=load.time_limit_s)
         self._scheduler = scheduler = self._timing.scheduler(
             testbed=self._testbed(),
@@ -553,7 +565,8 @@ class Lifecycle:
     def _testbed(self) -> Testbed:
         workers = self._interpreter
         cancels = workers.cancellations if isinstance(workers, RealTimeInterpreter) else None
-        return make_testbed(self._system, self._cluster, self._timing.later, self._specs, cancels)
+        found = make_testbed(self._system, self._cluster, self._timing.later, self._specs, cancels)
+        return self._observer.aiming(found)
 
     def _watch_for(self, start: When) -> Watch:
         journal = self._run.follow_journal()
@@ -563,6 +576,9 @@ class Lifecycle:
         """Heal the remaining faults, and collect evidence from the nodes."""
         with self._surviving():
             self._heal()
+            if not self._control.abandoned and (observed := self._observer.end()):
+                self._measured[OBSERVED] = json.decode(json.encode(observed))
+                self._run.write_json("facts.json", self._facts())
         ended_early = self._control.stopped and self._interpreter is None
         if self._control.abandoned or ended_early or not self._specs:
             return Evidence()
@@ -643,6 +659,7 @@ class Lifecycle:
     def _while_idle(self) -> None:
         """Called again and again during the load, in a thread of its own on real hosts."""
         self._records.sample_clocks(self._cluster, lambda: self._is_loading)
+        self._observer.poll()
         self._fetcher.fetch_early(self._specs)
 
     def _phase(

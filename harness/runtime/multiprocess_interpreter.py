@@ -92,7 +92,7 @@ class MultiprocessInterpreter(RealTimeInterpreter):
         index = worker.invoke_index
         assert index is not None
         self._in_flight[index] = worker
-        short_s = self.cancellations.timeout_s(index, worker)
+        short_s = self._timeout_s(index, worker)
         self._process_of[worker.number].give(index, worker.process, short_s, frame)
 
     def _receive(self, timeout_s: float) -> None:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import fnmatch
 import itertools
+import os
+from collections.abc import Iterator
 from typing import Any
 
 from . import keeper, listener, paths, processes
@@ -21,9 +24,31 @@ def started() -> list[str]:
 
 
 def data_folders(name: str | None) -> list[str]:
-    """Return the data folders of a daemon, or of all."""
-    folders = [record(one).get("data_dirs", []) for one in (known() if name is None else [name])]
+    """Return the data folders of a daemon, or of all; inferred ones may end in a pattern."""
+    names = known() if name is None else [name]
+    folders = [record(one).get("data_dirs") or inferred(one) for one in names]
     return list(dict.fromkeys(itertools.chain(*folders)))
+
+
+def inferred(name: str) -> list[str]:
+    """Return where a daemon was seen to keep its data, in this run or in earlier ones."""
+    tables = [paths.read_json(file) or {} for file in (paths.FOUND_DATA, paths.GIVEN_DATA)]
+    return [place for table in tables for place in table.get(name, ())]
+
+
+def split_place(place: str) -> tuple[str, str]:
+    """Return the folder of one of `data_folders`, and the pattern of the data in it."""
+    return os.path.split(place) if "*" in place else (place, "*")
+
+
+def walk(place: str) -> Iterator[tuple[str, list[str], list[str]]]:
+    """Like `os.walk` for one of `data_folders`, a folder after its content."""
+    top, only = split_place(place)
+    if top == place:
+        yield from os.walk(top, topdown=False)
+    else:
+        for _, _, files in itertools.islice(os.walk(top), 1):
+            yield top, [], fnmatch.filter(files, only)
 
 
 def down() -> list[str]:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from . import keeper, listener, paths, processes
-from .daemon_records import down, identity, is_alive, mark_of, pids, record, stopped
+from .daemon_records import down, identity, inferred, is_alive, mark_of, pids, record, stopped
 from .fatal_lines import READ_BYTES, fatal_lines
 from .faults import clock, disk
 from .tool import RefusedError, start_detached, wait_until
@@ -100,7 +100,11 @@ def running(request: dict[str, Any]) -> dict[str, Any]:
 
 def _launch(spec: dict[str, Any]) -> int:
     name = spec["name"]
-    for folder in spec["data_dirs"]:
+    if not paths.FIRST_START.exists():
+        paths.FIRST_START.touch()
+    # Unless it has to be covered, the daemon creates an inferred folder, as it always did.
+    to_cover = [place for place in inferred(name) if "*" not in place and disk.ARMED.exists()]
+    for folder in spec["data_dirs"] or to_cover:
         disk.make_folder(Path(folder))
     base = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8"}
     environment = {**base, **spec["env"], processes.MARK: f"{mark_of(name)}"}

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn
 
-from . import daemons, fault_pod, faults, paths, pods, tunnel, uninstall, watchdog
+from . import daemons, fault_pod, faults, observer, paths, pods, tunnel, uninstall, watchdog
 from .faults import clock
 from .tool import RefusedError
 
@@ -55,6 +55,7 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "restart": daemons.restart,
     "end": daemons.end,
     "running": daemons.running,
+    "observe": observer.observe,
     "record_installed": uninstall.record,
     "withdraw": uninstall.withdraw,
     "renew": fault_pod.renew,

@@ -39,7 +39,8 @@ def _uninstall() -> dict[str, Any]:
     names = [name for name in daemon_records.started() if daemon_records.pids(name)]
     daemons.end({"names": daemon_records.started()})  # a dead one may be about to restart
     disk.uncover()
-    background.stop(paths.WATCHDOG)
+    for process in (paths.FINDER, paths.OBSERVER, paths.WATCHDOG):
+        background.stop(process)
     left = restore()
     for folder in (paths.LASTING, paths.LOGS, host_lock.PROGRAM):
         _remove(folder)

@@ -18,7 +18,7 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
-from .. import daemon_records, paths, processes, vdso
+from .. import background, daemon_records, paths, processes, vdso
 from ..layers import Layers
 
 SIZE = 4096
@@ -52,6 +52,7 @@ def skew(request: dict[str, Any]) -> dict[str, Any]:
     if len({*_LAYERS.all(), request["layer"]}) > LAYER_LIMIT:
         raise ValueError(f"at most {LAYER_LIMIT} layers skew a clock at once")
     create()
+    background.stop(paths.FINDER)  # a process can have only one tracer
     _LAYERS.add(request["layer"], row)
     return {"base_ns": base_ns, "daemons": reach()}
 

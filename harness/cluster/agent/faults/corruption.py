@@ -53,9 +53,9 @@ def heal(_layer: str | None) -> list[str]:
 def _files(daemon: str | None, pattern: str) -> list[Path]:
     """Return the matching, non-empty regular files under the data folders, in order."""
     found = set()
-    for folder in daemon_records.data_folders(daemon):
-        # Unlike Path.rglob, os.walk continues when a folder has disappeared.
-        for path in (Path(parent, name) for parent, _, names in os.walk(folder) for name in names):
+    for place in daemon_records.data_folders(daemon):
+        folder, below_it = daemon_records.split_place(place)[0], daemon_records.walk(place)
+        for path in (Path(parent, name) for parent, _, names in below_it for name in names):
             below = str(path.relative_to(folder))
             matches = fnmatch.fnmatch(below, pattern) or fnmatch.fnmatch(path.name, pattern)
             with contextlib.suppress(FileNotFoundError):

@@ -25,7 +25,8 @@ _libc = ctypes.CDLL(None)
 def wipe(request: dict[str, Any]) -> dict[str, Any]:
     """Delete what the data folders hold, except for files that match a pattern of "kept"."""
     sizes = []
-    for folder, path in _entries():
+    records = map(daemon_records.record, daemon_records.known())  # inferred ones may be incomplete
+    for folder, path in _entries([one for record in records for one in record["data_dirs"]]):
         below = str(path.relative_to(folder))
         if any(fnmatch.fnmatch(below, pattern) for pattern in request["kept"]):
             continue
@@ -45,7 +46,7 @@ def write_back(request: dict[str, Any]) -> dict[str, Any]:
     So the file system itself decides what a power cut leaves, and no state is made up.
     """
     rng, found = random.Random(request["seed"]), {}
-    for _, path in _entries():
+    for _, path in _entries(daemon_records.data_folders(None)):
         with contextlib.suppress(FileNotFoundError):
             if path.is_file() and path.stat().st_mtime > time.time() - _DIRTY_S:
                 found[str(path)] = _write_some(path, rng)
@@ -81,8 +82,8 @@ def _dirty_pages(descriptor: int) -> int | None:
     return None if has_failed or not counts[0] else int(counts[1])
 
 
-def _entries() -> Iterator[tuple[str, Path]]:
+def _entries(places: list[str]) -> Iterator[tuple[str, Path]]:
     """Yield each data folder with everything below it, a folder after its content."""
-    for folder in daemon_records.data_folders(None):
-        for parent, folders, files in os.walk(folder, topdown=False):
+    for folder in places:
+        for parent, folders, files in daemon_records.walk(folder):
             yield from ((folder, Path(parent, name)) for name in sorted(files + folders))

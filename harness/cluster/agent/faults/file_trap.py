@@ -46,6 +46,7 @@ def trap(request: dict[str, Any]) -> dict[str, Any]:
     result = record.with_suffix(".result")
     if not record.exists():
         paths.intend(INTENT)
+        background.stop(paths.FINDER)  # a process can have only one tracer
         paths.write_whole(result, json.dumps({"waits": "no such call on a data file has come"}))
         background.start(record, lambda: _watch(request, result))
     return dict(paths.read_json(result))
@@ -91,7 +92,8 @@ class Choice:
 
 def _watch(wanted: dict[str, Any], result: Path) -> None:
     names = [name for name in daemon_records.known() if wanted["daemon"] in (None, name)]
-    files, choice = FileCalls(daemon_records.data_folders(wanted["daemon"])), Choice(wanted)
+    places = map(daemon_records.split_place, daemon_records.data_folders(wanted["daemon"]))
+    files, choice = FileCalls([top for top, _ in places if Path(top).exists()]), Choice(wanted)
 
     def refused(why: str) -> None:
         paths.write_whole(result, json.dumps({"waits": f"its daemons cannot be traced: {why}"}))

@@ -1,0 +1,106 @@
+"""Finds where daemons keep their data, by tracing their calls for a few seconds."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import signal
+from collections import Counter
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+from . import daemon_records, paths
+from .call_tracer import CallTracer
+from .file_calls import FileCalls
+from .file_events import pattern_of
+
+_LIMIT_S, _AFTER_FIRST_S = 6, 2
+_NO_DATA = re.compile(r"/(dev|proc|sys|run|var/log)/|.*(\.pid|\.lock| \(deleted\))$")
+_TEMPORARY = re.compile("(/var)?/tmp/")
+_SHARED = re.compile(
+    r"/(etc|home(/[^/]+)?|media|mnt|opt|root|srv|tmp|usr(/local)?(/[^/]+)?"
+    r"|var(/(cache|lib|lib/splitbrain|local|opt|spool|tmp))?)?"
+)
+_LOG_LINE = re.compile(rb"(?!\{)[ -~]{0,40}(\d\d:\d\d:\d\d|DEBUG|INFO|WARN)")
+
+
+def find(names: Collection[str], logs: Collection[str]) -> None:
+    """Record the places of these daemons as they show, until SIGTERM or the time limit."""
+    found: dict[str, list[str]] = {}
+    installed_s, started_s = Path(__file__).stat().st_ctime, paths.FIRST_START.stat().st_ctime
+
+    def note(name: str, file: str, *, is_synced: bool = False) -> None:
+        if file not in logs and is_data(Path(file), is_synced=is_synced):
+            place = place_of(Path(file), installed_s, started_s)
+            found[name] = sorted({*found.get(name, ()), place})
+            paths.write_whole(paths.FOUND_DATA, json.dumps(found))
+
+    def end(*_: object) -> None:
+        paths.write_whole(paths.FOUND_DATA, json.dumps({n: found.get(n, []) for n in names}))
+        os.kill(os.getpid(), signal.SIGTERM)
+
+    for name, file in _open_for_writing(names):
+        note(name, file)
+    signal.signal(signal.SIGALRM, end)
+    signal.alarm(_LIMIT_S)
+    calls, seen = FileCalls([]), Counter[object]()
+    tracer = CallTracer(lambda: [p for n in names for p in daemon_records.pids(n)], lambda _: None)
+    for thread, number, arguments in tracer.calls():
+        call = calls.describe(thread, number, arguments)
+        if call is None or call[1] == "delete" or seen[call] > 1:  # at first it may be empty
+            continue
+        seen[call] += 1
+        for name in names:
+            if any(Path(f"/proc/{p}/task/{thread}").exists() for p in daemon_records.pids(name)):
+                note(name, os.path.realpath(call[2]), is_synced=call[1] == "sync")
+        if len(found) == len(names) and signal.getitimer(signal.ITIMER_REAL)[0] > _AFTER_FIRST_S:
+            signal.alarm(_AFTER_FIRST_S)
+
+
+def is_data(file: Path, *, is_synced: bool) -> bool:
+    """Return whether a file that a daemon writes is data. Many a write-ahead log is named *.log."""
+    if _NO_DATA.match(str(file)) or not file.is_file():
+        return False
+    if is_synced or _TEMPORARY.match(str(file)):
+        return is_synced
+    with contextlib.suppress(OSError), file.open("rb") as opened:
+        begin = opened.read(64)
+        return "log" not in str(file) or bool(begin and not _LOG_LINE.match(begin))
+    return False
+
+
+def place_of(file: Path, installed_s: float, started_s: float) -> str:
+    """Return the highest folder above a file that holds only data, or else a pattern for the file.
+
+    Its own folder may hold what the run has installed, those above only what daemons have written.
+    """
+    place, since_s = file.with_name(pattern_of(file.stem).rstrip("*") + "*"), installed_s
+    if not all(_is_new(path, since_s) for path in file.parent.glob(place.name)):
+        place = file.with_name(f"{file.name}*")
+    for folder in file.parents:
+        below = (Path(parent, name) for parent, _, names in os.walk(folder) for name in names)
+        if _SHARED.fullmatch(str(folder)) or not all(_is_new(path, since_s) for path in below):
+            break
+        place, since_s = folder, started_s
+    return str(place)
+
+
+def _is_new(path: Path, since_s: float) -> bool:
+    """Return whether a file was written since then, and is no program."""
+    with contextlib.suppress(OSError):
+        if path.stat().st_ctime <= since_s:
+            return False
+        if path.is_file():
+            with path.open("rb") as file:
+                return not file.read(4).startswith((b"#!", b"\x7fELF", b"PK\3\4"))
+    return True
+
+
+def _open_for_writing(names: Collection[str]) -> Iterator[tuple[str, str]]:
+    for name, pid in ((name, pid) for name in names for pid in daemon_records.pids(name)):
+        for link in Path(f"/proc/{pid}/fd").glob("*"):
+            with contextlib.suppress(OSError):
+                if int(link.name) > 2 and link.lstat().st_mode & 0o200:
+                    yield name, str(link.readlink())

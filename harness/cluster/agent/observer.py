@@ -1,0 +1,86 @@
+"""The observer: a process that counts incoming packets and the operations on data files."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import os
+import time
+from collections import deque
+from collections.abc import Iterator
+from typing import Any
+
+from . import background, daemon_records, data_finder, paths, processes, uninstall
+from .file_events import FileEvents
+
+_REPORT = paths.VOLATILE / "observed.json"
+_TICK_S, _TICKS = 0.1, 4
+"""Packets count for so many ticks."""
+_MOST_PACKETS, _TCP, _UDP = 500, 6, 17
+
+
+def observe(request: dict[str, Any]) -> dict[str, Any]:
+    """Return what has been observed, and start or stop the observer.
+
+    request: "watches": whether it is to run; "data_dirs": those inferred so far, by daemon; "logs":
+        files that are no data.
+    """
+    given, names = request["data_dirs"], daemon_records.known()
+    if given != paths.read_json(paths.GIVEN_DATA):
+        paths.write_whole(paths.GIVEN_DATA, json.dumps(given))
+        trees = [place for places in given.values() for place in places if "*" not in place]
+        uninstall.record({"files": [], "trees": trees})
+    states = {p.state for n in names for p in processes.of_daemon(daemon_records.identity(n))}
+    report = paths.read_json(_REPORT) or {}
+    report["data_dirs"] = paths.read_json(paths.FOUND_DATA) or {}
+    if not request["watches"]:
+        background.stop(paths.FINDER)
+        background.stop(paths.OBSERVER)
+        _REPORT.unlink(missing_ok=True)
+        paths.FOUND_DATA.unlink(missing_ok=True)
+    elif not paths.OBSERVER.exists():
+        background.start(paths.OBSERVER, _watch)
+        if unknown := [n for n in names if n not in given and not daemon_records.data_folders(n)]:
+            background.start(paths.FINDER, lambda: data_finder.find(unknown, request["logs"]))
+    return {**report, "runs": bool(states - {"T"})}
+
+
+def _watch() -> None:
+    import socket  # noqa: PLC0415 - costs milliseconds that other commands need not pay
+
+    files, taps = FileEvents(), []
+    report: dict[str, Any] = {"id": os.urandom(8).hex()}
+    if files.descriptor < 0:
+        report["reason"] = "files are not observed: raise fs.inotify.max_user_instances"
+    try:  # raw sockets get a copy of what the firewall lets in, so they see partitions
+        kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
+        taps = [socket.socket(socket.AF_INET, kind, protocol) for protocol in (_TCP, _UDP)]
+    except OSError as error:
+        report["reason"] = f"traffic is not observed: {error.strerror}"
+    recent: deque[list[tuple[bytes, int]]] = deque(maxlen=_TICKS)
+    for tick in itertools.count():
+        if tick % 10 == 0 or not files.counts:
+            files.watch()
+        time.sleep(_TICK_S)
+        files.read()
+        recent.append([packet for tap in taps for packet in _packets(tap.fileno())])
+        sizes: dict[bytes, list[int]] = {}
+        for sender, size in itertools.chain(*recent):
+            sizes.setdefault(sender, []).append(size)
+        report["heard"] = {socket.inet_ntoa(at): [len(its), sum(its)] for at, its in sizes.items()}
+        report["files"] = [[*key[:3], count, key[3]] for key, count in files.counts.items()]
+        paths.write_whole(_REPORT, json.dumps(report))
+
+
+def _packets(tap: int) -> Iterator[tuple[bytes, int]]:
+    """Yield the sender and size of packets with data: a kernel acknowledges for a paused daemon."""
+    ssh = int(os.environ.get("SSH_CONNECTION", "22").split()[-1]).to_bytes(2)
+    with contextlib.suppress(BlockingIOError, IndexError):
+        for _ in range(_MOST_PACKETS):
+            packet = os.read(tap, 80)
+            at = 4 * (packet[0] & 15)
+            headers = at + (4 * (packet[at + 12] >> 4) if packet[9] == _TCP else 8)
+            size = int.from_bytes(packet[2:4]) - headers
+            if size > 0 and packet[at + 2 : at + 4] != ssh and packet[12] != 127:
+                yield packet[12:16], size

@@ -1,0 +1,158 @@
+"""Gathers what the nodes observe during a run, and guesses the leader from their traffic."""
+
+from __future__ import annotations
+
+import math
+import re
+import threading
+import time
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from concurrent.futures import Future, wait
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.facets import Testbed
+from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.run import Plan
+from splitbrain.runtime.background import in_background
+from splitbrain.runtime.hosts import Specs
+
+Heard = Mapping[str, Mapping[str, Sequence[int]]]
+"""receiver -> sender -> the packets and bytes of the last moments."""
+
+_ANSWER_S, _POLL_S = 0.35, 1.0
+_CLEARLY, _FEW = 1.3, 4
+
+
+def hub_of(heard: Heard, former: str | None = None) -> str | None:
+    """Return the receiver that exchanges clearly most packets with most others, if there is one.
+
+    Of two that have only each other it is the former hub, or the one that sends more.
+    """
+
+    def sent(sender: str, receiver: str) -> Sequence[int]:
+        return heard[receiver].get(sender, (0, 0))
+
+    links = {a: [sent(a, b)[0] + sent(b, a)[0] for b in heard if b != a] for a in heard}
+    best = _best({a: sum(map(math.sqrt, its)) for a, its in links.items() if sum(its) >= _FEW})
+    if len(best) == 2:
+        a, b = best
+        best = [former] if former in best else _best({a: sent(a, b)[1], b: sent(b, a)[1]})
+    return best[0] if len(best) == 1 else None
+
+
+def _best(scores: Mapping[str, float], factor: float = _CLEARLY) -> list[str]:
+    return [node for node, score in scores.items() if score * factor >= max(scores.values())]
+
+
+class Observer:
+    """Of one run; a node that does not answer is left out, and never fails the run."""
+
+    def __init__(self, plan: Plan, cluster: Cluster) -> None:
+        self._plan, self._cluster = plan, cluster
+        self._observe = None if cluster.is_attached else getattr(cluster, "observe", None)
+        lack = "traffic and files are observed only on hosts whose daemons splitbrain starts"
+        self._known = Observed(data_dirs=plan.data_dirs, reason=None if self._observe else lack)
+        self._files: dict[str, list[Any]] = {}
+        """By process: a node that reboots counts anew."""
+        self._asked: dict[str, Future[Any]] = {}
+        self._guesses = Counter[str]()
+        self._former: str | None = None
+        self._logs: list[str] = []
+        self._watches, self._polled_s = False, 0.0
+        self._lock = threading.Lock()
+
+    def prepare(self) -> None:
+        """Tell the nodes the plan's data directories, before daemons start."""
+        if self._plan.data_dirs:
+            self._reports(None)
+
+    def begin(self, specs: Specs) -> None:
+        self._logs = [log for listed in specs.values() for spec in listed for log in spec.logs]
+        if self._plan.observes:
+            self._watches = True
+            self._reports(None)
+
+    def poll(self) -> None:
+        """Fetch the counts now and then, since a power cut loses them."""
+        if self._watches and time.monotonic() > self._polled_s + _POLL_S:
+            self._reports(_ANSWER_S)
+
+    def end(self) -> Observed | None:
+        """Stop observing; return the observations, if it had begun."""
+        if not self._watches:
+            return None
+        self._watches = False
+        wait(self._asked.values())
+        self._reports(None)
+        operations = tuple(FileOperation(*row) for rows in self._files.values() for row in rows)
+        return self._known.merged(Observed(file_operations=operations, guesses=self._guesses))
+
+    def aiming(self, testbed: Testbed) -> Testbed:
+        """Return a testbed that guesses the leader, unless the system reports it."""
+        if testbed.primaries is not None or not self._plan.observes:
+            return testbed
+        return replace(testbed, primaries=self._leader, hub=lambda: self._guess(self._heard())[1])
+
+    def _leader(self) -> tuple[str, ...]:
+        heard = self._heard()
+        way, node = self._guess(heard)
+        if node is None:  # each round has its own order, lest a kind of fault always meets one node
+            nodes = [*heard] or self._targets()
+            rounds, turn = divmod(self._guesses[way], len(nodes))
+            node = Keyed.of(self._plan.seed, way, rounds).sample(nodes, len(nodes))[turn]
+        self._guesses[way] += 1
+        return (node,)
+
+    def _guess(self, heard: Heard) -> tuple[str, str | None]:
+        hub = hub_of(heard, self._former)
+        if hub != self._former:  # only one that has had several peers is kept when it has one left
+            self._former = (
+                hub if hub and len(heard[hub].keys() & heard.keys() - {hub}) > 1 else None
+            )
+        if hub is not None:
+            return "peers", hub
+        nodes = self._cluster.topology.nodes
+        asked = {n: sum(its[0] for at, its in heard[n].items() if at not in nodes) for n in heard}
+        best = _best(asked, 3)
+        return ("clients", best[0]) if len(best) == 1 and asked[best[0]] >= _FEW else ("turn", None)
+
+    def _targets(self) -> list[str]:
+        topology = self._cluster.topology
+        spared = {node for role in topology.roles.values() if role.spared for node in role.nodes}
+        return [node for node in topology.nodes if node not in spared] or [*topology.nodes]
+
+    def _heard(self) -> Heard:
+        names = {address: node for node, address in self._cluster.topology.addresses.items()}
+        return {
+            node: {names.get(at, at): counts for at, counts in report.get("heard", {}).items()}
+            for node, report in self._reports(_ANSWER_S).items()
+            if report["runs"] and node in self._targets()
+        }
+
+    def _reports(self, limit_s: float | None) -> dict[str, Any]:
+        with self._lock:
+            self._polled_s, topology = time.monotonic(), self._cluster.topology
+            for node in topology.nodes if self._observe else ():
+                if node not in self._asked or self._asked[node].done():
+                    self._asked[node] = in_background(partial(self._ask, node), "observer")
+            asked = {**self._asked}
+        done = wait(asked.values(), limit_s and limit_s * topology.pace).done
+        return {n: one.result() for n, one in asked.items() if one in done and not one.exception()}
+
+    def _ask(self, node: str) -> object:
+        assert self._observe is not None
+        known = self._known.data_dirs
+        given = {name: [path.replace("{node}", node) for path in known[name]] for name in known}
+        request = {"watches": self._watches, "data_dirs": given, "logs": self._logs}
+        report = self._observe(node, request)
+        general = partial(re.compile(rf"(?<![^\W_]){re.escape(node)}(?![^\W_])").sub, "{node}")
+        found = {name: tuple(map(general, paths)) for name, paths in report["data_dirs"].items()}
+        with self._lock:
+            self._known = self._known.merged(Observed(data_dirs=found, reason=report.get("reason")))
+            self._files[report.get("id")] = report.get("files", [])
+        return report
