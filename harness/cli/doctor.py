@@ -14,7 +14,7 @@ import click
 from splitbrain import catalog
 from splitbrain.checkers.registers.porcupine.helper import ensure_helper, helper_status
 from splitbrain.cli import completion
-from splitbrain.cli.options import Names
+from splitbrain.cli.options import Names, cluster_values
 from splitbrain.cli.output import console, ignoring_closed_pipe
 from splitbrain.cluster.embedded import cluster as embedded
 from splitbrain.cluster.embedded.network_namespace import leave_program_network
@@ -149,7 +149,7 @@ def install_missing(
 @click.option(
     "--cluster",
     shell_complete=completion.files,
-    help="Check this cluster alone: HOSTS.toml, ssh:HOST,HOST, compose.yaml, vagrant or replay.",
+    help=f"Check this cluster alone: {cluster_values()}.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 def doctor(*, fix: bool, systems: tuple[str, ...], cluster: str | None, as_json: bool) -> int:
@@ -179,7 +179,7 @@ def doctor(*, fix: bool, systems: tuple[str, ...], cluster: str | None, as_json:
 @click.option(
     "--cluster",
     shell_complete=completion.files,
-    help="Clean up these hosts instead: HOSTS.toml, ssh:HOST,HOST or compose.yaml.",
+    help=f"Clean up this cluster instead: {cluster_values()}.",
 )
 def cleanup(*, cluster: str | None) -> int:
     """End held hosts, and remove what killed runs left behind; active runs are not touched."""

@@ -20,6 +20,7 @@ from splitbrain.cli.options import (
     STORE,
     TRUST,
     catalog_option,
+    cluster_values,
     duration,
     parallel_options,
     plan_option,
@@ -62,7 +63,7 @@ _DRAWN = ("node_count", "time_limit_s", "rate_hz")
 )
 @catalog_option(
     "cluster",
-    "Where nodes run.  [default: sim if the system can be simulated, otherwise embedded]",
+    f"Where nodes run: {cluster_values()}.  [default: embedded; sim if nodes do no I/O]",
 )
 @DISK
 @PROGRAMS

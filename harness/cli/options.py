@@ -210,6 +210,13 @@ def catalog_option(role: str, text: str, *, several: bool = False) -> Decorator:
     )
 
 
+def cluster_values() -> str:
+    """Return the names and patterns of the built-in clusters, for the help of `--cluster`."""
+    from splitbrain.catalog import CLUSTERS, cluster_kind  # noqa: PLC0415 - slow to import
+
+    return ", ".join(f"`{it}`" for name in CLUSTERS for it in cluster_kind(name).patterns or [name])
+
+
 def values_option(name: str, text: str) -> Decorator:
     """Return an option that takes NAME=JSON, and may be repeated."""
     return click.option(f"--{name}", f"{name}s", multiple=True, metavar="NAME=JSON", help=text)

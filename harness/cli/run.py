@@ -22,6 +22,7 @@ from splitbrain.cli.options import (
     STORE,
     TRUST,
     catalog_option,
+    cluster_values,
     duration,
     parallel_options,
     plan_option,
@@ -74,11 +75,7 @@ _HELD_S = 3600.0
     shell_complete=completion.findings,
     help="Reproduce a known anomaly of a real database (docs/findings.md).",
 )
-@catalog_option(
-    "cluster",
-    "Where nodes run: embedded, sim, replay, vagrant, HOSTS.toml or ssh:HOST,HOST.  "
-    "[default: embedded]",
-)
+@catalog_option("cluster", f"Where nodes run: {cluster_values()}.  [default: embedded]")
 @DISK
 @click.option(
     "--attach",

@@ -41,6 +41,17 @@ _DECIDES: Mapping[str, Sequence[str]] = {
 """The settings that an option determines or makes meaningless; weaker sources of them are
 ignored."""
 
+_HELP_GROUPS = {
+    "Common options": "system workload nemesis cluster for nodes time-limit seed help",
+    "System": "option release home mount attach disk bug finding",
+    "Load and checks": "commands parameter rate concurrency client-processes operation-timeout "
+    "checker goal stop-on-violation",
+    "Faults": "interval drawing schedule resolved",
+    "Many runs": "test-count require fail-fast no-shrink branches workers dask",
+    "Repeating": "replay known repetitions new-machine trust",
+    "Results": "store json summary junit messages keep keep-for keep-data",
+}
+
 
 class SettableCommand(click.Command):
     """A command whose options can be set by environment variables and in the settings file."""
@@ -70,6 +81,14 @@ class SettableCommand(click.Command):
             raise UsageError(message, advice=f"name the system with --system {ctx.args[0]}")
         _drop_overruled(ctx)
         return rest
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the options in groups, the common ones first."""
+        left = {max(it.opts, key=len)[2:]: it.get_help_record(ctx) for it in self.get_params(ctx)}
+        for title, names in {**_HELP_GROUPS, "Other options": " ".join(left)}.items():
+            if rows := [row for name in names.split() if (row := left.pop(name, None))]:
+                with formatter.section(title):
+                    formatter.write_dl(rows)
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Describe the sources of defaults, and list the ones that are set."""
