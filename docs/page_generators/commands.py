@@ -4,25 +4,22 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 
 import click
 
+from page_generators.markers import filled
 from splitbrain.cli.main import commands
-from splitbrain.cli.settings import SettableCommand
 from splitbrain.core.run import LIMITS
 
-INTRO = Path(__file__).with_name("commands_intro.md")
 DEFAULT = re.compile(r"\s*\[default: (.*)\]$")
 
 
 def page() -> str:
     """Return the page in Markdown."""
-    found = list(_leaves(commands, "splitbrain"))
-    index = [f"| [`{name}`](#{_anchor(name)}) | {_summary(item)} |" for name, item in found]
-    table = "\n".join(["| command | purpose |", "|---|---|", *index])
-    sections = [_section(name, item) for name, item in found]
-    return "\n".join([INTRO.read_text().replace("INDEX", table), *sections])
+    found = sorted(_leaves(commands, "splitbrain"), key=lambda pair: pair[0] != "splitbrain run")
+    first_in: dict[str, str] = {}
+    sections = [_section(name, item, first_in) for name, item in found]
+    return filled("reference/commands.md", commands="\n".join(sections))
 
 
 def _leaves(command: click.Command, name: str) -> Iterator[tuple[str, click.Command]]:
@@ -34,19 +31,21 @@ def _leaves(command: click.Command, name: str) -> Iterator[tuple[str, click.Comm
             yield from _leaves(item, f"{name} {part}")
 
 
-def _section(name: str, command: click.Command) -> str:
+def _section(name: str, command: click.Command, first_in: dict[str, str]) -> str:
+    """Return a command's section. first_in: for each row so far, the command that has it."""
     context = click.Context(command, info_name=name)
     usage = " ".join([name, *command.collect_usage_pieces(context)])
     text = "\n\n".join(" ".join(part.split()) for part in (command.help or "").split("\n\n"))
-    lines = [f"## {name}", "", "```", usage, "```", "", _cell(text)]
-    options = [item for item in command.params if isinstance(item, click.Option)]
-    if options:
-        lines += ["", "| option | value | default | meaning |", "|---|---|---|---|"]
-        lines += [_row(item) for item in options]
-    if isinstance(command, SettableCommand):
-        also = " and a [setting](settings.md)" if name == "splitbrain run" else ""
-        variable = f"an [environment variable](#environment-variables){also}"
-        lines += ["", f"Each option except `--trust` has {variable}."]
+    lines = [f"## {name}", "", f"`{usage}`", "", _cell(text)]
+    by_command: dict[str, list[click.Option]] = {}
+    for item in command.params:
+        if isinstance(item, click.Option):
+            by_command.setdefault(first_in.setdefault(_row(item), name), []).append(item)
+    if own := by_command.pop(name, None):
+        lines += ["", "| option | default | meaning |", "|---|---|---|", *map(_row, own)]
+    for other, options in by_command.items():
+        flags = ", ".join(f"`{flag}`" for item in options for flag in item.opts)
+        lines += ["", f"As for [`{other}`](#{_anchor(other)}): {flags}."]
     return _lines(*lines)
 
 
@@ -59,7 +58,8 @@ def _row(option: click.Option) -> str:
     if option.required:
         default = "required"
     names = ", ".join(f"`{name}`" for name in [*option.opts, *option.secondary_opts])
-    return f"| {names} | {_value(option)} | {_cell(default)} | {_cell(DEFAULT.sub('', text))} |"
+    usage = f"{names} {_value(option)}".strip()
+    return f"| {usage} | {_cell(default)} | {_cell(DEFAULT.sub('', text))} |"
 
 
 def _value(option: click.Option) -> str:
@@ -95,10 +95,6 @@ def _bounds(option: click.Option) -> Sequence[str]:
 
 def _plain(number: float) -> str:
     return str(int(number)) if number == int(number) else str(number)
-
-
-def _summary(command: click.Command) -> str:
-    return _cell(" ".join((command.help or "").split("\n\n")[0].split()))
 
 
 def _cell(text: str) -> str:

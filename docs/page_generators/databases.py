@@ -1,7 +1,4 @@
-"""The parts of each database's page that the code knows: workloads, levels, options and findings.
-
-The pages are written by hand. `make docs` replaces only what stands between their markers.
-"""
+"""The generated parts of each database's page: workloads, levels, options and findings."""
 
 from __future__ import annotations
 
@@ -10,10 +7,10 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from itertools import product
-from pathlib import Path
 from types import UnionType
 from typing import Literal, Union, get_args, get_origin, get_type_hints
 
+from page_generators.markers import filled
 from page_generators.python_api import described
 from splitbrain import catalog
 from splitbrain.checking.checked_level import with_level
@@ -24,7 +21,6 @@ from splitbrain.core.value import Value
 from splitbrain.core.workload import ChecksLevels, Load, Workload
 from splitbrain.hunt.supported_workloads import supported_workloads
 
-DOCS = Path(__file__).parents[1]
 NAMES = tuple(dict.fromkeys(finding.system for finding in catalog.findings()))
 """The databases: each has known findings."""
 
@@ -34,7 +30,7 @@ NUMBERS: Mapping[str, Mapping[str, Sequence[int]]] = {
     "nats": {"history": (1,), "replicas": (1,)},
 }
 """Numbers that change a guarantee. The values of all other options follow from their types."""
-END = "<!-- to here -->"
+CHECKED = "[checked level](README.md#guarantees)"
 NOT_PROMISED = "not promised"
 
 Settings = Mapping[str, Value]
@@ -44,13 +40,8 @@ Levels = Mapping[str, str | None]
 
 def page(name: str) -> str:
     """Return the page of a database, with its generated parts as they should be."""
-    text = (DOCS / "databases" / f"{name}.md").read_text()
-    for part in (workloads, levels, options, findings):
-        begin = f"<!-- `make docs` writes the {part.__name__} from here -->"
-        before, found, rest = text.partition(begin)
-        assert found, f"docs/databases/{name}.md lacks the lines {begin} and {END}"
-        text = f"{before}{begin}\n\n{part(name)}\n\n{rest[rest.index(END) :]}"
-    return text
+    parts = {part.__name__: part(name) for part in (workloads, levels, options, findings)}
+    return filled(f"databases/{name}.md", **parts)
 
 
 def workloads(name: str) -> str:
@@ -72,9 +63,9 @@ def levels(name: str) -> str:
     """Return the levels that a database's runs are checked for, with three nodes and with one."""
     several, single = _level_rows(name, 3), _level_rows(name, 1)
     if several == single:
-        return _table(("options", "checked level"), several)
+        return _table(("options", CHECKED), several)
     return "\n\n".join(
-        _table((f"options, with {nodes}", "checked level"), rows)
+        _table((f"options, with {nodes}", CHECKED), rows)
         for nodes, rows in (("three nodes", several), ("one node", single))
     )
 
@@ -94,23 +85,14 @@ def options(name: str) -> str:
 
 
 def findings(name: str) -> str:
-    """Return a database's known findings, and the names of their controls."""
+    """Return a database's known findings."""
     own = [finding for finding in catalog.findings() if finding.system == name]
     rows = [
         (f"`{finding.name}`", f"{finding.claim} ([source]({finding.source}))")
         for finding in own
         if finding.checker is not None
     ]
-    parts = [
-        f"`splitbrain run --finding NAME` runs one; see [the results](../findings.md#{name}).",
-        _table(("finding", "what happens"), rows),
-    ]
-    if controls := [finding.name for finding in own if finding.checker is None]:
-        parts.append(f"Controls, which must be valid: {_codes(controls)}.")
-    if reports := sorted((DOCS / "claims").glob(f"{name}-*/README.md")):
-        links = (f"[{path.parent.name}](../{path.relative_to(DOCS)})" for path in reports)
-        parts.append(f"Reports of defects that random runs found: {', '.join(links)}.")
-    return "\n\n".join(parts)
+    return _table((f"finding ([results](../findings.md#{name}))", "what happens"), rows)
 
 
 def _level_rows(name: str, node_count: int) -> list[tuple[str, str]]:

@@ -44,9 +44,13 @@ def cell(fault: str, name: str) -> str:
 
 def page() -> str:
     """Return the text of the page."""
+    alike: dict[tuple[str, ...], list[str]] = {}
+    for fault in catalog.NEMESES:
+        cells = tuple(cell(fault, name) for name in catalog.CLUSTERS)
+        alike.setdefault(cells, []).append(f"`{fault}`")
     rows = [
         ["kind", *(f"`{name}`" for name in catalog.CLUSTERS)],
-        *([f"`{f}`", *(cell(f, name) for name in catalog.CLUSTERS)] for f in catalog.NEMESES),
+        *([", ".join(faults), *cells] for cells, faults in alike.items()),
     ]
     lines = [f"| {' | '.join(row)} |" for row in rows]
     lines.insert(1, "|---" * len(rows[0]) + "|")

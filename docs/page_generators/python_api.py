@@ -8,14 +8,12 @@ import importlib
 import inspect
 import re
 import textwrap
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import pairwise
-from pathlib import Path
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import groupby, pairwise
 
+from page_generators.markers import filled
 from splitbrain import generators
 from splitbrain.core import operation
-
-INTRO = Path(__file__).with_name("python_api_intro.md")
 
 SECTIONS: Mapping[str, Mapping[str, Sequence[str]]] = {
     "Checking histories": {
@@ -105,25 +103,33 @@ SECTIONS: Mapping[str, Mapping[str, Sequence[str]]] = {
 }
 """The names of the page by section and module."""
 
-YES = {True: "yes", False: "no"}
-SHORT = {"Seconds": "float", "Name": "str", "AnyValue": "Value"}
-"""Names of types with limits, by what they are without."""
+EXPLAINED_IN = {
+    "Optional methods of systems": "../extend/system.md#optional-attributes-and-methods",
+    "Known protocols": "../extend/protocols.md#options",
+    "Simulated systems": "../clusters/simulator.md#write-a-system-for-the-simulator",
+}
+"""Sections whose names another page explains; here they have only their signatures."""
+WITH_FIELDS = {"Operation", "Evidence", "Anomaly"}
+"""What every checker uses: the meanings of their fields are on the page."""
 
 INHERITED = frozenset(dir(object)) | {"count", "index"}
 
 
 def page() -> str:
     """Return the page in Markdown."""
-    parts = [INTRO.read_text().replace("INDEX", _index())]
+    parts = []
     for section, modules in SECTIONS.items():
         parts.append(f"## {section}\n")
+        if guide := EXPLAINED_IN.get(section):
+            parts.append(f"[Their guide]({guide}) explains these.\n")
+        entry = _brief_entry if guide else _entry
         for module, names in modules.items():
             parts.append(f"From `{module}`:\n")
             home = importlib.import_module(module)
-            parts += [_entry(name, getattr(home, name)) for name in names]
+            parts.append("".join(entry(name, getattr(home, name)) for name in names).strip() + "\n")
             if home is operation:
                 parts.append(_constants())
-    return "\n".join(parts)
+    return filled("reference/python-api.md", names="\n".join(parts))
 
 
 def listed(module: str) -> set[str]:
@@ -132,66 +138,52 @@ def listed(module: str) -> set[str]:
 
 
 def _constants() -> str:
-    """Return the tables of the operations and vocabularies that are there to be used."""
+    """Return the operations and vocabularies that are there to be used."""
     found = vars(operation).items()
-    functions = ["| function | name in a history | argument | result |", "|---|---|---|---|"]
-    functions += [
-        f"| `{name}` | `{item.name}` | {item.argument} | {item.result} |"
+    lines = [
+        "### Constants",
+        "",
+        "Functions, with their names in a history, arguments and results:",
+        "",
+    ]
+    lines += [
+        f"- `{name}`: `{item.name}({item.argument})` returns {item.result}"
         for name, item in found
         if isinstance(item, operation.Function)
     ]
-    vocabularies = ["| vocabulary | functions | keys |", "|---|---|---|"]
-    vocabularies += [
-        f"| `{name}` | {', '.join(f'`{one}`' for one in item.functions)} | {YES[item.keyed]} |"
+    lines += ["", "Vocabularies:", ""]
+    lines += [
+        f"- `{name}`: {_codes(item.functions)}{'' if item.keyed else ', without keys'}"
         for name, item in found
         if isinstance(item, operation.Vocabulary)
     ]
-    return "\n".join(["### Constants", "", *functions, "", *vocabularies, ""])
+    return "\n".join(lines) + "\n"
 
 
 def described(item: type) -> dict[str, str]:
     """Return what the docstring of a class says about its fields."""
-    found = _documented(inspect.getdoc(item) or "", _fields(item))[1] | _beside_fields(item)
+    found = _documented(inspect.getdoc(item) or "", _fields(item)) | _beside_fields(item)
     return {name: _cell(text) for name, text in found.items()}
 
 
-def _index() -> str:
-    rows = ["| section | names |", "|---|---|"]
-    for section, modules in SECTIONS.items():
-        names = ", ".join(
-            f"[`{name}`](#{name.lower()})" for row in modules.values() for name in row
-        )
-        rows.append(f"| [{section}](#{section.lower().replace(' ', '-')}) | {names} |")
-    return "\n".join(rows) + "\n"
+def _brief_entry(name: str, item: object) -> str:
+    members = _codes(_members(item))
+    return f"- `{_signature(name, item)}`{members and ': '}{members}\n"
 
 
 def _entry(name: str, item: object) -> str:
     if not (inspect.isclass(item) or inspect.isfunction(item)):
-        return f"### {name}\n\n`{item!r}`, a value of `{type(item).__name__}`.\n"
-    fields = _fields(item)
-    own = fields or (dict.fromkeys(_members(item)) if inspect.isclass(item) else {})
-    text, meanings = _documented(inspect.getdoc(item) or "", own)
-    meanings |= _beside_fields(item)
-    parts = [f"### {name}\n"]
-    if inspect.isfunction(item):
-        parts.append(_code(_signature(name, item)))
-    elif fields:
-        parts.append(_code(f"{name}({', '.join(fields)})"))
-    parts.append(f"{text}\n")
-    if fields and inspect.isclass(item):
-        parts.append(_field_table(item, fields, meanings))
-    elif meanings and inspect.isfunction(item):
-        parts.append(_table("argument", "meaning", meanings.items()))
-    if inspect.isclass(item) and issubclass(item, enum.Enum):
-        rows = [(member.name, meanings.get(member.name, "")) for member in item]
-        parts.append(_table("member", "meaning", rows))
-    elif inspect.isclass(item) and not name.endswith("Protocol"):  # users call none of theirs
-        parts += _member_tables(item, fields)
-    return "\n".join(parts)
-
-
-def _code(text: str, language: str = "") -> str:
-    return f"```{language}\n{text}\n```\n"
+        return f"### {name}\n\nA value of `{type(item).__name__}`.\n\n"
+    signature = _signature(name, item)
+    summary = _cell((inspect.getdoc(item) or "").partition("\n\n")[0])
+    parts = [f"### {name}", summary if signature == name else f"`{signature}`\n\n{summary}"]
+    if name in WITH_FIELDS:
+        meanings = described(item)
+        alike = groupby((field for field in _fields(item) if field in meanings), meanings.get)
+        parts.append("\n".join(f"- {_codes(fields)}: {text}" for text, fields in alike))
+    if members := _codes(_members(item)):
+        parts.append(f"Members: {members}.")
+    return "\n\n".join(parts) + "\n\n"
 
 
 def _fields(item: type | object) -> dict[str, inspect.Parameter]:
@@ -204,23 +196,21 @@ def _fields(item: type | object) -> dict[str, inspect.Parameter]:
         found = inspect.signature(item).parameters  # type: ignore[arg-type]
     except (TypeError, ValueError):
         return {}
-    is_open = {inspect.Parameter.VAR_KEYWORD}
     if inspect.isclass(item) and issubclass(item, Exception):
         return {}
-    return {name: value for name, value in found.items() if value.kind not in is_open}
+    return {name: value for name, value in found.items() if name not in {"self", "cls"}}
 
 
-def _documented(text: str, fields: Mapping[str, object]) -> tuple[str, dict[str, str]]:
-    """Return a docstring without the meanings of fields, and these: `name, name: meaning.`."""
+def _documented(text: str, fields: Mapping[str, object]) -> dict[str, str]:
+    """Return the meanings of fields in a docstring: `name, name: meaning.`."""
     names = "|".join(map(re.escape, fields)) or "(?!)"
     begins = re.compile(rf"(?:(?<=^)|(?<=\n)|(?<=[.)] ))((?:{names})(?:,\s+(?:{names}))*):\s")
     meanings: dict[str, str] = {}
-    kept = []
-    for paragraph in re.split(r"\n\n(?! )", text):
-        prose, *code = re.split(r"(?:^|\n\n)(?=    )", paragraph, maxsplit=1)
-        kept += _prose(prose, begins, meanings)
-        kept += [_code(textwrap.dedent(item), "python").strip() for item in code]
-    return "\n\n".join(kept), meanings
+    for paragraph in text.split("\n\n"):
+        _, *pairs = begins.split(" ".join(paragraph.split()))
+        for named, meaning in zip(pairs[::2], pairs[1::2], strict=True):
+            meanings |= dict.fromkeys(re.split(r",\s+", named), meaning[:1].upper() + meaning[1:])
+    return meanings
 
 
 def _beside_fields(item: object) -> dict[str, str]:
@@ -240,30 +230,9 @@ def _beside_fields(item: object) -> dict[str, str]:
     return found
 
 
-def _prose(text: str, begins: re.Pattern[str], meanings: dict[str, str]) -> Iterator[str]:
-    """Yield what a paragraph says beside the meanings of fields, which are added to those known."""
-    first, *pairs = begins.split(" ".join(text.split()))
-    if first.strip():
-        yield first.strip()
-    for named, meaning in zip(pairs[::2], pairs[1::2], strict=True):
-        shown = meaning.strip()
-        meanings |= dict.fromkeys(re.split(r",\s+", named), shown[:1].upper() + shown[1:])
-
-
-def _field_table(
-    item: type, fields: Mapping[str, inspect.Parameter], meanings: Mapping[str, str]
-) -> str:
-    rows = ["| field | type | default | meaning |", "|---|---|---|---|"]
-    for name, field in fields.items():
-        default = "" if field.default is inspect.Parameter.empty else f"`{_default(field.default)}`"
-        meaning = _cell(meanings.get(name, ""))
-        rows.append(f"| `{name}` | {_type(item, field)} | {default} | {meaning} |")
-    return "\n".join(rows) + "\n"
-
-
 def _default(value: object) -> str:
     if inspect.isfunction(value):  # its repr has an address, which differs each time
-        return "a function"
+        return "..."
     if repr(value) in {"<factory>", "<factory_default>", "NODEFAULT"}:
         return "{}"
     if isinstance(value, enum.Enum):
@@ -271,63 +240,37 @@ def _default(value: object) -> str:
     return _cell(re.sub(r"<class '(\w+)'>", r"\1", repr(value)))
 
 
-def _type(item: type, field: inspect.Parameter) -> str:
-    """Return the type of a field as the source has it."""
-    written = next(
-        (base for base in item.__mro__ if field.name in vars(base).get("__annotations__", {})), None
-    )
-    found = field.annotation if written is None else written.__annotations__[field.name]
-    text = found if isinstance(found, str) else inspect.formatannotation(found)
-    for short, full in SHORT.items():
-        text = re.sub(rf"\b{short}\b", full, text)
-    return f"`{_cell(text)}`"
-
-
-def _member_tables(item: type, fields: Mapping[str, object]) -> Iterator[str]:
-    rows = []
-    for name in _members(item):
-        member = inspect.getattr_static(item, name)
-        if name in fields or (name.startswith("_") and name != "__call__"):
+def _members(item: object) -> list[str]:
+    """Return the methods and properties of a class and of its bases of ours, or its values."""
+    if not inspect.isclass(item) or item.__name__.endswith("Protocol"):  # users call none of theirs
+        return []
+    found = list(item.__members__) if issubclass(item, enum.Enum) else []
+    bases = [base for base in item.__mro__ if base.__module__.startswith("splitbrain")]
+    hidden = {*INHERITED, *_fields(item)}
+    for name in dict.fromkeys(name for base in bases for name in vars(base)):
+        if name in hidden or (name.startswith("_") and name != "__call__"):
             continue
-        if isinstance(member, (classmethod, staticmethod)):
-            member = member.__func__
-        text = " ".join((inspect.getdoc(member) or "").split())
+        member = inspect.getattr_static(item, name)
         if isinstance(member, property):
-            rows.append((f"{name}: {_returned(member.fget)}", text))
-        elif inspect.isfunction(member):
-            rows.append((_signature(name, member), text))
-    if rows:
-        yield _table("method or attribute", "meaning", rows)
+            found.append(name)
+        elif inspect.isfunction(function := getattr(member, "__func__", member)):
+            found.append(_signature(name, function))
+    return found
 
 
-def _members(item: type) -> Iterator[str]:
-    """Yield the names that a class and its bases of ours define, in their order."""
-    seen = set()
-    for base in item.__mro__:
-        if base.__module__.startswith("splitbrain"):
-            for name in vars(base):
-                if name not in seen and name not in INHERITED:
-                    seen.add(name)
-                    yield name
+def _signature(name: str, item: object) -> str:
+    """Return a name with its arguments and their defaults, without types."""
+    words: list[str] = []
+    for field in _fields(item).values():
+        if field.kind is field.KEYWORD_ONLY and not any(word[0] == "*" for word in words):
+            words.append("*")
+        bare = str(field.replace(annotation=field.empty, default=field.empty))
+        words.append(bare if field.default is field.empty else f"{bare}={_default(field.default)}")
+    return f"{name}({', '.join(words)})" if words or inspect.isfunction(item) else name
 
 
-def _signature(name: str, function: object) -> str:
-    found = inspect.signature(function)  # type: ignore[arg-type]
-    arguments = [item for key, item in found.parameters.items() if key not in {"self", "cls"}]
-    shown = str(found.replace(parameters=arguments))
-    shown = re.sub(r"""(: |-> )(["'])(.*?)\2(?=[,)= ]|$)""", r"\1\3", shown)
-    return name + re.sub(r"<function .*? at 0x\w+>", "...", shown)
-
-
-def _returned(function: object) -> str:
-    found = inspect.signature(function).return_annotation  # type: ignore[arg-type]
-    return str(found).strip("'")
-
-
-def _table(left: str, right: str, rows: object) -> str:
-    lines = [f"| {left} | {right} |", "|---|---|"]
-    lines += [f"| `{_cell(name)}` | {_cell(text)} |" for name, text in rows]  # type: ignore[attr-defined]
-    return "\n".join(lines) + "\n"
+def _codes(words: Iterable[str]) -> str:
+    return ", ".join(f"`{word}`" for word in words)
 
 
 def _cell(text: str) -> str:

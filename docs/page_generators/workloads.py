@@ -6,19 +6,18 @@ import inspect
 import json
 from itertools import groupby
 from operator import itemgetter
-from pathlib import Path
 
+from page_generators.markers import filled
 from page_generators.python_api import described
 from splitbrain import catalog
 from splitbrain.workloads.keyed import KeyedWorkload
-
-INTRO = Path(__file__).with_name("workloads_intro.md")
 
 
 def page() -> str:
     """Return the page in Markdown."""
     summaries = ["| workload | what clients do |", "|---|---|"]
     rows = ["| workload | parameter | default | meaning |", "|---|---|---|---|"]
+    said: dict[str, str] = {}
     for name in catalog.names("workload"):
         workload = catalog.workload(name)
         assert isinstance(workload, KeyedWorkload)
@@ -32,7 +31,10 @@ def page() -> str:
             together = [field for _, field in found]
             names = ", ".join(f"`{field}`" for field in together)
             defaults = ", ".join(f"`{json.dumps(fields[field].default)}`" for field in together)
-            rows.append(f"| {shown} | {names} | {defaults} | {meaning} |")
+            news = "As above." if said.get(names) == meaning else meaning
+            said[names] = meaning
+            rows.append(f"| {shown} | {names} | {defaults} | {news} |")
             shown = ""
-    intro = INTRO.read_text().replace("SUMMARIES", "\n".join(summaries))
-    return intro + "\n".join(rows) + "\n"
+    return filled(
+        "reference/workloads.md", summaries="\n".join(summaries), parameters="\n".join(rows)
+    )

@@ -31,10 +31,11 @@ END = "<!-- to here -->"
 NOT_RUN = "not run"
 NOT_PACKAGED = "not packaged"
 CANNOT_BE_FETCHED = "cannot be fetched"
+_NO_RESULT = {NOT_RUN, NOT_PACKAGED, CANNOT_BE_FETCHED}
 ATTEMPTS = 3
 """How often a run with an unknown outcome is tried: a busy machine may miss faults."""
 _ROW = re.compile(r"^\| `([^`]+)` \|.*\| ([^|]*) \| ([^|]*) \|$", re.MULTILINE)
-_HEADINGS = ("finding", "what happens", "expected", "Debian's release", "current release")
+_HEADINGS = ("finding", "expected", "Debian's release", "current release")
 
 Cells = tuple[str, str]
 """The results on the release that is installed, and on the one that `--release` fetched."""
@@ -127,7 +128,8 @@ def result_of(finding: KnownFinding, outcomes: Sequence[Outcome]) -> str | None:
     versions = " / ".join(dict.fromkeys(item.version or "unknown version" for item in known))
     number = sum(as_expected(finding, outcome) for outcome in known)
     different = " / ".join(dict.fromkeys(map(described, known)))
-    return _cell(f"{versions}, {number} of {len(known)}: {different}")
+    found = f": {different}" if number < len(known) else ""
+    return _cell(f"{versions}, {number} of {len(known)}{found}")
 
 
 def update(
@@ -148,7 +150,7 @@ def update(
             cells = known.setdefault(finding.name, [NOT_RUN, NOT_RUN])
             missing = _not_run(finding)
             for number, cell in enumerate(cells):
-                if cell in (NOT_RUN, NOT_PACKAGED, CANNOT_BE_FETCHED):
+                if cell in _NO_RESULT:
                     cells[number] = missing[number]
             if finding.name in measured:
                 cells[column] = measured[finding.name]
@@ -170,11 +172,11 @@ def _not_run(finding: KnownFinding) -> Cells:
 def _tables(findings: Iterable[KnownFinding], known: Mapping[str, Sequence[str]]) -> str:
     lines = []
     for system, group in groupby(findings, lambda finding: finding.system):
-        lines += [f"### {system}", "", _line(*_HEADINGS), "|" + "---|" * len(_HEADINGS)]
+        heading = f"### [{system}](databases/{system}.md#known-findings)"
+        lines += [heading, "", _line(*_HEADINGS), "|" + "---|" * len(_HEADINGS)]
         for finding in group:
-            claim = f"{_cell(finding.claim)} ([source]({finding.source}))"
-            name = finding.name
-            lines.append(_line(f"`{name}`", claim, _expected(finding), *known[name]))
+            if not _NO_RESULT.issuperset(cells := known[finding.name]):
+                lines.append(_line(f"`{finding.name}`", _expected(finding), *cells))
         lines.append("")
     return "\n".join(lines)
 

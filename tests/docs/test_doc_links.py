@@ -29,8 +29,6 @@ def anchors(page: Path) -> set[str]:
 def test_links_lead_to_files_and_headings(repository: Path) -> None:
     broken = []
     for page in (page for pattern in PAGES for page in repository.glob(pattern)):
-        if page.parent.name == "page_generators":
-            continue  # parts of generated pages
         for link in re.findall(r"\]\(([^)\s]+)\)", text_of(page)):
             if re.match(r"\w+:", link):
                 continue

@@ -40,7 +40,7 @@ def test_earlier_results_are_kept(tmp_path):
     assert first.startswith("before\n")
     assert first.endswith("after\n")
     assert "| Redis 7, 2 of 3: a / b / valid | not run |" in first
-    assert "| not run | not run |" in first
+    assert CONTROL.name not in first
     update(page, ROWS, {CONTROL.name: "Redis 8, 3 of 3: valid"}, 1)
     update(page, ROWS, {LOST.name: "Redis 8, 3 of 3: a"}, 1)
     second = page.read_text()
@@ -59,7 +59,7 @@ def test_a_result_counts_what_was_expected_and_names_each_outcome_once():
 
 def test_unknown_outcomes_are_left_out():
     unclear = Outcome(status="unknown", version="Redis 8")
-    assert result_of(CONTROL, [unclear, VALID]) == "unknown version, 1 of 1: valid"
+    assert result_of(CONTROL, [unclear, VALID]) == "unknown version, 1 of 1"
     assert result_of(CONTROL, [unclear]) is None
 
 
@@ -79,7 +79,7 @@ def test_unknown_runs_are_repeated_on_the_given_release(tmp_path, monkeypatch):
     chosen = ["--only", CONTROL.name, "--release", "8.8.0", "--seeds", "2", "--page", str(page)]
     assert main(chosen) == 0
     assert runs == [("8.8.0", 1), ("8.8.0", 1), ("8.8.0", 2)]
-    assert "| not run | Redis 8.8.0, 2 of 2: valid |" in page.read_text()
+    assert "| not run | Redis 8.8.0, 2 of 2 |" in page.read_text()
 
 
 def test_a_release_that_lacks_what_a_finding_needs_is_named_in_the_page(tmp_path, monkeypatch):
@@ -105,9 +105,10 @@ def test_a_release_that_does_not_exist_is_not_a_missing_run(tmp_path):
     page = tmp_path / "findings.md"
     page.write_text(f"{BEGIN}\n{END}\n")
     rows = [catalog.finding(name) for name in ("kafka-acks-1", "galera-bank")]
-    update(page, rows, {}, 0)
-    assert "| not packaged | not run |" in page.read_text()
-    assert "| not run | cannot be fetched |" in page.read_text()
+    update(page, rows, {"kafka-acks-1": "a"}, 1)
+    update(page, rows, {"galera-bank": "b"}, 0)
+    assert "| not packaged | a |" in page.read_text()
+    assert "| b | cannot be fetched |" in page.read_text()
 
 
 def test_a_release_belongs_to_one_database():
