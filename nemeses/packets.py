@@ -9,9 +9,11 @@
 - "reorder": the share `reorder` overtakes the others, which are late by `delay_ms`.
 - "rate": the link carries `rate_kbit` kbit/s.
 - "mixed": any of these together.
+- "hold": what one TCP connection sends in one direction arrives only when the fault is healed.
+  Without "peers" that may also be a client's request. Random schedules do not draw it.
 
-All packets between the nodes of `target` and all other nodes are hit, whatever they carry (TCP,
-UDP, ICMP). `params["direction"]` is "both" (the default), "out" or "in", as seen from the target.
+Otherwise all packets between the nodes of `target` and all other nodes are hit, by TCP, UDP or
+ICMP. `params["direction"]` is "both" (the default), "out" or "in", as seen from the target.
 `params["peers"]`, a list of nodes, limits the fault to links with these. With "clients" it hits the
 packets between the target and all clients instead; on a single node that is the default.
 """
@@ -25,7 +27,7 @@ import msgspec
 from msgspec import structs
 
 from splitbrain.core.effects import Effect
-from splitbrain.core.errors import HarnessError
+from splitbrain.core.errors import HarnessError, NotInjectedYetError
 from splitbrain.core.facets import CLIENTS, DISTRIBUTIONS, PacketFault, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
@@ -41,6 +43,7 @@ from splitbrain.nemeses.node_fault import (
     required,
 )
 
+_CANNOT_HOLD = "this cluster cannot hold a TCP connection: use embedded hosts, or another shape"
 _SHARES = ("loss", "duplicate", "corrupt", "reorder")
 _NEEDS = {"delay": "delay_ms", "rate": "rate_kbit", **{name: name for name in _SHARES}}
 _RANDOM: Mapping[str, Mapping[str, tuple[float, float]]] = {
@@ -64,7 +67,9 @@ Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 class PacketParameters(msgspec.Struct, frozen=True, kw_only=True):
     """What happens to packets, and on which links; see the module."""
 
-    shape: Literal["delay", "loss", "duplicate", "corrupt", "reorder", "rate", "mixed"] = "mixed"
+    shape: Literal["delay", "loss", "duplicate", "corrupt", "reorder", "rate", "mixed", "hold"] = (
+        "mixed"
+    )
     direction: Literal["both", "out", "in"] = "both"
     peers: Any = "all"
     distribution: Literal["normal", "uniform", "pareto"] = "normal"
@@ -80,7 +85,10 @@ class PacketParameters(msgspec.Struct, frozen=True, kw_only=True):
         needed = _NEEDS.get(self.shape)
         if needed is not None and not getattr(self, needed):
             raise ValueError(f'the shape {self.shape!r} needs "{needed}"')
-        if not any(getattr(self, name) for name in (*_NEEDS.values(), "jitter_ms")):
+        given = [name for name in (*_NEEDS.values(), "jitter_ms") if getattr(self, name)]
+        if given and self.shape == "hold":
+            raise ValueError(f'the shape "hold" lasts until it is healed: leave out "{given[0]}"')
+        if not given and self.shape != "hold":
             message = f"it does nothing to packets: give one of {', '.join(_NEEDS.values())}"
             raise ValueError(message)
         if isinstance(self.peers, dict):
@@ -106,6 +114,8 @@ class Packets(ShapedFault[PacketParameters]):
         return testbed.network.cannot_shape()
 
     def refused(self, fault: Fault, testbed: Testbed) -> str | None:
+        if fault.params.get("shape") == "hold" and not hasattr(testbed.network, "hold"):
+            return _CANNOT_HOLD
         return clients_reason(testbed) if fault.params.get("peers") == CLIENTS else None
 
     def random_targets(self, shape: DrawContext) -> Sequence[str]:
@@ -138,6 +148,11 @@ class Packets(ShapedFault[PacketParameters]):
         trouble: dict[str, Value] = structs.asdict(copied(parameters, PacketFault))
         listed: dict[str, Value] = {sender: list[Value](ways[sender]) for sender in ways}
         detail: dict[str, Value] = {"shape": parameters.shape, "trouble": trouble, "ways": listed}
+        if parameters.shape == "hold":
+            if "peers" not in fault.params and parameters.direction != "out":
+                listed[CLIENTS] = [*nodes]
+            senders = view.rng.child("senders").sample(sorted(listed), len(listed))
+            detail = {"shape": "hold", "ways": listed, "senders": [*senders]}
         return ResolvedFault(fault=fault, nodes=nodes, detail=detail)
 
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
@@ -147,12 +162,27 @@ class Packets(ShapedFault[PacketParameters]):
         do not exist here.
         """
         network = required(testbed.network, self.lack)
-        fault = detail_of(resolved, "trouble", PacketFault)
         ways = detail_of(resolved, "ways", dict[str, list[str]])
         hit = {*ways, *(peer for peers in ways.values() for peer in peers)}
         require_nodes(sorted(hit - {CLIENTS}), testbed)
+        if resolved.fault.params.get("shape") == "hold":
+            return Injection(resolved=resolved, proof=_hold(testbed, resolved, ways))
+        fault = detail_of(resolved, "trouble", PacketFault)
         faults = {sender: dict.fromkeys(peers, fault) for sender, peers in ways.items()}
         return Injection(resolved=resolved, proof=network.shape(resolved.fault.id, faults))
+
+
+def _hold(testbed: Testbed, resolved: ResolvedFault, ways: Mapping[str, Sequence[str]]) -> Value:
+    """Return the connection whose data is held. Raises: NotInjectedYetError until there is one."""
+    hold = required(getattr(testbed.network, "hold", None), _CANNOT_HOLD)
+    usable = ways.keys() - {CLIENTS} if clients_reason(testbed) else ways.keys()
+    senders = [name for name in detail_of(resolved, "senders", list[str]) if name in usable]
+    if not senders:
+        raise HarnessError(f"the fault {resolved.fault.id!r} is on no link of this cluster")
+    proof: Value = hold(resolved.fault.id, {sender: ways[sender] for sender in senders})
+    if proof is None:
+        raise NotInjectedYetError(f"no TCP connection of {', '.join(resolved.nodes)} carries data")
+    return proof
 
 
 def _parameters(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
@@ -48,6 +49,9 @@ class AgentNetwork:
         self._packets.nodes = tuple(addresses)
         self._packets.is_up = is_up
         self.shape, self.cannot_shape = self._packets.shape, self._packets.cannot_shape
+        self._holds = _Holds(host, everyone, ipv6)
+        self._holds.is_up, self._holds.attempts = is_up, Counter()
+        self.hold = self._holds.hold
 
     def cut(self, layer: str, grudge: Grudge) -> Value:
         return self._cuts.cut(layer, grudge)
@@ -55,6 +59,7 @@ class AgentNetwork:
     def heal(self, layer: str) -> None:
         self._cuts.heal(layer)
         self._packets.heal(layer)
+        self._holds.heal(layer)
 
     def apply_again(self, node: str) -> None:
         self._cuts.apply_again(node)
@@ -126,12 +131,55 @@ class _Cuts(_PeerFacet[frozenset[str]]):
         on_nodes(victims, act)
 
 
-class _Packets(_PeerFacet[Mapping[str, PacketFault]]):
-    """What happens to the packets that nodes send to their peers."""
+class _ProxyFacet(_PeerFacet[T]):
+    """A facet that acts by the packet proxy of the senders."""
 
     kind = "packets"
-    nodes: Sequence[str]
     is_up: Callable[[str], bool]
+
+    def _by_address(self, node: str, peers: Iterable[str]) -> dict[str, str]:
+        return {
+            address: peer
+            for peer in peers
+            for address in (self._addresses[peer], *self._ipv6.reachable(node, peer))
+        }
+
+    def _heal(self, node: str, layer: str) -> None:
+        if self.is_up(node):
+            super()._heal(node, layer)
+        self._layers.remove(layer, node)
+
+
+class _Holds(_ProxyFacet[Sequence[str]]):
+    """Held connections. A reboot of the sender ends its connection, and with it the fault."""
+
+    attempts: Counter[str]
+
+    def hold(self, layer: str, ways: Mapping[str, Sequence[str]]) -> Value:
+        """Try one sender with each call, so that two connections are never held at once."""
+        self._require_known(peer for peers in ways.values() for peer in peers)
+        sender = list(ways)[self.attempts[layer] % len(ways)]
+        self._ipv6.learn({peer: [sender] for peer in ways[sender]}, is_whole=False)
+        proof = self.apply_layer(layer, {sender: ways[sender]})
+        if proof[sender] is None:
+            self.attempts[layer] += 1
+            self.heal(layer)
+            return None
+        del self.attempts[layer]
+        return proof
+
+    def _apply(self, node: str, layer: str) -> Value:
+        if not self.is_up(node):
+            return None
+        peers = self._by_address(node, self._layers.on(node)[layer])
+        held = ask(self._host(node), "shape-hold", {"layer": layer, "addresses": [*peers]})["held"]
+        return {**held, "to": peers.get(held["to"], held["to"])} if held else None
+
+
+class _Packets(_ProxyFacet[Mapping[str, PacketFault]]):
+    """What happens to the packets that nodes send to their peers."""
+
+    nodes: Sequence[str]
 
     def cannot_shape(self) -> str | None:
         return self._reason("shape-reason", self.nodes)
@@ -158,8 +206,7 @@ class _Packets(_PeerFacet[Mapping[str, PacketFault]]):
             return {"pending": "the node is down and has no network"}
         faults = self._layers.on(node)[layer]
         addresses = {self._addresses[peer]: peer for peer in faults}
-        known = dict(addresses)
-        known |= {address: peer for peer in faults for address in self._ipv6.reachable(node, peer)}
+        known = self._by_address(node, faults)
         request: dict[str, Value] = {
             address: asdict(faults[peer]) for address, peer in known.items()
         }
@@ -168,11 +215,6 @@ class _Packets(_PeerFacet[Mapping[str, PacketFault]]):
         if not set(addresses) <= set(devices):
             raise RemoteError(node, ("shape",), reason=f"its packets take {devices} instead")
         return {peer: devices[address] for address, peer in sorted(addresses.items())}
-
-    def _heal(self, node: str, layer: str) -> None:
-        if self.is_up(node):
-            super()._heal(node, layer)
-        self._layers.remove(layer, node)
 
 
 @dataclass(slots=True)

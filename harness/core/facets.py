@@ -80,6 +80,9 @@ class Network(_Layered, Protocol):
     """Partitions and packet faults between nodes; the controller's own connections are exempt.
 
     If the optional attribute `hits_clients` is true, `CLIENTS` may take the place of a node.
+    The optional method `hold(layer, ways)` gets receivers by sender, and holds back one TCP
+    connection among them until the layer is healed. It returns the proof, or None to be called
+    again if it has seen no data.
     """
 
     def cut(self, layer: str, grudge: Grudge) -> Value:

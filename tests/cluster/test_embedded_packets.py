@@ -7,6 +7,7 @@ import socket
 import statistics
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -251,6 +252,67 @@ def test_packets_of_clients_are_late_in_one_direction_and_ssh_is_not(echoing, di
     assert min(client_trips_ms(echoing, "n1")) < 400
     undisturbed(echoing)
     assert b"splitbrain0" not in subprocess.run(["ip", "link"], capture_output=True).stdout
+
+
+# Writes down what each connection has sent, and then closes it.
+_LEDGER = """
+import socketserver
+class Handler(socketserver.BaseRequestHandler):
+    def handle(self):
+        print(self.request.recv(64).decode(), flush=True)
+socketserver.ThreadingTCPServer.allow_reuse_address = True
+server = socketserver.ThreadingTCPServer(("0.0.0.0", 9996), Handler)
+print("listening", flush=True)
+server.serve_forever()
+"""
+# Sends numbers, each on a new connection. Gives one up, sends "later", and prints it and its port.
+_GIVES_UP = """
+import itertools, socket, struct, sys, time
+def ask(text, timeout_s):
+    with socket.create_connection((sys.argv[1], 9996), 30) as s:
+        # Closing resets it, so that the kernel does not send the request again.
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        s.settimeout(timeout_s); s.sendall(text.encode())
+        try: s.recv(1)
+        except TimeoutError: return s.getsockname()[1]
+for number in itertools.count():
+    if port := ask(str(number), 3): break
+    time.sleep(0.02)
+ask("later", 30)
+print(number, port)
+"""
+
+
+@pytest.mark.parametrize("beside", [{}, {"n1": {"n2": PacketFault(delay_ms=1)}}])
+def test_a_held_request_arrives_at_healing_after_a_later_one(five, wait_until, beside):
+    network, server, proofs = five.network, five.host("n2"), []
+    start = ': >/run/ledger; /usr/bin/python3 -c "$1" >>/run/ledger 2>&1 </dev/null & echo $!'
+    pid = int(server.run(["sh", "-c", start, "sh", _LEDGER]).stdout)
+
+    def arrived():
+        return server.get("/run/ledger").decode().split()
+
+    def holds():
+        proofs.append(network.hold("held", {"n3": ["n2"], "n1": ["n2"]}))
+        return proofs[-1]
+
+    wait_until(arrived, "the server listens")
+    assert not holds()  # n3 sends nothing
+    undisturbed(five)
+    with ThreadPoolExecutor() as pool:
+        argv = ["/usr/bin/python3", "-c", _GIVES_UP, five.topology.addresses["n2"]]
+        sender = pool.submit(five.host("n1").run, argv, timeout_s=60.0)
+        wait_until(holds, "a connection is held")
+        number, port = sender.result().stdout.decode().split()
+    held = {"from_port": int(port), "to": "n2", "to_port": 9996, "bytes": len(number)}
+    assert proofs[-1] == {"n1": held}
+    network.shape("beside", beside)
+    assert number not in arrived()
+    network.heal("held")
+    wait_until(lambda: arrived()[-2:] == ["later", number], "the held request arrives")
+    network.heal("beside")
+    server.run(["sh", "-c", f"kill {pid}"])
+    undisturbed(five)
 
 
 def test_hosts_are_controlled_while_clients_reach_nobody(echoing):

@@ -375,6 +375,20 @@ def test_packets_are_in_trouble_between_target_and_peers():
     assert out.detail["ways"] == {"n1": ["n2", "n3", "n4", "n5"]}
 
 
+def test_a_hold_needs_a_network_that_can_and_a_connection_with_data():
+    nemesis, where, hold = Packets(), a_testbed(), packet_fault(target=["n1"], shape="hold")
+    assert "cannot hold" in nemesis.refused(hold, where)
+    where.network.hold = lambda layer, ways: None
+    assert nemesis.refused(hold, where) is None
+    resolved = nemesis.resolve(hold, view())
+    with pytest.raises(NotInjectedYetError, match="no TCP connection of n1"):
+        nemesis.inject(where, resolved)
+    where.network.hold = lambda layer, ways: ways
+    assert set(nemesis.inject(where, resolved).proof) == set(NODES)
+    where.network.hits_clients = True
+    assert nemesis.inject(where, resolved).proof["clients"] == ["n1"]
+
+
 def test_packets_of_clients():
     nemesis, where = Packets(), a_testbed()
     late = packet_fault(target=["n1", "n2"], peers="clients", direction="in", delay_ms=800)
@@ -411,6 +425,7 @@ def test_clients_are_a_side_of_a_partition():
         ({"shape": "fog"}, "shape must be one of corrupt, delay, .* not 'fog'"),
         ({"shape": "delay"}, 'needs "delay_ms"'),
         ({"shape": "rate", "loss": 1}, 'needs "rate_kbit"'),
+        ({"shape": "hold", "delay_ms": 5}, 'leave out "delay_ms"'),
         ({}, "does nothing to packets: give one of delay_ms"),
         ({"reorder": 0.5}, 'takes a "delay_ms"'),
         ({"loss": 1.5}, "loss must be a number from 0 to 1, not 1.5"),

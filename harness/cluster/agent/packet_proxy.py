@@ -17,6 +17,7 @@ import time
 from typing import Any
 
 from . import packet_faults, paths
+from .held_connection import HOLD, HeldConnection
 
 TABLE = paths.VOLATILE / "packets.json"
 COUNTS = paths.VOLATILE / "packet-counts.json"
@@ -47,6 +48,8 @@ class Program:
         self._paths: dict[bytes, packet_faults.PeerPath] = {}
         self._outlets: dict[bytes, socket.socket] = {}
         self._waiting: list[tuple[float, int, bytes, socket.socket]] = []
+        self._held: dict[str, HeldConnection] = {}
+        self._held_to: dict[bytes, list[HeldConnection]] = {}
         self._sent = 0
         self._number = 0
         self._unsent = 0
@@ -71,6 +74,7 @@ class Program:
             if self._device in readable:
                 self._take()
             self._report()
+        self._release(set(self._held))
         self._report(now=True)
 
     def _on_signal(self, number: int, _frame: object) -> None:
@@ -84,11 +88,14 @@ class Program:
         table = read_table()
         before, self._paths, self._outlets = self._paths, {}, {}
         outlets: dict[tuple[str, int], socket.socket] = {}
+        self._release(self._held.keys() - table["layers"].keys())
         for peer in table["ways"]:
             family = socket.AF_INET6 if ":" in peer else socket.AF_INET
             key = socket.inet_pton(family, peer)
-            faults = [layer[peer] for layer in table["layers"].values() if peer in layer]
-            path = packet_faults.PeerPath(faults, self._rng)
+            faults = {name: layer[peer] for name, layer in table["layers"].items() if peer in layer}
+            holds = [name for name in faults if faults[name] == HOLD]
+            self._held_to[key] = [self._held.setdefault(name, HeldConnection()) for name in holds]
+            path = packet_faults.PeerPath([f for f in faults.values() if f != HOLD], self._rng)
             if key in before:
                 path.counts = before[key].counts
             device = table["ways"][peer]["device"], family
@@ -108,6 +115,8 @@ class Program:
             path = self._paths.get(key)
             if path is None:
                 continue  # a peer that was just removed
+            if any(held.keeps(packet, self._outlets[key]) for held in self._held_to[key]):
+                continue
             now_s = time.monotonic()
             if not path.counts["seen"]:
                 self._reported_s = 0.0  # write the counts at once for the first packet
@@ -121,10 +130,18 @@ class Program:
         now_s = time.monotonic()
         while self._waiting and (self._ending or self._waiting[0][0] <= now_s):
             _, _, data, outlet = heapq.heappop(self._waiting)
-            try:
-                outlet.sendto(data, (_text(_destination(data)), 0))
-            except OSError:
-                self._unsent += 1
+            self._send(data, outlet)
+
+    def _release(self, layers: set[str]) -> None:
+        for layer in layers:
+            for data, outlet in self._held.pop(layer).packets:
+                self._send(data, outlet)
+
+    def _send(self, data: bytes, outlet: socket.socket) -> None:
+        try:
+            outlet.sendto(data, (_text(_destination(data)), 0))
+        except OSError:
+            self._unsent += 1
 
     def _pause_s(self) -> float:
         soonest = _COUNTS_S
@@ -138,8 +155,9 @@ class Program:
             return
         self._reported_s = time.monotonic()
         counts = {_text(key): path.counts for key, path in self._paths.items()}
-        text = json.dumps({"number": self._number, "lanes": counts, "unsent": self._unsent})
-        paths.write_whole(COUNTS, text)
+        held = {layer: connection.proof for layer, connection in self._held.items()}
+        report = {"number": self._number, "lanes": counts, "unsent": self._unsent, "held": held}
+        paths.write_whole(COUNTS, json.dumps(report))
 
 
 def _destination(packet: bytes) -> bytes:

@@ -19,8 +19,9 @@ from pathlib import Path
 from typing import Any
 
 from .. import background, paths, probe
+from ..held_connection import HOLD
 from ..packet_proxy import COUNTS, TABLE, Program, read_table
-from ..tool import RefusedError, errors_as, run_tool
+from ..tool import RefusedError, errors_as, run_tool, wait_until
 
 DEVICE = "splitbrain0"
 PROGRAM = paths.VOLATILE / "packet-proxy.json"
@@ -29,6 +30,7 @@ _TUNSETIFF = 0x400454CA
 _IFF_TUN, _IFF_NO_PI = 0x0001, 0x1000
 _QUEUE_LENGTH = 10_000
 _LIMIT_S = 10.0
+_DATA_WAIT_S = 0.6
 _LOOSE = "2"
 _IPV6_SETTINGS = Path("/proc/sys/net/ipv6/conf") / DEVICE
 
@@ -56,6 +58,17 @@ def shape(request: dict[str, Any]) -> dict[str, Any]:
     ways = read_table()["ways"]
     found = _look_up([peer for peer in request["faults"] if peer in ways])
     return {"devices": {peer: fields[fields.index("dev") + 1] for peer, fields in found.items()}}
+
+
+def hold(request: dict[str, Any]) -> dict[str, Any]:
+    """Hold the next connection that sends data; return it as "held", or null if none does soon.
+
+    request: "layer", and the "addresses" to which it may lead.
+    """
+    layer = request["layer"]
+    shape({"layer": layer, "faults": dict.fromkeys(request["addresses"], HOLD)})
+    wait_until(lambda: counts({})["held"].get(layer), _DATA_WAIT_S, 0.01)
+    return {"held": counts({})["held"].get(layer)}
 
 
 def _shape(layers: dict[str, Any]) -> None:
@@ -103,7 +116,7 @@ def counts(_request: dict[str, Any]) -> dict[str, Any]:
     return paths.read_json(COUNTS) or {"number": 0, "lanes": {}}
 
 
-COMMANDS = {"shape": shape, "shape-reason": reason, "shape-counts": counts}
+COMMANDS = {"shape": shape, "shape-hold": hold, "shape-reason": reason, "shape-counts": counts}
 
 
 def heal(layer: str | None) -> list[str]:
