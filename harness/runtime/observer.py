@@ -31,7 +31,7 @@ _CLEARLY, _FEW = 1.3, 4
 def hub_of(heard: Heard, former: str | None = None) -> str | None:
     """Return the receiver that exchanges clearly most packets with most others, if there is one.
 
-    Of two that have only each other it is the former hub, or the one that sends more.
+    Of two that have only each other it is the former hub, or the one that sends far more.
     """
 
     def sent(sender: str, receiver: str) -> Sequence[int]:
@@ -41,8 +41,12 @@ def hub_of(heard: Heard, former: str | None = None) -> str | None:
     best = _best({a: sum(map(math.sqrt, its)) for a, its in links.items() if sum(its) >= _FEW})
     if len(best) == 2:
         a, b = best
-        best = [former] if former in best else _best({a: sent(a, b)[1], b: sent(b, a)[1]})
+        best = [former] if former in best else _best({a: sent(a, b)[1], b: sent(b, a)[1]}, 3)
     return best[0] if len(best) == 1 else None
+
+
+def _peers(heard: Heard, node: str) -> int:
+    return len(heard[node].keys() & heard.keys() - {node})
 
 
 def _best(scores: Mapping[str, float], factor: float = _CLEARLY) -> list[str]:
@@ -102,7 +106,7 @@ class Observer:
         heard = self._heard()
         way, node = self._guess(heard)
         if node is None:  # each round has its own order, lest a kind of fault always meets one node
-            nodes = [*heard] or self._targets()
+            nodes = [n for n in heard if _peers(heard, n)] or [*heard] or self._targets()
             rounds, turn = divmod(self._guesses[way], len(nodes))
             node = Keyed.of(self._plan.seed, way, rounds).sample(nodes, len(nodes))[turn]
         self._guesses[way] += 1
@@ -112,7 +116,7 @@ class Observer:
         hub = hub_of(heard, self._former)
         if hub != self._former:  # only one that has had several peers is kept when it has one left
             self._former = (
-                hub if hub and len(heard[hub].keys() & heard.keys() - {hub}) > 1 else None
+                hub if hub and _peers(heard, hub) > 1 else None
             )
         if hub is not None:
             return "peers", hub

@@ -99,7 +99,7 @@ def _is_new(path: Path, since_s: float) -> bool:
 
 
 def _open_for_writing(names: Collection[str]) -> Iterator[tuple[str, str]]:
-    for name, pid in ((name, pid) for name in names for pid in daemon_records.pids(name)):
+    for name, pid in [(n, p) for n in names for p in daemon_records.pids(n)]:
         for link in Path(f"/proc/{pid}/fd").glob("*"):
             with contextlib.suppress(OSError):
                 if int(link.name) > 2 and link.lstat().st_mode & 0o200:

@@ -1,0 +1,47 @@
+"""Clients that only read, and clients that outwait a fault."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+from splitbrain.core.operation import QUEUE, REGISTER
+from splitbrain.core.run import Plan, planned_of
+from splitbrain.runs.simulate import simulate
+from splitbrain.workloads.final_reads import EVERYWHERE
+from splitbrain.workloads.readers import own_timeouts, reader_count
+
+PLAN = Plan(
+    system="raft",
+    workload="register",
+    cluster="sim",
+    node_count=3,
+    concurrency=9,
+    time_limit_s=3,
+    reader_timeout_s=0.5,
+    patient_timeout_s=20,
+)
+
+
+def test_each_node_has_a_reader_a_patient_client_and_an_ordinary_one() -> None:
+    assert own_timeouts(PLAN, 3, 3) == {0: 20, 4: 20, 2: 20, 6: 0.5, 7: 0.5, 8: 0.5}
+    assert (reader_count(PLAN, REGISTER, 3), reader_count(PLAN, QUEUE, 3)) == (3, 0)
+    few = replace(PLAN, concurrency=5)
+    assert (reader_count(few, REGISTER, 3), own_timeouts(few, 0, 3)) == (0, {})
+
+
+def test_readers_follow_the_writers_and_all_keys_are_read_everywhere_in_the_end() -> None:
+    result = simulate(replace(PLAN, parameters={"ops_per_key": 4}))
+    assert result.valid
+    done = planned_of(result.evidence, PLAN.concurrency)
+    used, ages = Counter(), []
+    for item in (item for item in done if item.phase == "main"):
+        if item.worker < 6:
+            used[item.key] += 1
+        else:
+            assert item.f == "read"
+            ages.append(max(used) - item.key)
+    assert sorted(ages)[len(ages) // 2] < 20 < max(ages)
+    assert sum(count == 4 for count in used.values()) >= len(used) - 2 > EVERYWHERE
+    final = {(item.key, item.worker % 3) for item in done if item.phase == "final"}
+    assert len(final) == 3 * len(used)
