@@ -23,6 +23,7 @@ from splitbrain.core.value import Value
 from splitbrain.nemeses.attempts import Attempts
 from splitbrain.nemeses.node_fault import NoParameters, VariedFault, pinned, required
 
+_DOWN_S = 10.0
 _POLL_S = 0.2
 
 
@@ -59,13 +60,13 @@ class Wipe(VariedFault[NoParameters]):
         files = required(testbed.data_files, self.lack)
         nodes, bound_s = pinned(testbed, resolved), recovery_bound_s(testbed.facts)
         down_s = failover_s(testbed.facts, bound_s) * testbed.pace
-        if reason := _await_settled(testbed, down_s):
+        if reason := _await_settled(testbed, down_s, nodes[0]):
             raise HarnessError(f"no disk is replaced before the system has settled: {reason}")
         testbed.daemons.kill(resolved.fault.id, nodes)
         proof: dict[str, Value] = {nodes[0]: files.wipe(nodes[0], kept), "stays": True}
         time.sleep(down_s)
         testbed.daemons.heal(resolved.fault.id)
-        proof["unsettled"] = _await_settled(testbed, bound_s * testbed.pace)
+        proof["unsettled"] = _await_settled(testbed, bound_s * testbed.pace, nodes[0])
         return Injection(resolved=resolved, proof=proof)
 
     def heal(self, testbed: Testbed, injection: Injection) -> None:
@@ -73,9 +74,13 @@ class Wipe(VariedFault[NoParameters]):
         testbed.daemons.heal(injection.layer)
 
 
-def _await_settled(testbed: Testbed, limit_s: float) -> str | None:
-    """Return what has not settled within the time limit, or None."""
-    deadline_s = time.monotonic() + limit_s
-    while (reason := testbed.unsettled()) and time.monotonic() < deadline_s:
+def _await_settled(testbed: Testbed, limit_s: float, node: str) -> str | None:
+    """Return what has not settled in time, or by when the node's daemon stays down; else None."""
+    began_s = up_s = time.monotonic()
+    while (reason := testbed.unsettled()) and time.monotonic() < began_s + limit_s:
+        if all(testbed.daemons.running(node).values()):
+            up_s = time.monotonic()
+        elif time.monotonic() > up_s + _DOWN_S * testbed.pace:
+            break
         time.sleep(_POLL_S)
     return reason

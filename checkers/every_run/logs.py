@@ -27,7 +27,8 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Log, Need
 from splitbrain.core.fault_history import fault_lives, nodes_hit
-from splitbrain.core.history import FAIL_CODE
+from splitbrain.core.gaps import GapKind, recorded_gaps
+from splitbrain.core.history import FAIL_CODE, OK_CODE
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown
 
@@ -36,6 +37,7 @@ LINE_LIMIT = 2_000
 MESSAGE_LINES = 5
 """Number of lines after an alarming one that may show that it is ordinary."""
 ANOMALY_LIMIT = 20
+WARNING_LIMIT = 3
 TRACEBACK = r"^(?:\s*\+ Exception Group )?Traceback \(most recent call last\)"
 TRACEBACK_LINES = 200
 """Maximum number of lines in a Python traceback."""
@@ -102,7 +104,9 @@ _TRACEBACK = re.compile(TRACEBACK)
 _GO_PANIC = re.compile(r"\s*panic: (.+?)(?: \[recovered.*\])?\s*")
 _OF_A_REQUEST = "Exception occurred during processing of request from "
 """Written by Python's `socketserver` before a request's traceback. It goes on serving others."""
-_RESTARTED = "splitbrain: it ended by itself, and was started again"
+_EXIT = re.compile(r"splitbrain: (?:it|the container) ended by itself(?! with status 1(?:37|43))")
+_SIMULATED_EXIT = "the node ends by itself:"
+_OF_MAIN = re.compile(r"""thread ["']main["']|, in <module>$""")
 _CLIENT_LEFT = re.compile(r": (?:BrokenPipe|ConnectionReset|ConnectionAborted)Error\b")
 
 
@@ -112,6 +116,7 @@ class _Match:
     line: int
     text: str
     pattern: str
+    is_survived: bool
 
 
 class Logs:
@@ -157,16 +162,19 @@ class Logs:
         if not logs:
             return unknown("no log of any daemon was collected")
         lives = fault_lives(evidence.faults)
-        firsts: dict[tuple[str, str, str], _Match] = {}
-        counts = Counter[tuple[str, str, str]]()
+        firsts: dict[tuple[str, str, str, bool], _Match] = {}
+        counts = Counter[tuple[str, str, str, bool]]()
         for log in logs:
             injected = [self._network_errors] if any(life.nodes for life in lives) else []
             injected += [self._disk_errors] * (log.node in nodes_hit(lives, Effect.DENIES_WRITES))
             injected += [self._damage_errors] * (log.node in nodes_hit(lives, Effect.DAMAGES_FILES))
-            for match in self._matches(log, injected, has_died=_has_died(log, evidence)):
-                firsts.setdefault((log.node, log.daemon, match.pattern), match)
-                counts[log.node, log.daemon, match.pattern] += 1
-        anomalies = [_anomaly(match, counts[name]) for name, match in firsts.items()]
+            for match in self._matches(log, injected, evidence):
+                name = (log.node, log.daemon, match.pattern, match.is_survived)
+                firsts.setdefault(name, match)
+                counts[name] += 1
+        found = [(match, _anomaly(match, counts[name])) for name, match in firsts.items()]
+        anomalies = [anomaly for match, anomaly in found if not match.is_survived]
+        survived = [anomaly.explanation for match, anomaly in found if match.is_survived]
         if anomalies and _never_started(evidence):
             return unknown(f"the system never started: {anomalies[0].explanation}")
         return Verdict(
@@ -183,14 +191,18 @@ class Logs:
                 "matches": counts.total(),
             },
             judges=bool(anomalies),
+            warnings=tuple(f"a stack trace without a crash: {t}" for t in survived[:WARNING_LIMIT]),
         )
 
-    def _matches(self, log: Log, injected: Sequence[Any], *, has_died: bool) -> Iterator[_Match]:
+    def _matches(self, log: Log, injected: Sequence[Any], evidence: Evidence) -> Iterator[_Match]:
         """Yield lines that look like a crash.
 
         injected: patterns for the errors that faults may have caused on its node.
-        has_died: the daemon had ended by itself when the run ended.
         """
+        has_died, history = _has_died(log, evidence), evidence.history
+        has_served = history is not None and bool((history.outcome == OK_CODE).any())
+        marks_exits = evidence.expected is not None and evidence.expected.marks_exits
+        graver = [one for one in self._patterns if PATTERNS.get(one.pattern) not in SURVIVABLE]
         is_failing = self._disk_errors in injected
         skipped = 0  # the first line after a stack trace that a fault explains
         disk_error = -ABORT_LINES  # the last line that a disk fault explains
@@ -224,7 +236,14 @@ class Logs:
                 if before.startswith(_OF_A_REQUEST) and _CLIENT_LEFT.search(raised):
                     continue
                 text += raised
-            yield _Match(log, number, _printable(text), pattern)
+            is_crash = (
+                not has_served
+                or any(one.search(data) for one in graver)
+                or before.endswith(_SIMULATED_EXIT)
+                or _has_ended(lines[StackTrace.at(lines).length :], has_died=has_died)
+                or (not marks_exits and any(map(_OF_MAIN.search, lines[:MESSAGE_LINES])))
+            )
+            yield _Match(log, number, _printable(text), pattern, not is_crash)
 
     def _explained_lines(
         self, pattern: str, lines: Sequence[str], injected: Sequence[Any], *, has_died: bool
@@ -241,10 +260,7 @@ class Logs:
             return 0
         if self._disk_errors in causes and not trace.has_failed_handler:
             return trace.length
-        after = lines[trace.length :]
-        has_ended = _RESTARTED in after[:MESSAGE_LINES] or (
-            has_died and len(after) <= MESSAGE_LINES
-        )
+        has_ended = _has_ended(lines[trace.length :], has_died=has_died)
         return trace.length if PATTERNS[pattern] in SURVIVABLE and not has_ended else 0
 
     def _is_ordinary(self, lines: Sequence[str]) -> bool:
@@ -264,8 +280,15 @@ def _found(pattern: Any, lines: Iterable[str]) -> Iterator[object]:  # noqa: ANN
 def _has_died(log: Log, evidence: Evidence) -> bool:
     """Return whether the run noted that the daemon of a log no longer ran."""
     names = {log.daemon, log.daemon.rpartition(".")[0]}  # its further logs are numbered
-    texts = {f"the daemon {name} had died by itself" for name in names}
-    return any(note.node == log.node and note.text in texts for _, note in evidence.notes)
+    gaps = recorded_gaps(evidence.notes, GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON)
+    return any(gap.node == log.node and gap.daemon in names for gap in gaps)
+
+
+def _has_ended(after: Sequence[str], *, has_died: bool) -> bool:
+    """Return whether a daemon ended soon after a stack trace. after: the lines that follow it."""
+    said = [line for line in after if line[:1].strip()]  # a backtrace may follow, indented
+    is_last = len(said) <= MESSAGE_LINES and len(after) < TRACEBACK_LINES // 2
+    return any(map(_EXIT.search, said[:MESSAGE_LINES])) or (has_died and is_last)
 
 
 def _never_started(evidence: Evidence) -> bool:

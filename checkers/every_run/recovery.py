@@ -14,6 +14,7 @@ from typing import ClassVar
 
 import numpy as np
 
+from splitbrain.checkers.every_run.down_daemons import with_down_daemons
 from splitbrain.checkers.every_run.stats import client_errors, most_frequent_error
 from splitbrain.checkers.every_run.total_loss import total_losses
 from splitbrain.checkers.every_run.unavailable_keys import ATTEMPTS, unavailable_keys
@@ -21,10 +22,11 @@ from splitbrain.checkers.protocols.raft_traces.trace import Reading, records_of,
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.columns import Integers
-from splitbrain.core.evidence import Evidence, Need
+from splitbrain.core.evidence import OWN_CLIENTS, Evidence, Need
 from splitbrain.core.fault_history import FaultLife, by_beginning, fault_lives
+from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import OK_CODE, History
-from splitbrain.core.journal import LATE_REPLY, FaultState
+from splitbrain.core.journal import FaultState
 from splitbrain.core.system import has_default_recovery_bound, recovery_bound_s
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid, unknown, valid
@@ -50,15 +52,21 @@ class Recovery(HistoryChecker):
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
         """Check recovery. The module's docstring says when an anomaly is reported."""
+        if (reason := _unproved_healing(fault_lives(evidence.faults))) is not None:
+            return unknown(reason)
+        is_blind = evidence.facts.get(OWN_CLIENTS)
+        verdict = figures() if is_blind else self._of_operations(history, evidence)
+        return with_down_daemons(verdict, history, evidence)
+
+    def _of_operations(self, history: History, evidence: Evidence) -> Verdict:
         by_default = self.bound_s is None and has_default_recovery_bound(evidence.facts)
         bound_s = recovery_bound_s(evidence.facts) if self.bound_s is None else self.bound_s
         lives = fault_lives(evidence.faults)
-        reason = _unproved_healing(lives)
-        if reason is not None:
-            return unknown(reason)
         healed_ns = max(
             (life.healed_ns for life in lives if life.healed_ns is not None), default=None
         )
+        if any(recorded_gaps(evidence.notes, GapKind.RESTARTED_DAEMON)):  # that is part of healing
+            healed_ns = evidence.phase_start_ns("settle") or healed_ns
         from_ns = healed_ns if healed_ns is not None else evidence.phase_start_ns("main")
         if from_ns is None:
             return unknown("the main phase never began")
@@ -152,8 +160,7 @@ def _verdict(history: History, window: _Window, evidence: Evidence, *, by_defaul
 def _slow_successes(evidence: Evidence, from_ns: int, until_ns: int) -> int:
     """Return how many operations that had been given up succeeded in this time."""
     return sum(
-        note.text == LATE_REPLY
-        and from_ns <= note.time_ns <= until_ns
+        from_ns <= note.time_ns <= until_ns
         and isinstance(note.data, dict)
         and note.data.get("outcome") == "ok"
         for _, note in evidence.notes

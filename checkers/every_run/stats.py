@@ -1,6 +1,6 @@
 """Statistics of a history: counts, rates, latencies, and availability during faults.
 
-The checker affects the result only if there is too little to judge: an operation that never
+The checker affects the result only if there is too little to judge: an operation that hardly ever
 succeeded, or fewer successes than the workload's minimum. While every node is down or paused
 nothing can succeed, and no minimum applies.
 """
@@ -14,13 +14,15 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.every_run.failing_operations import failing_operations
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.core.columns import Booleans
 from splitbrain.core.controller_pause import paused_load_s
 from splitbrain.core.crash import is_programming_error
 from splitbrain.core.effects import STOPPING
-from splitbrain.core.evidence import Evidence
+from splitbrain.core.evidence import OWN_CLIENTS, Evidence
 from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
 from splitbrain.core.journal import FaultEvent, Phase
 from splitbrain.core.value import Value, from_canonical
@@ -62,23 +64,24 @@ class Stats(HistoryChecker):
         during = _within(history, spans)
         after = _within(history, [final] if final else [])
         ok = history.outcome == OK_CODE
-        reasons = [*_mostly_client_errors(history), *_mostly_paused(evidence)]
-        reasons += _never_ok(history, ok)
+        gaps = [Gap(GapKind.FAILING_OPERATION, text) for text in _mostly_client_errors(history)]
+        gaps += [Gap(GapKind.TOO_LITTLE_LOAD, text) for text in _mostly_paused(evidence)]
+        gaps += _failing(history, evidence, _within(history, [main] if main else []))
         outages = _outages(history, evidence.faults or (), main)
         can_answer = any(
             not any(start <= span[0] and span[1] <= end for start, end in outages) for span in spans
         )
         if can_answer and int((ok & during).sum()) < self.floor_during:
-            reasons.append(_too_few("while a fault was active", ok & during, self.floor_during))
+            gaps.append(_too_few("while a fault was active", ok & during, self.floor_during))
         if main is not None and int((ok & after).sum()) < self.floor_after:
             where = "in the final phase" if final else "in a final phase, which never began"
-            reasons.append(_too_few(where, ok & after, self.floor_after))
+            gaps.append(_too_few(where, ok & after, self.floor_after))
         hit = during | _within(history, _going_down(evidence.faults or ()))
+        is_measured = spans and not evidence.facts.get(OWN_CLIENTS)
         load = _main(history, main)
         outage_s = 0.0 if load is None else load["longest_outage_s"]
         return Verdict(
-            status=Status.UNKNOWN if reasons else Status.VALID,
-            reasons=tuple(reasons),
+            status=Status.VALID,
             stats={
                 "operations": len(history),
                 "outcomes": _outcomes(history.outcome),
@@ -86,12 +89,12 @@ class Stats(HistoryChecker):
                 "latency_ms": latencies_ms(history),
                 "main": load,
                 "during_faults": _outcomes(history.outcome[during]) if spans else None,
-                "availability_during_faults": _availability(ok, hit) if spans else None,
+                "availability_during_faults": _availability(ok, hit) if is_measured else None,
                 **({"outage_s": outage_s} if spans and outage_s >= OUTAGE_S else {}),
                 "final": _outcomes(history.outcome[after]) if final else None,
             },
-            judges=bool(reasons),
-        )
+            judges=False,
+        ).with_gaps(gaps)
 
 
 def active_spans(
@@ -192,17 +195,16 @@ def _mostly_paused(evidence: Evidence) -> Iterator[str]:
         )
 
 
-def _never_ok(history: History, ok: Booleans) -> Iterator[str]:
-    for f in sorted(history.functions):
-        tried = history.is_f(f)
-        if not (ok & tried).any():
-            error = most_frequent_error(history, tried)
-            ended = "" if error is None else f", {error[1]} ended with: {error[0][:ERROR_SHOWN]}"
-            yield f"no {f} ever succeeded ({int(tried.sum())} were tried{ended})"
+def _failing(history: History, evidence: Evidence, load: Booleans) -> Iterator[Gap]:
+    for kind, text, tried in failing_operations(history, evidence, load):
+        error = most_frequent_error(history, tried)
+        ended = "" if error is None else f", {error[1]} ended with: {error[0][:ERROR_SHOWN]}"
+        yield Gap(kind, f"{text} ({int(tried.sum())} were tried{ended})")
 
 
-def _too_few(where: str, succeeded: Booleans, floor: int) -> str:
-    return f"{int(succeeded.sum())} operations succeeded {where}, but {floor} are required"
+def _too_few(where: str, succeeded: Booleans, floor: int) -> Gap:
+    text = f"{int(succeeded.sum())} operations succeeded {where}, but {floor} are required"
+    return Gap(GapKind.TOO_LITTLE_LOAD, text)
 
 
 def _outcomes(codes: NDArray[np.int8]) -> Value:

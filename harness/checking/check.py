@@ -324,7 +324,7 @@ def _result(stored: StoredRun, verdicts: Mapping[str, Verdict]) -> RunResult:
         plan=plan,
         schedule=stored.schedule,
         notes=stored.warnings,
-        warnings=warnings_of(stored.evidence),
+        warnings=warnings_of(stored.evidence, verdicts.values()),
         goals=_goals(stored.result),
         known_findings=known_findings(plan, verdicts, stored.evidence),
     )

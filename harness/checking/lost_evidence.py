@@ -8,7 +8,8 @@ from dataclasses import replace
 from splitbrain import catalog
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import ExpectedEvidence, MissingEvidence, Need
-from splitbrain.core.verdict import Checker, Status, Verdict, unknown
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.verdict import Checker, Severity, Status, Verdict, severity_of, valid
 
 EVIDENCE = "evidence"
 """The name under which missing evidence is reported among the checkers."""
@@ -29,18 +30,20 @@ def limited(missing: Sequence[MissingEvidence], decide: Callable[[], Verdict]) -
     If evidence is missing that every checker depends on, the checker does not run.
     """
     if any(item.need is None for item in missing):
-        return unknown(*(item.text for item in missing))
-    return not_valid(decide(), missing)
+        return not_valid(valid(), missing)
+    verdict = decide()
+    if verdict.anomalies and any(item.kind is GapKind.LOST_OBSERVATION for item in missing):
+        # What seems lost may be the very message that was not stored.
+        kept = tuple(a for a in verdict.anomalies if severity_of(a.name)[0] is not Severity.LOST)
+        verdict = replace(verdict, status=Status.INVALID if kept else Status.VALID, anomalies=kept)
+    return not_valid(verdict, missing)
 
 
 def not_valid(verdict: Verdict, missing: Sequence[MissingEvidence]) -> Verdict:
     """Return the verdict, with unknown instead of valid if anything is missing."""
     if not missing:
         return verdict
-    reasons = tuple(dict.fromkeys((*(item.text for item in missing), *verdict.reasons)))
-    if verdict.status is Status.INVALID:
-        return replace(verdict, reasons=reasons)
-    return replace(verdict, status=Status.UNKNOWN, reasons=reasons, judges=True)
+    return verdict.with_gaps(Gap(item.kind, item.text) for item in missing)
 
 
 def with_missing_evidence(
@@ -52,7 +55,7 @@ def with_missing_evidence(
     name = EVIDENCE
     while name in verdicts:
         name += "#"
-    return {name: unknown(*(item.text for item in missing)), **verdicts}
+    return {name: not_valid(valid(), missing), **verdicts}
 
 
 def missing_checkers(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from splitbrain.checkers.every_run.faults import missed_faults
 from splitbrain.checkers.every_run.stats import ERROR_SHOWN, client_errors, most_frequent_error
@@ -11,14 +11,15 @@ from splitbrain.core.controller_pause import paused_load_s
 from splitbrain.core.evidence import PLAN_WARNINGS, Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import INFO_CODE, OPEN
+from splitbrain.core.verdict import Verdict
 
 MANY_UNKNOWN = 10
 UNKNOWN_SHARE = 0.05
 
 
-def warnings_of(evidence: Evidence) -> tuple[str, ...]:
+def warnings_of(evidence: Evidence, verdicts: Iterable[Verdict] = ()) -> tuple[str, ...]:
     """Return one line for each warning; those that the user can fix come first."""
-    return tuple(_warnings(evidence))
+    return (*_warnings(evidence), *(line for verdict in verdicts for line in verdict.warnings))
 
 
 def settling_warning(evidence: Evidence) -> str | None:

@@ -44,6 +44,8 @@ class AgentDaemons:
 
     grace_s = 0.0
     """The longest time that a daemon has of its own to end after a signal."""
+    marks_exits = True
+    """Whether only the harness restarts daemons, and says in their logs when they exit."""
 
     def __init__(
         self,
@@ -146,6 +148,15 @@ class AgentDaemons:
         names: list[Value] = list(self._specs.get(node, {}))
         answer = ask(self._host(node), "running", {"names": names}) if names else {}
         return {name: bool(alive) for name, alive in answer.items()}
+
+    def is_restarted(self, node: str) -> bool:
+        """Return whether a node's daemons may be restarted when they exit, whatever their specs."""
+        return not self.marks_exits
+
+    def last_lines(self, node: str, name: str) -> str:
+        """Return the end of a daemon's output on one line. Raises: HarnessError."""
+        host, log = cast("Host", self._host(node)), log_paths(self._specs[node][name])[0]
+        return fatal_lines(host.run(("tail", "-c", str(READ_BYTES), log)).stdout, last=1)
 
     def restart(self, node: str) -> None:
         """Start what no layer holds on a node that came back, and give it some time to get ready.

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import msgspec
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
+from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.journal import (
     ClockSample,
     Complete,
@@ -38,6 +39,8 @@ READY = "ready_s"
 """The name of the fact that records how many seconds each node took to be ready."""
 OVERTIME = "overtime_s"
 """The name of the fact that records for how many seconds the load went on after its time limit."""
+OWN_CLIENTS = "own_clients"
+"""The name of the fact that operations may succeed without the system, as commands do."""
 MACHINE = "machine"
 """The name of the fact that identifies the emulated machine of a run: the hashes of its image and
 of splitbrain's sources in it, and when it was made."""
@@ -251,6 +254,8 @@ class ExpectedEvidence:
     """The names of the run's checkers."""
     faults: tuple[str, ...] = ()
     """The ids of the planned faults."""
+    marks_exits: bool = False
+    """Whether only the harness restarts daemons, and says in their logs when they exit."""
 
     def to_value(self) -> Value:
         """Return the expectation as JSON."""
@@ -313,6 +318,7 @@ class MissingEvidence:
     """Names it in one line."""
     need: Need | None
     """Its kind; None if every checker depends on it."""
+    kind: GapKind = GapKind.MISSING_EVIDENCE
 
     def affects(self, needs: frozenset[Need]) -> bool:
         """Return whether a checker with these needs depends on it."""
@@ -325,6 +331,9 @@ def missing_evidence(evidence: Evidence) -> tuple[MissingEvidence, ...]:
         MissingEvidence(f"{name} {difference}", _KINDS.get(name.partition("/")[0]))
         for name, difference in evidence.changed_files.items()
     )
+    if lost := [*recorded_gaps(evidence.notes, GapKind.LOST_OBSERVATION)]:
+        text = lost[0].text + f" (and {len(lost) - 1} more)" * (len(lost) > 1)
+        changed += (MissingEvidence(text, Need.OBSERVATIONS, GapKind.LOST_OBSERVATION),)
     expected = evidence.expected
     return changed if expected is None else (*_missing(evidence, expected), *changed)
 

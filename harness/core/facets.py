@@ -102,6 +102,7 @@ class Daemons(_Layered, Protocol):
     """The system's daemons; a daemon runs only if no layer keeps it stopped or paused.
 
     Where others restart daemons, the optional `why_over(layer)` says by node why a fault is over.
+    `marks_exits`, `is_restarted` and `last_lines` are optional too, as in `AgentDaemons`.
     """
 
     def kill(self, layer: str, nodes: Sequence[str], daemon: str | None = None) -> Value:

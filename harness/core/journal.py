@@ -150,6 +150,8 @@ class Note(_Record, frozen=True, kw_only=True, tag="note"):
     level: str = "info"
     node: str | None = None
     data: Any = None
+    gap: str | None = None
+    """The `GapKind`, if it records something that the run could not do."""
 
 
 Data = bytes | mmap.mmap

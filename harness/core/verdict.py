@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum, StrEnum
 from typing import NamedTuple, Protocol
 
@@ -11,6 +11,7 @@ import msgspec
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Need
+from splitbrain.core.gaps import Gap
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value
 
@@ -68,6 +69,10 @@ class Verdict:
     """Figures for the report, JSON values only."""
     judges: bool = True
     """False for statistics, which never make a run valid."""
+    gaps: tuple[Gap, ...] = ()
+    """What the run could not do; `with_gaps` adds them."""
+    warnings: tuple[str, ...] = ()
+    """Lines that reports show below the run's verdict."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.status, Status):
@@ -84,6 +89,20 @@ class Verdict:
     @property
     def valid(self) -> bool:
         return self.status is Status.VALID
+
+    def with_gaps(self, gaps: Iterable[Gap]) -> Verdict:
+        """Return the verdict with these gaps: each is a warning, or turns valid into unknown."""
+        gaps = tuple(dict.fromkeys((*gaps, *self.gaps)))
+        reasons = [gap.text for gap in gaps if not gap.allows_valid]
+        warnings = [gap.text for gap in gaps if gap.allows_valid]
+        return replace(
+            self,
+            status=Status.UNKNOWN if reasons and self.valid else self.status,
+            reasons=tuple(dict.fromkeys((*reasons, *self.reasons))),
+            warnings=tuple(dict.fromkeys((*warnings, *self.warnings))),
+            judges=self.judges or bool(reasons),
+            gaps=gaps,
+        )
 
     def __bool__(self) -> bool:
         raise TypeError("a verdict has three values: ask verdict.valid or verdict.status")

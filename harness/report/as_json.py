@@ -21,7 +21,7 @@ def result_as_json(result: RunResult) -> dict[str, Value]:
     for runs, "version" if the system reports it, "ready_s" with the seconds that each node took to
     be ready, "trace_hash" if equal seeds give equal runs, "repetitions" with the hashes of repeated
     runs, "minimal" if requested and found, "failure" if the harness itself failed, "interrupted" if
-    the run was, "known_findings", "warnings" and "notes" if any.
+    the run was, "known_findings", "gaps", "warnings" and "notes" if any.
     """
     reasons = Reasons(result.evidence, by_beginning(fault_lives(result.evidence.faults)))
     value: dict[str, Value] = {
@@ -30,6 +30,7 @@ def result_as_json(result: RunResult) -> dict[str, Value]:
         "checkers": {name: _verdict(verdict, reasons) for name, verdict in result.verdicts.items()},
     }
     level = CheckedLevel.of_facts(result.evidence.facts)
+    gaps = dict.fromkeys(gap for verdict in result.verdicts.values() for gap in verdict.gaps)
     optional: dict[str, Value] = {
         "seed": None if result.plan is None else result.plan.seed,
         "guarantee": None if level is None else {**level.to_value(), "text": level.text},
@@ -41,6 +42,7 @@ def result_as_json(result: RunResult) -> dict[str, Value]:
         "failure": result.failure,
         "interrupted": result.interrupted or None,
         "known_findings": msgspec.to_builtins(result.known_findings) or None,
+        "gaps": msgspec.to_builtins([*gaps]) or None,
         "warnings": list(result.warnings) or None,
         "notes": list(result.notes) or None,
     }

@@ -94,7 +94,7 @@ def names_text(plan: Plan, glyphs: Glyphs) -> str:
 def about(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
     """Return lines about the plan, the consistency level, the operations, and notes.
 
-    Notes about single nodes, such as a daemon that died by itself, come last.
+    Notes about single nodes, such as a lease that expired, come last.
     """
     history = result.evidence.history
     counts = "no history" if history is None else counts_text(history, glyphs)

@@ -121,7 +121,7 @@ def judged(ready: Prepared, run: RunDirectory | MemoryRun, outcome: RunOutcome) 
         refused=outcome.refused,
         interrupted=outcome.interrupted,
         trace_hash=trace_hash,
-        warnings=warnings_of(outcome.evidence),
+        warnings=warnings_of(outcome.evidence, verdicts.values()),
         goals={**{goal.name: goal.name in found for goal in ready.goals}, **goals_in(verdicts)},
         known_findings=known_findings(experiment.plan, verdicts, outcome.evidence),
     )

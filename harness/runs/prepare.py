@@ -129,7 +129,7 @@ def prepare(plan: Plan, enough_faults: int | None = None) -> Prepared:
     load, level, unpromised = with_level(system, workload, load, cluster.topology)
     if own_clients is not None:
         own_clients.precheck(load, cluster)
-    always = _always(system, cluster, has_own_clients=own_clients is not None)
+    always = _always(system, cluster)
     spare = _spare_kinds(plan, nemeses, optional)
     required = {**_required_faults(plan, nemeses, spare), "enough": enough_faults}
     checkers = _checkers(plan, system, workload, load, always=always, required_faults=required)
@@ -169,10 +169,9 @@ def prepare(plan: Plan, enough_faults: int | None = None) -> Prepared:
     )
 
 
-def _always(system: System, cluster: Cluster, *, has_own_clients: bool) -> Sequence[str]:
+def _always(system: System, cluster: Cluster) -> Sequence[str]:
     """Return the checkers of every run that can judge this one."""
     applies = {
-        "recovery": not has_own_clients,
         "logs": _has_logs(system, cluster),
         "convergence": abilities_of(system).compares_replicas(cluster.topology),
     }

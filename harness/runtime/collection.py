@@ -45,6 +45,7 @@ def expected_evidence(
         dumps=abilities.dump is not None or abilities.compares_replicas(cluster.topology),
         checkers=tuple(checkers),
         faults=tuple(fault.id for fault in schedule),
+        marks_exits=getattr(cluster.daemons, "marks_exits", True),
     )
 
 
@@ -65,6 +66,7 @@ class Collector:
     """Writes a warning into the journal, with the node that it concerns, if any."""
     surviving: Callable[[], AbstractContextManager[None]]
     """Context manager that records an error as a failure of the run, and continues."""
+    check_daemons: Callable[[], None]
     stop: Callable[[], None]
     fetcher: Fetcher
     read_replicas: Callable[[], Mapping[str, Value]]
@@ -83,8 +85,7 @@ class Collector:
             elif abilities.compares_replicas(self.cluster.topology):
                 evidence = replace(evidence, dumps=self.read_replicas())
         with self.surviving():
-            for node in nodes:
-                self._note_the_dead(node)
+            self.check_daemons()
         with self.surviving():
             self._stop()
         if abilities.trace_path is not None:
@@ -106,17 +107,6 @@ class Collector:
             self.stop()
         except HarnessError as error:
             self.warn(f"not every daemon was stopped: {error}", None)
-
-    def _note_the_dead(self, node: str) -> None:
-        """Warn of daemons that had died by themselves; an unreachable node is only a warning."""
-        try:
-            running = self.cluster.daemons.running(node)
-        except HarnessError as error:
-            self.warn(f"it cannot be reached: {error}", node)
-            return
-        for daemon, runs in running.items():
-            if not runs:
-                self.warn(f"the daemon {daemon} had died by itself", node)
 
     def _trace(self, node: str, path: str) -> Iterator[Mapping[str, Value] | str]:
         """Yield the records of a node's trace, and a line for each gap."""

@@ -6,6 +6,7 @@ from typing import Final
 
 from splitbrain.core.client import Fail, Info, Ok
 from splitbrain.core.crash import BAD_REPLY, client_error_text
+from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Complete, Note, Observe, encode
 from splitbrain.core.value import Value, require_value
 
@@ -36,7 +37,7 @@ def unknown(invoke: int, error: str, time_ns: int) -> Complete:
 def observation(
     session: int, f: str, key: Value, value: Value, now_ns: int
 ) -> tuple[Observe | Note, bytes]:
-    """Return the record of a push, and its bytes; one that cannot be stored becomes a note."""
+    """Return the record of a push, and its bytes; one that cannot be stored becomes a gap."""
     try:
         record: Observe | Note = Observe(
             session=session,
@@ -46,9 +47,9 @@ def observation(
             value=require_value(value),
         )
         return record, encode(record)
-    except (ValueError, TypeError) as error:
+    except (ValueError, TypeError, RecursionError) as error:
         text = one_line(f"a push to session {session} cannot be kept: {error}")
-        record = Note(text=text, time_ns=now_ns, level="warning")
+        record = Gap(GapKind.LOST_OBSERVATION, text).to_note(now_ns)
         return record, encode(record)
 
 

@@ -141,6 +141,7 @@ class ActiveSchedule:
     """How many times slower than plain hardware the cluster is; faults wait that much longer."""
     progress: FaultProgress | None = None
     """Is told every step, and adds further faults."""
+    events: list[FaultEvent] = field(default_factory=list)
     _entries: list[_ScheduledFault] = field(default_factory=list)
     _ahead: list[tuple[float, int]] = field(default_factory=list)
     """A heap of the entries whose fixed time has not come: that time, and their index."""
@@ -489,6 +490,7 @@ class ActiveSchedule:
             error=error,
             effects=entry.recorder.entered(state) if entry.recorder else None,
         )
+        self.events.append(event)
         try:
             self._append(event)
         except StoreError:

@@ -6,6 +6,7 @@ Whatever happens, every fault is healed, the journal is kept and the cluster is 
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
@@ -24,9 +25,10 @@ from splitbrain.core.errors import (
     InterruptedRunError,
     UsageError,
 )
-from splitbrain.core.evidence import OVERTIME, READY, VERSION, Evidence
+from splitbrain.core.evidence import OVERTIME, OWN_CLIENTS, READY, VERSION, Evidence
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Nemesis, Prepares, Schedule, When
+from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.generator import Generator
 from splitbrain.core.host import Topology
 from splitbrain.core.journal import (
@@ -53,6 +55,7 @@ from splitbrain.runtime.collection import Collector, expected_evidence
 from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.conditions import Watch, watch_for
 from splitbrain.runtime.control import Control
+from splitbrain.runtime.daemon_watch import DaemonWatch
 from splitbrain.runtime.fault_progress import FaultProgress, Overtime, without_time_limit
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
 from splitbrain.runtime.fetcher import Fetcher
@@ -74,6 +77,8 @@ FINAL_LIMIT_S = 60.0
 FINAL_SHARE = 1 / 30
 """A long run has more keys to read: its final phase may take this share of the load's time."""
 UNSETTLED_FINAL_S = 15.0
+DOWN_PATIENCE_S = 3.0
+"""How long the others get to settle, or to answer a final read, once a daemon stays down."""
 SETUP_LIMIT_S = 60.0
 STEP_GRACE_S = 3.0
 """How long a step of the provisioning may continue after a stop."""
@@ -159,6 +164,7 @@ class Lifecycle:
         self._schedule: Schedule | None = None
         self._scheduler: ActiveSchedule | None = None
         self._interpreter: Workers | None = None
+        self._daemons: DaemonWatch | None = None
         self._clients: ClientFactory | None = None
         self._of_clients = ExitStack()
         self._progress = ProgressReporter(
@@ -261,6 +267,7 @@ class Lifecycle:
         note = partial(self._records.note, "info")
         if (own := self._experiment.own_clients) is not None:
             own.before_up(self._cluster)
+            self._measured[OWN_CLIENTS] = True
         running = self._interruptibly(lambda: self._hosts.bring_up(note))
         if self._experiment.roles:
             self._cluster.assign_roles(self._experiment.roles)
@@ -349,9 +356,21 @@ class Lifecycle:
             self._experiment = replace(self._before_load(), cluster=self._cluster)
             self._choose_faults()
         load = self._experiment.load
+        self._daemons = DaemonWatch(
+            cluster=self._cluster,
+            specs=self._specs,
+            bound_s=self._recovery_bound_s(),
+            now_s=self._now_s,
+            wait=partial(self._timing.wait, self._control),
+            stopped=lambda: self._cut_short() is not None,
+            record=self._records.gap,
+        )
         load = replace(load, time_limit_s=load.time_limit_s + self._main(load))
         if self._control.stopped:
             return
+        assert self._scheduler is not None
+        if self._daemons.after_healing(fault_lives(enumerate(self._scheduler.events))):
+            self._healed_s = self._now_s()
         self._phase("settle", limit_s=self._settle_limit_s())
         is_settled, reason = self._settle("it did not settle")
         self._is_sound = is_settled and self._is_sound
@@ -361,6 +380,13 @@ class Lifecycle:
             limit_s = UNSETTLED_FINAL_S
         self._phase("final", limit_s=limit_s, settled=is_settled, reason=reason)
         self._finish(load, limit_s)
+
+    def _has_down_daemon(self) -> bool:
+        return self._daemons is not None and bool(self._daemons.down())
+
+    def _check_daemons(self) -> None:
+        if self._daemons is not None:
+            self._is_sound &= self._daemons.finish()
 
     def _choose_faults(self) -> None:
         missing = self._experiment.nemeses.keys() - self._nemeses.keys()
@@ -422,13 +448,27 @@ class Lifecycle:
             self._is_sound = False  # no other run can use these daemons
         if answered or not has_final or left_s < 0 or self._plan.operations is not None:
             return
-        self._timing.wait(self._control, left_s + SETTLE_POLL_S)
+        until_s = self._now_s() + left_s + SETTLE_POLL_S
+        while (left_s := until_s - self._now_s()) > 0.001 and not self._control.stopped:
+            if self._has_down_daemon():
+                return
+            self._timing.wait(self._control, min(left_s, 1.0))
         self._perform_final(load, limit_s)
 
     def _perform_final(self, load: Load, limit_s: float) -> bool:
         assert self._interpreter is not None
         final = self._workload.final(load, self._interpreter.keys_used())
-        self._perform(final, limit_s, until_lost=True)
+        workers, succeeded, succeeded_s = self._interpreter, -1, 0.0
+        patience_s = DOWN_PATIENCE_S + self._plan.operation_timeout_s * self._cluster.topology.pace
+
+        def is_futile() -> bool:
+            nonlocal succeeded, succeeded_s
+            if (count := self._counts().get("ok", 0)) > succeeded:
+                succeeded, succeeded_s = count, self._now_s()
+            is_stuck = self._now_s() > succeeded_s + patience_s
+            return workers.has_lost_key or (is_stuck and self._has_down_daemon())
+
+        self._perform(final, limit_s, is_futile)
         return final is not None
 
     def _counts(self) -> Mapping[str, int]:
@@ -507,14 +547,15 @@ class Lifecycle:
             self._run.write_json("facts.json", self._facts())
 
     def _perform(
-        self, generator: Generator | None, limit_s: float, *, until_lost: bool = False
+        self,
+        generator: Generator | None,
+        limit_s: float,
+        is_futile: Callable[[], bool] = lambda: False,
     ) -> None:
         if generator is None or (workers := self._interpreter) is None:
             return
         workers.run(
-            generator,
-            limit_s=limit_s,
-            stopped=lambda: self._control.stopped or (until_lost and workers.has_lost_key),
+            generator, limit_s=limit_s, stopped=lambda: self._control.stopped or is_futile()
         )
 
     def _heal(self) -> None:
@@ -537,7 +578,7 @@ class Lifecycle:
         """
         if self._abilities.unsettled is None:
             return True, None
-        limit_s, late = self._settle_limit_s(), None
+        limit_s, late, down_s = self._settle_limit_s(), None, math.inf
         deadline, bound_s = self._now_s() + limit_s, self._now_s() + self._recovery_bound_s()
         while True:
             began_s = self._now_s()
@@ -545,6 +586,10 @@ class Lifecycle:
             self._progress.wait_for(f"the system to settle: {reason}" if reason else "")
             if reason is None or self._control.stopped:
                 return reason is None, reason or late
+            if self._has_down_daemon():
+                down_s = min(down_s, began_s)
+                if began_s > down_s + DOWN_PATIENCE_S * self._cluster.topology.pace:
+                    return False, reason
             if self._now_s() > deadline:
                 self._records.note("warning", f"{why} within {limit_s:g} s: {reason}")
                 return False, reason
@@ -589,6 +634,7 @@ class Lifecycle:
             specs=self._specs,
             warn=partial(self._records.note, "warning"),
             surviving=self._surviving,
+            check_daemons=self._check_daemons,
             stop=partial(self._hosts.stop, self._cluster, self._specs),
             fetcher=self._fetcher,
             read_replicas=self._read_replicas,

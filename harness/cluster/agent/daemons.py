@@ -94,8 +94,11 @@ def end(request: dict[str, Any]) -> dict[str, Any]:
 
 
 def running(request: dict[str, Any]) -> dict[str, Any]:
-    """Return which daemons run, that is, are alive and not paused."""
-    return {name: is_alive(name) and not stopped(name) for name in request["names"]}
+    """Return which daemons are alive and not paused; children that outlive a crash are not."""
+    return {
+        name: is_alive(name) and not (stopped(name) or keeper.status(name))
+        for name in request["names"]
+    }
 
 
 def _launch(spec: dict[str, Any]) -> int:
@@ -148,7 +151,7 @@ def _restarted(spec: dict[str, Any], log_offset: int) -> Callable[[dict[str, int
 def _missing_condition(spec: dict[str, Any], offset: int, addresses: list[str]) -> str | None:
     """Return what a daemon lacks to be ready, or None. Raises: RefusedError when it has ended."""
     status = keeper.status(spec["name"])
-    if status is not None and not pids(spec["name"]):
+    if status is not None and (status or not pids(spec["name"])):
         how = f"status {status}" if status >= 0 else f"signal {-status}"
         raise RefusedError(_failure(spec, f"ended at once ({how})", offset))
     port, line = spec["ready_port"], spec["ready_line"]

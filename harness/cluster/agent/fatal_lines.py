@@ -9,6 +9,8 @@ READ_BYTES = 1 << 18
 _LAST_LINES = 5
 _LINE_LIMIT = 300
 
+_NOISE = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]|splitbrain: .* ended by itself.*")
+"""Colour codes, and our own marks."""
 _FRAME = re.compile(
     r"\t|    |\s+(?:at |File \"|\d+: )|goroutine \d+ |created by "
     r"|[\w./*()\[\]@-]+\([^ ]*(?:, .*)?\)$"
@@ -17,14 +19,15 @@ _FATAL = re.compile(r"(?i:\b(?:fatal|panic|panicked)\b)|\[FTL\]|^F\d{4} |^Except
 _ERROR = re.compile(r"(?i:\berror\b)|\[ERR\]|^E\d{4} |\w(?:Error|Exception): ")
 
 
-def fatal_lines(output: bytes) -> str:
+def fatal_lines(output: bytes, last: int = _LAST_LINES) -> str:
     """Return the last lines that are no frames of a stack, after the fatal one if it is earlier."""
-    every = [line.rstrip() for line in output.decode(errors="replace").splitlines() if line.strip()]
+    text = _NOISE.sub("", output.decode(errors="replace"))
+    every = [line.rstrip() for line in text.splitlines() if line.strip()]
     lines = [line for line in every if not _FRAME.match(line)] or every
-    shown = lines[-_LAST_LINES:]
+    shown = lines[-last:]
     for kind in (_FATAL, _ERROR):
-        last = next(filter(kind.search, reversed(lines)), None)
-        if last is not None:
-            shown = shown if last in shown else [last, "...", *shown[-2:]]
+        fatal = next(filter(kind.search, reversed(lines)), None)
+        if fatal is not None:
+            shown = shown if fatal in shown else [fatal, "...", *shown[-2:]]
             break
     return " | ".join(line.strip()[:_LINE_LIMIT] for line in shown) or "no output"

@@ -21,6 +21,8 @@ from .tool import start_detached, wait_until
 
 _PR_SET_CHILD_SUBREAPER = 36
 _RESTART_S = 1.0
+_NO_FAILURES = (0, -9, -15, 128 + 9, 128 + 15)
+"""Faults send SIGKILL and SIGTERM; a shell reports them as a status."""
 
 
 def start(
@@ -53,7 +55,7 @@ def start(
                 json.dump({"error": error.errno}, pipe)
                 return
             json.dump(_process_id(child), pipe)
-        _await_children(child, _status(name))
+        _await_children(child, name, log)
         while restarts or _restarts_once(name).exists():
             _restarts_once(name).unlink(missing_ok=True)
             wait_until(_stays_down(name).exists, _RESTART_S, 0.05)
@@ -63,7 +65,7 @@ def start(
                 child = _begin(argv, environment, log)
             _status(name).unlink(missing_ok=True)
             restarted(_process_id(child))
-            _await_children(child, _status(name))
+            _await_children(child, name, log)
 
     background.start(_record(name), keep, keep=(write_end,))
     os.close(write_end)
@@ -124,12 +126,16 @@ def _restart_lock(name: str) -> Iterator[None]:
         yield
 
 
-def _await_children(first: subprocess.Popen[bytes], status_file: Path) -> None:
+def _await_children(first: subprocess.Popen[bytes], name: str, log: Path) -> None:
     with contextlib.suppress(ChildProcessError):
         while True:
             pid, how = os.wait()
             if pid == first.pid:
-                paths.write_whole(status_file, str(os.waitstatus_to_exitcode(how)))
+                code = os.waitstatus_to_exitcode(how)
+                if code not in _NO_FAILURES and not _stays_down(name).exists():
+                    with contextlib.suppress(OSError), log.open("a", encoding="ascii") as output:
+                        output.write(f"splitbrain: it ended by itself with status {code}\n")
+                paths.write_whole(_status(name), str(code))
 
 
 def _record(name: str) -> Path:

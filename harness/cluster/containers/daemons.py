@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 
-from splitbrain.cluster.agent.fatal_lines import fatal_lines
+from splitbrain.cluster.agent.fatal_lines import READ_BYTES, fatal_lines
 from splitbrain.cluster.agent_client import ask
 from splitbrain.cluster.containers.engine import Container, Engine
 from splitbrain.cluster.containers.host import OUTPUT, ContainerHost
@@ -79,6 +79,12 @@ class ContainerDaemons(AgentDaemons):
         """Leave the containers as they are from now on."""
         with self._lock:
             self._ended = True
+
+    def is_restarted(self, node: str) -> bool:
+        return self._container_host(node).policy.applies(1, 0)
+
+    def last_lines(self, node: str, name: str) -> str:
+        return fatal_lines(self._container_host(node).get(OUTPUT)[-READ_BYTES:], last=1)
 
     def restart_crashed(self, down: threading.Event) -> None:
         """Restart containers that crash, as the engine would, until the cluster is down.

@@ -92,6 +92,8 @@ class AttachedDaemons(AgentDaemons):
     starts: by node, the owner's command that starts stopped daemons, or None.
     """
 
+    marks_exits = False
+
     def __init__(
         self,
         host: Callable[[str], AgentChannel],

@@ -29,6 +29,8 @@ _ABSENT = Container.of({})
 class PodDaemons(AgentDaemons):
     """One daemon for each container of a pod."""
 
+    marks_exits = False
+
     def __init__(self, host: Callable[[str], PodHost], addresses: Mapping[str, str]) -> None:
         super().__init__(host, addresses, {})
         self._pod_host = host

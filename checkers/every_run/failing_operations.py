@@ -1,0 +1,54 @@
+"""Finds the kinds of operation that succeeded so rarely that the run says little about them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from splitbrain.core.columns import Booleans
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.gaps import GapKind
+from splitbrain.core.history import FAIL_CODE, OK_CODE, History
+from splitbrain.core.system import recovery_bound_s
+
+RARE_SHARE = 0.05
+LEAST_TRIED = 20
+ENOUGH = 100
+"""So many successes test an operation, however often it failed."""
+CONDITIONAL = frozenset({"cas", "acquire", "release", "dequeue", "transfer"})
+"""A healthy system refuses these whenever their condition does not hold."""
+
+
+def failing_operations(
+    history: History, evidence: Evidence, load: Booleans
+) -> Iterator[tuple[GapKind, str, Booleans]]:
+    """Yield the kind of each gap, its text, and its operations. load: those of the main phase."""
+    ok = history.outcome == OK_CODE
+
+    def is_rare(rows: Booleans) -> bool:
+        tried, succeeded = int(rows.sum()), int((rows & ok).sum())
+        return tried >= LEAST_TRIED and succeeded < min(ENOUGH, RARE_SHARE * tried)
+
+    for f in sorted(history.functions):
+        every = history.is_f(f)
+        rows = every & load & ~((history.outcome == FAIL_CODE) & (f in CONDITIONAL))
+        if not (ok & every).any():
+            yield GapKind.FAILING_OPERATION, f"no {f} ever succeeded", every
+        elif is_rare(rows):
+            text = f"only {int((rows & ok).sum())} {f} operations succeeded during the load"
+            if is_rare(rows & _calm(history, evidence)):
+                yield GapKind.FAILING_OPERATION, f"{text}, which no fault explains", rows
+            else:
+                yield GapKind.HINDERED_OPERATION, f"{text}, perhaps because of faults", rows
+
+
+def _calm(history: History, evidence: Evidence) -> Booleans:
+    """Return the operations that met no fault, nor the time that the system may take to recover."""
+    calm, bound_ns = history.end_ns.present.copy(), recovery_bound_s(evidence.facts) * 1e9
+    for life in fault_lives(evidence.faults):
+        if life.begun_ns is not None:
+            over_ns = (life.healed_ns or np.inf) + bound_ns
+            calm &= (history.end_ns.items < life.begun_ns) | (history.start_ns > over_ns)
+    return calm

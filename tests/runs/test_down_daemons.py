@@ -1,0 +1,86 @@
+"""A daemon that stays down is an anomaly, and no part of a run waits for it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from splitbrain.checking.check import CheckOptions, check_path
+from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.run import Plan
+from splitbrain.core.verdict import Status
+from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.execute import execute
+from splitbrain.runtime import daemon_watch, lifecycle
+
+pytestmark = [pytest.mark.embedded, pytest.mark.thorough]
+
+SYSTEM = r'''
+SCRIPT = r"""
+echo >> /tmp/starts
+case $(wc -l < /tmp/starts) in FAILS)
+    sleep 9999 &
+    printf 'Traceback (most recent call last):\n  File "kv.py"\n\033[31mtorn log\033[0m\n' | SHOWN
+    exit 3
+esac
+echo up; exec sleep 9999
+"""
+
+class Fragile(MemorySystem):
+    """Each of its waits would outlast the test."""
+
+    facts = {"recovery_bound_s": 9000.0, "initial": None}
+
+    def __init__(self, *, fails, shown="tail -1", is_vital=False):
+        super().__init__()
+        self.script = SCRIPT.replace("FAILS", fails).replace("SHOWN", shown)
+        self.is_vital = is_vital
+
+    def daemons(self, node, topology):
+        argv = ("/bin/sh", "-c", self.script)
+        return [DaemonSpec(name="kv", argv=argv, ready_line="up", ready_timeout_s=9000)]
+
+    def unsettled(self, topology):
+        if self.is_vital and self.version:
+            CONTROL.at["invoke"] = refuse
+            return "n1 is silent"
+
+def refuse():
+    raise ConnectionRefusedError
+'''
+KILL = Fault(id="kill-1", kind="kill", start=At(0.3), target=["n1"])
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch):
+    monkeypatch.setattr(daemon_watch, "GRACE_S", 0.5)
+    monkeypatch.setattr(lifecycle, "DOWN_PATIENCE_S", 0.1)
+    memory = Path(__file__).parents[1] / "testdata/plugins/memory.py"
+    (tmp_path / "fragile.py").write_text(memory.read_text() + SYSTEM)
+
+    def run(fault, **options):
+        system, schedule = f"{tmp_path}/fragile.py:Fragile", Schedule((fault,))
+        plan = Plan(system=system, workload="register", options=options, schedule=schedule)
+        plan = replace(plan, node_count=2, time_limit_s=3, rate_hz=100, nemeses=())
+        return execute(plan, store=tmp_path / "store", monitor=NullMonitor())
+
+    return run
+
+
+@pytest.mark.parametrize(("is_vital", "name"), [(False, "daemon-down"), (True, "no-recovery")])
+def test_a_daemon_that_does_not_start_again_is_named_with_its_last_line(run, is_vital, name):
+    result = run(KILL, fails="[2-9]", is_vital=is_vital)
+    for judged in (result, check_path(result.path, CheckOptions())):
+        [anomaly] = judged.verdicts["recovery"].anomalies
+        assert anomaly.name == name
+        assert anomaly.explanation == "the daemon kv on n1 has exited and stays down: torn log"
+
+
+@pytest.mark.parametrize(("fails", "status"), [("2", Status.VALID), ("[2-9]", Status.INVALID)])
+def test_a_daemon_that_may_have_lacked_its_peers_is_started_once_more(run, fails, status):
+    result = run(replace(KILL, target="all"), fails=fails, shown="cat")
+    assert result.verdicts["recovery"].status is status
+    assert "n1 had exited under faults, and was started again" in " ".join(result.warnings)
+    assert result.verdicts["logs"].status is Status.INVALID  # the traceback did end it
