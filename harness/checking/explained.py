@@ -5,28 +5,40 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Collection, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from math import inf
 
 from splitbrain import catalog
-from splitbrain.core.bug import KnownFinding
+from splitbrain.core.bug import Cause, KnownFinding
+from splitbrain.core.effects import KILL, REBOOT, Effect, declared_effects
 from splitbrain.core.evidence import VERSION, Evidence
-from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.fault_history import FaultLife, fault_lives, nodes_hit
 from splitbrain.core.run import MatchedFinding, Plan
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Failure, Verdict, found_anomalies
+from splitbrain.core.verdict import (
+    Anomaly,
+    Failure,
+    Severity,
+    Verdict,
+    found_anomalies,
+    severity_of,
+)
 
 _VERSION = re.compile(r"\d+(?:\.\d+)+")
+_NEAR_LINES = 100
+"""How far a crash may be from the line in the log that explains it."""
 
 
 def known_findings(
     plan: Plan | None, verdicts: Mapping[str, Verdict], evidence: Evidence
 ) -> tuple[MatchedFinding, ...]:
     """Return the known findings that explain anomalies of a run."""
-    failures = dict.fromkeys(Failure(name, item.name) for name, item in found_anomalies(verdicts))
-    if plan is None or not failures:
+    if plan is None:
         return ()
-    faults = {life.kind for life in fault_lives(evidence.faults) if life.took_hold}
-    names = {failure: finding_of(failure, plan, faults, evidence) for failure in failures}
+    failures: dict[Failure, list[Anomaly]] = {}
+    for checker, anomaly in found_anomalies(verdicts):
+        failures.setdefault(Failure(checker, anomaly.name), []).append(anomaly)
+    names = {one: _finding_of(one, failures[one], plan, evidence) for one in failures}
     return tuple(
         MatchedFinding(
             name=finding.name,
@@ -72,25 +84,26 @@ def _kinds(finding: KnownFinding) -> set[str]:
     return {*finding.nemeses, *(finding.schedule.kinds if finding.schedule else ())}
 
 
-def finding_of(
-    failure: Failure, plan: Plan, faults: Collection[str], evidence: Evidence
+def _finding_of(
+    failure: Failure, anomalies: Sequence[Anomaly], plan: Plan, evidence: Evidence
 ) -> str | None:
-    """Return the name of the known finding that explains a failure, or None.
-
-    faults: the kinds of fault that were active in its run.
-    """
+    """Return the name of the known finding that explains all anomalies of one kind, or None."""
     if not catalog.is_builtin("system", plan.system):
         return None
+    until_ns = min(map(_seen_ns, anomalies))
+    lives = [life for life in fault_lives(evidence.faults) if (life.begun_ns or 0) <= until_ns]
     found = [
         finding
         for finding in catalog.findings()
         if finding.system == plan.system
         and _is_affected(finding, str(evidence.facts.get(VERSION, "")))
         and not _is_prevented(finding, plan)
-        and _is_logged(finding, evidence)
-        and _explains(finding, failure, plan, faults)
+        and _has_options(plan.options, finding)
+        and _can_lead_to(finding, failure, plan)
+        and _is_caused(finding, plan, lives)
+        and _is_logged(finding, anomalies, plan, evidence)
     ]
-    found.sort(key=lambda finding: finding.workload != plan.workload)
+    found.sort(key=lambda finding: (finding.logged is None, finding.workload != plan.workload))
     return found[0].name if found else None
 
 
@@ -122,6 +135,7 @@ def _is_prevented(finding: KnownFinding, plan: Plan) -> bool:
         _has_options(plan.options, control) and not _has_options(finding.options, control)
         for control in catalog.findings()
         if control.checker is None
+        and (control.node_count == 1) == (finding.node_count == 1)
         and (control.system, control.workload) == (finding.system, finding.workload)
     )
 
@@ -131,25 +145,70 @@ def _has_options(options: Mapping[str, Value], finding: KnownFinding) -> bool:
     return all(options.get(name) == finding.options[name] for name in needed)
 
 
-def _is_logged(finding: KnownFinding, evidence: Evidence) -> bool:
-    """Return whether the logs of a run show the cause of a finding, if it is one that is logged."""
-    pieces = (piece for log in evidence.logs or () for piece in log.pieces())
-    return finding.logged is None or any(finding.logged in piece for piece in pieces)
-
-
-def _explains(finding: KnownFinding, failure: Failure, plan: Plan, faults: Collection[str]) -> bool:
-    """Return whether a run with the options and faults of a finding failed in the same way."""
-    if not _has_options(plan.options, finding):
-        return False
-    if finding.caused_by:
-        if not {*finding.caused_by} & {*faults}:
-            return False
-    elif plan.node_count == 1 < finding.node_count:  # no replication and no failover
-        return False
-    kinds = _kinds(finding)
-    if kinds and not faults:
-        return False
-    if {str(failure), f"{failure.checker}: *"} & {*finding.consequences}:
-        return True
+def _can_lead_to(finding: KnownFinding, failure: Failure, plan: Plan) -> bool:
     is_same = (failure.checker, plan.workload) == (finding.checker, finding.workload)
-    return is_same and failure.anomaly in finding.anomalies and kinds <= {*faults}
+    return str(failure) in finding.consequences or (
+        is_same and failure.anomaly in finding.anomalies
+    )
+
+
+def _seen_ns(anomaly: Anomaly) -> float:
+    """Return by when an anomaly had happened. The proof of a loss may be only the earlier write."""
+    if severity_of(anomaly.name)[0] is Severity.LOST or anomaly.name == "unseen":
+        return inf
+    return max((operation.end_ns or inf for operation in anomaly.operations), default=inf)
+
+
+def _own_causes(finding: KnownFinding, plan: Plan) -> Iterator[Cause]:
+    """Yield what sets each of a finding's own faults apart: of a power cut, that it loses data."""
+    for kind in _kinds(finding):
+        effects = declared_effects(catalog.nemesis(kind)) - {*KILL, *REBOOT}
+        hits_all = any((one.kind, one.target) == (kind, "all") for one in finding.schedule or ())
+        nodes = plan.node_count if hits_all and finding.node_count > 1 else 1
+        yield Cause(tuple(effects) or (Effect.ENDS_PROCESS,), nodes)
+
+
+def _is_caused(finding: KnownFinding, plan: Plan, lives: Sequence[FaultLife]) -> bool:
+    """Return whether faults did all that a finding needs."""
+    causes = finding.caused_by or [*_own_causes(finding, plan)]
+    of_disks = any({Effect.LOSES_UNSYNCED, Effect.DAMAGES_FILES} & {*one.effects} for one in causes)
+    if plan.node_count == 1 < finding.node_count and not of_disks:  # no replication, no failover
+        return False
+    for cause in causes:
+        given = plan.options.get(cause.option)
+        needed = min(given if isinstance(given, int) and given else cause.nodes, plan.node_count)
+        own = [life for life in lives if life.took_hold and life.hit(*cause.effects)]
+        together = (
+            [life for life in own if (life.begun_ns or 0) <= at_ns <= (life.healed_ns or inf)]
+            for at_ns in (life.begun_ns or 0 for life in own)
+        )
+        if not any(len(nodes_hit(some, *cause.effects)) >= needed for some in together):
+            return False
+    return True
+
+
+def _is_logged(
+    finding: KnownFinding, anomalies: Sequence[Anomaly], plan: Plan, evidence: Evidence
+) -> bool:
+    """Return whether a cause that is logged was so where the anomalies are."""
+    if finding.logged is None:
+        return True
+    lines: dict[str, list[int]] = {}
+    for log in evidence.logs or ():
+        first = 1
+        for piece in log.pieces():
+            for number, line in enumerate(piece.split("\n"), first):
+                if finding.logged in line:
+                    lines.setdefault(log.node, []).append(number)
+            first += piece.count("\n")
+    for anomaly in anomalies:
+        match anomaly.evidence:
+            case [{"node": str(node), "line": int(at)}]:
+                is_there = any(abs(at - number) <= _NEAR_LINES for number in lines.get(node, ()))
+            case [{"node": str(node)}]:
+                is_there = node in lines
+            case _:
+                is_there = len(lines) >= (plan.node_count / 2 if finding.stops_node else 1)
+        if not is_there:
+            return False
+    return True

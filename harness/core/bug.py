@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.fault import Schedule
 from splitbrain.core.value import Value
 
@@ -52,6 +53,16 @@ class PlantedBug(_KnownFailure):
         return {name: value for name, value in self.options.items() if name in _DEFECTS}
 
 
+@dataclass(frozen=True, slots=True)
+class Cause:
+    """Faults with any of these effects, on so many nodes at a time, or on all that there are."""
+
+    effects: tuple[Effect, ...]
+    nodes: int = 1
+    option: str = ""
+    """An option of the system that replaces `nodes` if a run sets it, such as its replicas."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KnownFinding(_KnownFailure):
     """One entry of the catalogue of findings."""
@@ -65,10 +76,11 @@ class KnownFinding(_KnownFailure):
     anomalies: tuple[str, ...] = ()
     """The accepted anomaly names."""
     consequences: tuple[str, ...] = ()
-    """What the same cause leads to in other workloads and under other faults, each as "checker:
-    anomaly" or "checker: *"; a hunt reports these failures as known."""
-    caused_by: tuple[str, ...] = ()
-    """Kinds of fault. If there are any, one must have taken hold, on any number of nodes."""
+    """What the same cause leads to in any workload, each as "checker: anomaly"."""
+    caused_by: tuple[Cause, ...] = ()
+    """All must have occurred before an anomaly. By default, what its own faults do."""
+    stops_node: bool = False
+    """It keeps the nodes that log it from starting, and a majority would go on without them."""
     helping_options: tuple[str, ...] = ()
     """The names of options that only make the failure likely; a hunt's run need not have them."""
     logged: str | None = None

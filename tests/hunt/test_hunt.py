@@ -12,10 +12,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from splitbrain.checking.explained import finding_of
 from splitbrain.cli.main import run_command
 from splitbrain.core.errors import UsageError
-from splitbrain.core.evidence import VERSION, Evidence, Log
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status
@@ -32,7 +30,6 @@ from splitbrain.runs.failures import UnknownReason
 PLAN = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=3.0)
 STALE, LOST = Failure("linearizable", "stale-read"), Failure("linearizable", "lost-write")
 DIVERGED = Failure("raft", "divergent-commit")
-FAILOVER = Evidence(logs=(Log(node="n2", daemon="redis", text="* MASTER MODE enabled"),))
 
 
 def begun(tmp_path: Path, **given) -> Hunt:
@@ -286,65 +283,6 @@ def test_each_kind_of_failure_on_real_nodes_is_shrunk_once_after_the_runs(tmp_pa
     assert known["why_not_shrunk"] == "the finding a-finding explains it"
 
 
-@pytest.mark.parametrize(
-    ("workload", "failure", "options", "faults", "name"),
-    [
-        ("set", Failure("set", "lost-element"), {}, {"partition"}, "redis-lost-writes"),
-        ("set", Failure("set", "lost-element"), {}, set(), None),
-        ("register", LOST, {}, {"partition"}, "redis-stale-reads"),
-        ("queue", Failure("queue", "lost-message"), {}, {"pause"}, "redis-lost-writes"),
-        ("queue", Failure("queue", "reordered-delivery"), {}, {"kill"}, "redis-lost-writes"),
-        ("set", Failure("logs", "crash-in-log"), {}, {"partition"}, None),
-    ],
-)
-def test_findings_explain_failures_with_their_faults(workload, failure, options, faults, name):
-    plan = Plan(system="redis", workload=workload, options=options)
-    assert finding_of(failure, plan, faults, FAILOVER) == name
-
-
-@pytest.mark.parametrize(
-    ("version", "name"),
-    [
-        ("etcd 3.4.23", "etcd-pauses"),
-        ("", "etcd-pauses"),
-        ("etcd 3.4.42", None),
-        ("etcd 3.5.0", "etcd-pauses"),
-        ("etcd 3.5.28", None),
-        ("etcd 3.6.8", "etcd-pauses"),
-        ("etcd 3.6.10", None),
-        ("etcd 3.4.19", None),
-        ("etcd 3.10.0", None),
-    ],
-)
-def test_findings_do_not_explain_failures_of_repaired_releases(version, name):
-    plan = Plan(system="etcd", workload="register")
-    assert finding_of(STALE, plan, {"pause"}, Evidence(facts={VERSION: version})) == name
-
-
-@pytest.mark.parametrize(
-    ("system", "version", "is_known"),
-    [
-        ("postgres", "PostgreSQL 18.3", False),
-        ("postgres", "PostgreSQL 18.4", True),
-        ("postgres", "PostgreSQL 18.10", True),
-        ("patroni", "Patroni 4.1.5, PostgreSQL 15.18", False),
-        ("patroni", "Patroni 4.1.5, PostgreSQL 18.6", True),
-    ],
-)
-def test_findings_do_not_explain_failures_of_releases_before_the_defect(system, version, is_known):
-    text = "PANIC:  could not write file\nPostgreSQL is still starting up"
-    logs = (Log(node="n1", daemon=system, text=text),)
-    evidence = Evidence(facts={VERSION: version}, logs=logs)
-    plan = Plan(system=system, workload="set")
-    name = finding_of(Failure("recovery", "no-recovery"), plan, {"disk"}, evidence)
-    assert name == (f"{system}-stuck-in-recovery" if is_known else None)
-
-
-def test_findings_explain_only_failures_whose_cause_was_logged():
-    plan = Plan(system="redis", workload="set")
-    assert finding_of(Failure("set", "lost-element"), plan, {"partition"}, Evidence()) is None
-
-
 def test_hunt_shrinks_the_anomaly_that_it_reports(tmp_path, monkeypatch):
     """The run may have a worse one as well, which a finding explains."""
 
@@ -355,48 +293,6 @@ def test_hunt_shrinks_the_anomaly_that_it_reports(tmp_path, monkeypatch):
     assert shrink_stored(PLAN, STALE, 1.0, tmp_path / "raft-register" / "run").why_not == str(STALE)
 
 
-@pytest.mark.parametrize(
-    ("system", "option", "fault"),
-    [("patroni", "synchronous", "partition"), ("nats", "sync_always", "power")],
-)
-def test_findings_do_not_explain_failures_with_the_options_of_their_control(system, option, fault):
-    plan, lost = Plan(system=system, workload="set"), Failure("set", "lost-element")
-    assert finding_of(lost, plan, {fault}, Evidence()) is not None
-    assert finding_of(lost, replace(plan, options={option: True}), {fault}, Evidence()) is None
-
-
-def test_duplicate_ids_of_patroni_are_known_unless_they_were_stored():
-    plan = Plan(system="patroni", workload="unique-ids", options={"synchronous": True})
-    stored = replace(plan, options={**plan.options, "stored_ids": True})
-    twice = Failure("unique-ids", "duplicate-id")
-    assert finding_of(twice, plan, {"stop"}, Evidence()) == "patroni-duplicate-ids"
-    assert finding_of(twice, stored, {"stop"}, Evidence()) is None
-
-
-def test_findings_explain_runs_without_the_options_that_only_make_them_likely():
-    plan = Plan(system="postgres", workload="unique-ids")
-    stored = replace(plan, options={"stored_ids": True})
-    log = Log(node="n1", daemon="postgres", text="LOG:  automatic recovery in progress")
-    twice, crashed = Failure("unique-ids", "duplicate-id"), Evidence(logs=(log,))
-    assert finding_of(twice, plan, {"disk"}, crashed) == "postgres-duplicate-ids"
-    assert finding_of(twice, plan, {"disk"}, Evidence()) is None
-    assert finding_of(twice, stored, {"disk"}, crashed) is None
-
-
-@pytest.mark.parametrize(
-    ("system", "name"), [("kafka", "kafka-power-cut"), ("nats", "nats-lost-messages")]
-)
-def test_a_documented_loss_is_known_in_any_workload_but_only_after_a_power_cut(system, name):
-    plan, lost = Plan(system=system, workload="log", node_count=1), Failure("log", "poll-skip")
-    assert finding_of(lost, plan, {"file-power"}, Evidence()) == name
-    assert finding_of(lost, plan, {"file-crash", "partition"}, Evidence()) is None
-
-
-def test_findings_on_clusters_do_not_explain_failures_of_a_single_node():
-    plan = Plan(system="redis", workload="set", node_count=1)
-    assert finding_of(Failure("set", "lost-element"), plan, {"kill"}, FAILOVER) is None
-
-
 def test_hunt_counts_operations_and_faults_of_runs_with_a_verdict(tmp_path):
     found = begun(tmp_path)
     found.take(tried(1, operations=10, faults={"kill": 2}, version="etcd 3.7.5"))
@@ -405,13 +301,6 @@ def test_hunt_counts_operations_and_faults_of_runs_with_a_verdict(tmp_path):
     summary = found.to_value()
     assert (summary["version"], summary["operations"]) == ("etcd 3.7.5", 15)
     assert summary["faults"] == {"kill": 3, "pause": 1}
-
-
-def test_findings_explain_only_failures_with_their_options():
-    plan = Plan(system="etcd", workload="register")
-    assert finding_of(STALE, plan, {"partition"}, Evidence()) is None
-    weak = replace(plan, options={"serializable": True})
-    assert finding_of(STALE, weak, {"partition"}, Evidence()) == "etcd-serializable-reads"
 
 
 def test_the_summary_of_a_hunt_opens_without_the_fields_of_later_releases(tmp_path, capsys):

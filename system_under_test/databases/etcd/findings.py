@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
-from splitbrain.system_under_test.databases.shared.known_finding import known_finding
+from splitbrain.system_under_test.databases.shared.known_finding import (
+    FAILOVER,
+    OUTAGE,
+    known_finding,
+)
 from splitbrain.system_under_test.schedules import fault, schedule
 
 _finding = partial(known_finding, system="etcd", source="https://jepsen.io/analyses/etcd-3.4.3")
@@ -17,6 +21,7 @@ FINDINGS = (
         "mutex",
         "mutex: mutual-exclusion-violation",
         consequences=("mutex: mutual-exclusion-violation",),
+        caused_by=(FAILOVER,),
         nemeses=("pause",),
         parameters={"held_ms": 4000},
         time_limit_s=40.0,
@@ -63,6 +68,7 @@ FINDINGS = (
         "log",
         "log: int-nonmonotonic-poll nonmonotonic-poll",
         consequences=("watch: nonmonotonic-watch",),
+        caused_by=(OUTAGE,),
         repaired_in=("3.4.25", "3.5.8"),
         is_certain=False,  # a busy machine may not reach 5,000 entries
         # A snapshot is sent only to a member that lags by 5,000 entries: 85 sends a second.

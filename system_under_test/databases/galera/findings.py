@@ -5,7 +5,11 @@ from __future__ import annotations
 from functools import partial
 
 from splitbrain.core.fault import After
-from splitbrain.system_under_test.databases.shared.known_finding import LOST_OR_STALE, known_finding
+from splitbrain.system_under_test.databases.shared.known_finding import (
+    LOST_OR_STALE,
+    OUTAGE,
+    known_finding,
+)
 from splitbrain.system_under_test.schedules import fault, schedule
 
 MYSQL = "https://jepsen.io/analyses/mysql-8.0.34"
@@ -72,7 +76,8 @@ FINDINGS = (
         "a node that was cut off overrules a majority that restarts, whose commits are lost",
         "set",
         "set: lost-element stale-read",
-        consequences=(*LOST_OR_STALE, "logs: crash-in-log", "convergence: *"),
+        consequences=(*LOST_OR_STALE, "logs: crash-in-log", "convergence: diverged-replicas"),
+        caused_by=(OUTAGE,),
         logged="Reversing history",
         is_certain=False,
         schedule=RESTARTED_WITHOUT_ONE,
@@ -126,6 +131,17 @@ FINDINGS = (
         "list-append",
         "list-append: lost-update G-single-item",
         parameters={"consistency": "repeatable-read"},
+        node_count=1,
+        time_limit_s=8.0,
+        rate_hz=200.0,
+        repaired_in=("11.6.2",),  # `innodb_snapshot_isolation` is on by default
+        source=MYSQL,
+    ),
+    _finding(
+        "mariadb-snapshot-control",
+        "with `snapshot_isolation=true` a single node loses no updates",
+        "list-append",
+        options={"snapshot_isolation": True},
         node_count=1,
         time_limit_s=8.0,
         rate_hz=200.0,

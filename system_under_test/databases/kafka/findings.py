@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from functools import partial
 
-from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED, known_finding
+from splitbrain.core.bug import Cause
+from splitbrain.core.effects import Effect
+from splitbrain.system_under_test.databases.shared.known_finding import (
+    OUTAGE,
+    UNSYNCED,
+    known_finding,
+)
 from splitbrain.system_under_test.schedules import fault, schedule
 
 ONE_CUT_OFF = schedule(fault("apart", "partition", 5.0, 25.0, ["n1"], shape="group"))
@@ -22,12 +28,6 @@ BEHIND_THEN_ALONE = schedule(
 Each pause is longer than the 9 s after which the controller replaces a broker. After a kill, a busy
 machine may start both brokers at about the same time.
 """
-
-OUTAGES = (
-    *("kill", "stop", "restart", "reboot", "power", "file-crash", "file-power"),
-    *("partition", "pause"),
-)
-"""Kinds of fault after which a partition may have no leader."""
 
 LOST = "log: lost-write inconsistent-offsets"
 """The offset of a lost record may have another value by the time it is noticed."""
@@ -73,7 +73,8 @@ FINDINGS = (
         "acknowledged records are lost when all nodes lose power, since the kernel writes them to "
         "the disk later",
         found_as=LOST,
-        **UNSYNCED,
+        caused_by=(Cause((Effect.LOSES_UNSYNCED,), 3, "replicas"),),
+        consequences=UNSYNCED,
     ),
     _without_power(
         "kafka-power-cut-control",
@@ -87,7 +88,8 @@ FINDINGS = (
         found_as="log: failed-write-observed",
         consequences=("log: failed-write-observed", "log: lost-write"),
         logged="these partitions are likely deleted already and hence can be skipped",
-        caused_by=OUTAGES,
+        caused_by=(OUTAGE,),
+        introduced_in="4.1.0",  # at the earliest: see its claim
         schedule=schedule(*(fault(f"crash-{n}", "kill", 8.0 + 40 * n, 8.0, "all") for n in (0, 1))),
         options={"transactions": True, "records_per_transaction": 4},
         helping_options=("records_per_transaction",),

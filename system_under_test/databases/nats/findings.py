@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from functools import partial
 
+from splitbrain.core.bug import Cause
+from splitbrain.core.effects import Effect
 from splitbrain.core.fault import After
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.databases.shared.known_finding import (
-    LOST_OR_STALE,
+    FAILOVER,
+    MISSING,
+    UNREACHABLE,
     UNSYNCED,
     known_finding,
 )
@@ -66,7 +70,8 @@ FINDINGS = (
         parameters=SMALL_SETS,
         time_limit_s=85.0,
         rate_hz=50.0,
-        **UNSYNCED,
+        caused_by=(Cause((Effect.LOSES_UNSYNCED,), 5, "replicas"),),
+        consequences=UNSYNCED,
     ),
     _finding(
         "nats-sync-control",
@@ -85,6 +90,8 @@ FINDINGS = (
         "set",
         "set: lost-element",
         schedule=ONE_WITHOUT_POWER,
+        caused_by=(Cause((Effect.LOSES_UNSYNCED,)), Cause(UNREACHABLE, 2)),
+        consequences=UNSYNCED,
         cluster_options={"disk": "ext4"},
         parameters=SMALL_SETS,
         time_limit_s=128.0,
@@ -96,8 +103,8 @@ FINDINGS = (
         "a damaged file on one server loses messages for all of them",
         "set",
         "set: lost-element",
-        caused_by=("corruption",),
-        consequences=(*LOST_OR_STALE, "recovery: total-loss"),
+        caused_by=(Cause((Effect.DAMAGES_FILES,)),),
+        consequences=(*MISSING, "recovery: total-loss"),
         schedule=ONE_CORRUPTED,
         parameters=SMALL_SETS,
         time_limit_s=80.0,
@@ -120,7 +127,8 @@ FINDINGS = (
         "in 2.9.10 some replicas skip an acknowledged message when the leader changes under load",
         "set",
         "convergence: diverged-replicas",
-        consequences=("convergence: *", "set: lost-element", "log: *", "queue: lost-message"),
+        consequences=(*MISSING, "convergence: diverged-replicas"),
+        caused_by=(FAILOVER,),
         repaired_in=("2.9.21",),  # one of many repairs; in later releases look at each case
         is_certain=False,
         nemeses=("partition",),

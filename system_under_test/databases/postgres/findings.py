@@ -5,7 +5,13 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from splitbrain.system_under_test.databases.shared.known_finding import LOST_OR_STALE, known_finding
+from splitbrain.core.bug import Cause
+from splitbrain.core.effects import Effect
+from splitbrain.system_under_test.databases.shared.known_finding import (
+    FAILOVER,
+    LOST_OR_STALE,
+    known_finding,
+)
 from splitbrain.system_under_test.schedules import fault, schedule
 
 RDS = "https://jepsen.io/analyses/amazon-rds-for-postgresql-17.4"
@@ -33,6 +39,7 @@ _LOCKS: dict[str, Any] = {
     "workload": "mutex",
     "found_as": "mutex: mutual-exclusion-violation",
     "consequences": ("mutex: mutual-exclusion-violation",),
+    "caused_by": (FAILOVER,),
     "schedule": schedule(fault("restart", "stop", 6.0, 0.5, "leader")),
     "parameters": {"held_ms": 5000, "concurrent_keys": 10, "ops_per_key": 10_000},
     "time_limit_s": 25.0,
@@ -62,6 +69,7 @@ _FAILING_DISK: dict[str, Any] = {
         fault("errors", "disk", 3.0, 6.0, "leader", shape="error", error=1.0),
     ),
     "time_limit_s": 11.0,
+    "caused_by": (Cause((Effect.DENIES_WRITES,)),),
     "rate_hz": 100.0,
     "source": "https://www.postgresql.org/docs/current/runtime-config-error-handling.html",
 }
@@ -93,6 +101,7 @@ FINDINGS = (
         "before 12.4; a report of 2026 says the same of 18.4",
         "list-append",
         "list-append: G2-item G-single-item G-nonadjacent-item",
+        repaired_in=("12.4",),  # in later releases look at each case
         is_certain=False,
         # It takes a row that is inserted and updated during one reader's transaction.
         parameters={"consistency": "serializable", "txns_per_set": 20},
@@ -145,6 +154,7 @@ FINDINGS = (
         found_as="unique-ids: duplicate-id",
         consequences=("unique-ids: duplicate-id",),
         logged="automatic recovery in progress",
+        caused_by=(Cause((Effect.ENDS_PROCESS, Effect.DENIES_WRITES)),),
         options={"settings": _LATE_LOG},
         **_IDS_AT_CRASHES,
     ),
@@ -192,6 +202,7 @@ FINDINGS = (
         found_as="unique-ids: duplicate-id",
         consequences=("unique-ids: duplicate-id",),
         schedule=ISOLATION,
+        caused_by=(FAILOVER,),
         options={"synchronous": True},
         time_limit_s=50.0,
         **_IDS,
@@ -223,6 +234,7 @@ FINDINGS = (
         "linearizable: stale-read lost-write lost-update",
         consequences=LOST_OR_STALE,
         logged="promoted self to leader",
+        caused_by=(FAILOVER,),
         schedule=ISOLATION,
         time_limit_s=50.0,
     ),

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from functools import partial
 
-from splitbrain.system_under_test.databases.shared.known_finding import known_finding
+from splitbrain.system_under_test.databases.shared.known_finding import (
+    FAILOVER,
+    OUTAGE,
+    STAYS_DOWN,
+    known_finding,
+)
 from splitbrain.system_under_test.schedules import fault, schedule
 
 APART = schedule(
@@ -46,6 +51,7 @@ FINDINGS = (
         "mutex",
         "mutex: mutual-exclusion-violation",
         consequences=("mutex: mutual-exclusion-violation",),
+        caused_by=(FAILOVER,),
         schedule=APART,
         parameters={"held_ms": 20_000, "concurrent_keys": 10, "ops_per_key": 10_000},
         time_limit_s=50.0,
@@ -84,6 +90,7 @@ FINDINGS = (
         "queue: lost-message",
         consequences=("queue: lost-message",),
         logged="ra: failed to form new cluster",
+        caused_by=(OUTAGE,),
         parameters={"concurrent_keys": 30, "ops_per_key": 6},
         schedule=APART,
         is_certain=False,
@@ -106,7 +113,8 @@ FINDINGS = (
         "a new broker never boots again after a power cut: its file of feature flags was not "
         "synced, and is empty",
         found_as="logs: crash-in-log",
-        consequences=("logs: crash-in-log", "recovery: no-recovery"),
+        consequences=STAYS_DOWN,
+        stops_node=True,
         logged="try_to_read_enabled_feature_flags_list",
     ),
     _without_power(

@@ -5,7 +5,12 @@ from __future__ import annotations
 from functools import partial
 
 from splitbrain.core.fault import After
-from splitbrain.system_under_test.databases.shared.known_finding import LOST_OR_STALE, known_finding
+from splitbrain.system_under_test.databases.shared.known_finding import (
+    FAILOVER,
+    LOST_OR_STALE,
+    STAYS_DOWN,
+    known_finding,
+)
 from splitbrain.system_under_test.schedules import fault, schedule
 
 PARTITION = schedule(fault("cut-primary", "partition", 3.0, 10.0, shape="leader"))
@@ -40,6 +45,7 @@ FINDINGS = (
         "set",
         "set: lost-element",
         consequences=LOST_OR_STALE,
+        caused_by=(FAILOVER,),
         schedule=PARTITION,
         parameters={"consistency": "eventual"},
         time_limit_s=16.0,
@@ -58,8 +64,8 @@ FINDINGS = (
         "start until somebody runs `redis-check-aof`",
         "set",
         "recovery: no-recovery",
-        caused_by=("power", "file-power"),
-        consequences=("recovery: no-recovery",),
+        consequences=STAYS_DOWN,
+        stops_node=True,
         logged="Bad file format reading the append only file",
         is_certain=False,
         schedule=TORN_WRITES,
@@ -77,11 +83,13 @@ FINDINGS = (
         "writes",
         "set",
         "set: lost-element",
-        caused_by=("power", "file-power"),
+        introduced_in="Redis 7.4",
+        repaired_in=("Redis 8.0.0",),
         consequences=LOST_OR_STALE,
         logged=None,
         schedule=schedule(*(fault(f"outage-{n}", "power", 5.0 * n, 0.0, "all") for n in (1, 2, 3))),
         options={"server": "valkey", "waitaof": True},
+        helping_options=("server",),
         cluster_options={"disk": "ext4"},
         node_count=1,
         rate_hz=500.0,

@@ -4,42 +4,62 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.core.bug import KnownFinding
+from splitbrain.core.bug import Cause, KnownFinding
+from splitbrain.core.effects import Effect
 
+
+def _failures(checker: str, anomalies: str) -> tuple[str, ...]:
+    """Return consequences of a finding. anomalies: their names, with spaces between them."""
+    return tuple(f"{checker}: {name}" for name in anomalies.split())
+
+
+MISSING = (
+    *_failures("log", "lost-write unseen poll-skip int-poll-skip inconsistent-offsets"),
+    *("set: lost-element", "queue: lost-message", "cart: lost-item", "linearizable: lost-write"),
+)
+"""What clients observe when single acknowledged writes are gone."""
+
+_CAUSAL = "write-co-read write-co-init-read write-hb-init-read cyclic-cf"
+_CYCLES = "G-single-item G-nonadjacent-item G2-item"
 LOST_OR_STALE = (
-    *(
-        f"linearizable: {name}"
-        for name in ("lost-write", "lost-update", "stale-read", "nonlinearizable")
-    ),
-    "linearizable: broken-cas-chain",
+    *MISSING,
+    *_failures("linearizable", "lost-update stale-read nonlinearizable broken-cas-chain"),
     "read-your-writes: read-your-writes-violation",
     "monotonic-reads: monotonic-reads-violation",
     "monotonic-writes: monotonic-writes-violation",
     "writes-follow-reads: writes-follow-reads-violation",
     "regular: stale-read",
-    "sequential: no-sequential-order",
+    *_failures("causal", _CAUSAL),
+    *_failures("sequential", f"no-sequential-order {_CAUSAL}"),
+    *_failures("set", "stale-read long-fork"),
+    *_failures("queue", "duplicate-delivery reordered-delivery false-empty"),
+    *_failures("log", "nonmonotonic-poll nonmonotonic-send"),
+    *_failures("list-append", f"incompatible-order lost-update {_CYCLES}"),
     *(
-        f"{checker}: {name}"
-        for checker in ("causal", "sequential")
-        for name in ("write-co-read", "write-co-init-read", "write-hb-init-read", "cyclic-cf")
+        f"{cycle}-{order}"
+        for cycle in _failures("list-append", f"G0 G1c G-monotonic {_CYCLES}")
+        for order in ("process", "realtime")
     ),
-    "set: lost-element",
-    "set: stale-read",
-    "set: long-fork",
     "long-fork: long-fork",
-    *(f"{checker}: *" for checker in ("cart", "queue", "log", "list-append", "monotonic")),
+    *_failures("monotonic", "nonmonotonic-value long-fork"),
     "counter: out-of-bounds",
     "bank: out-of-bounds",
     "unique-ids: duplicate-id",
     "mutex: mutual-exclusion-violation",
 )
-"""What clients observe when another primary takes over without the latest writes."""
+"""What they observe when a system goes on from an earlier state. That invents no value, commits
+nothing that was aborted, and splits no transaction."""
+UNSYNCED = (*LOST_OR_STALE, "recovery: total-loss", "convergence: diverged-replicas")
+"""The same if that state is what each node had synced."""
+STAYS_DOWN = ("logs: crash-in-log", "recovery: no-recovery")
 
-UNSYNCED: dict[str, Any] = {
-    "caused_by": ("power", "file-power"),
-    "consequences": (*LOST_OR_STALE, "recovery: total-loss", "convergence: diverged-replicas"),
-}
-"""The settings of a finding on a system that acknowledges writes before it syncs them."""
+UNREACHABLE = (Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS, Effect.CUTS_MESSAGES, Effect.UPGRADES)
+OUTAGE = Cause((*UNREACHABLE, Effect.DELAYS_MESSAGES, Effect.DENIES_WRITES, Effect.SLOWS_DISK))
+"""A node does not answer in time."""
+FAILOVER = Cause(
+    (*OUTAGE.effects, Effect.BREAKS_REQUESTS, Effect.CHANGES_MEMBERS, Effect.ADMINISTERS)
+)
+"""Sessions end, or another node takes over."""
 
 
 def known_finding(

@@ -5,7 +5,10 @@ from __future__ import annotations
 from functools import partial
 
 from splitbrain.core.fault import After
-from splitbrain.system_under_test.databases.shared.known_finding import known_finding
+from splitbrain.system_under_test.databases.shared.known_finding import (
+    STAYS_DOWN,
+    known_finding,
+)
 from splitbrain.system_under_test.schedules import fault, schedule
 
 CONSISTENCY = "https://zookeeper.apache.org/doc/r3.8.0/zookeeperInternals.html"
@@ -96,8 +99,8 @@ FINDINGS = (
         "a new server does not start after a power cut, since it has not synced its first snapshot",
         "set",
         "logs: crash-in-log",
-        caused_by=("power", "file-power"),
-        consequences=("logs: crash-in-log", "recovery: no-recovery"),
+        consequences=STAYS_DOWN,
+        stops_node=True,
         logged="No snapshot found, but there are log entries",
         schedule=schedule(fault("outage", "power", 3.0, 0.0, ["n1"])),
         cluster_options={"disk": "ext4"},
