@@ -16,6 +16,8 @@ from pathlib import Path
 
 MACHINE = ("sh", str(Path(__file__).with_name("machine.sh")))
 README = Path(__file__).parents[2] / "README.md"
+CLONE = ("git clone https://HOST/PATH/splitbrain.git", "cd splitbrain", "make install")
+"""`make demo` would install too, but it runs without a network here."""
 DOWNLOADING = ("make install", "splitbrain doctor --fix")
 LASTING = ("cd ", ". ", "export ")
 """Commands that change the shell; each command runs in a new one, after all of these."""
@@ -33,16 +35,18 @@ LEFTOVERS = {
     "files of other users in the home": 'find ~/.cache ~/.vagrant.d ! -user "$USER"',
     "rights of others to the home": "find ~ -maxdepth 0 -perm /077",
 }
+_BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _SUDO_LOG = "/var/log/sudo.log"
 
 
 def first_screen(readme: str) -> dict[str, list[str]]:
     """Return the commands before the first section, by what each block is for."""
-    install, vagrant, tests = (
+    demo, tests, vagrant = (
         [re.sub(r"\s+#.*", "", line) for line in block.splitlines()]
-        for block in re.findall(r"^```\n(.*?)^```$", readme.partition("\n## ")[0], re.M | re.S)
+        for language, block in _BLOCK.findall(readme.partition("\n## ")[0])
+        if language != "text"
     )
-    return {"install": install, "vagrant": vagrant, "tests": tests}
+    return {"install": [*CLONE, *demo], "vagrant": vagrant, "tests": tests}
 
 
 def follow(commands: Sequence[str], earlier: Sequence[str] = ()) -> None:
