@@ -5,7 +5,14 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-PAGES = ("*.md", "docs/**/*.md", "vagrant/*.md", "benchmarks/*.md", "system_under_test/**/*.md")
+PAGES = (
+    "*.md",
+    "docs/**/*.md",
+    "decisions/*.md",
+    "vagrant/*.md",
+    "benchmarks/*.md",
+    "system_under_test/**/*.md",
+)
 SOURCES = ("harness", "checkers", "nemeses", "workloads", "system_under_test", "vagrant")
 
 

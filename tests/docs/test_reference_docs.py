@@ -131,3 +131,10 @@ def test_the_operations_of_workloads_are_those_of_their_vocabularies(reference: 
         if (parameter := workload.level_parameter) is not None:
             default = workload.read_parameters(LOAD).__getattribute__(parameter)
             assert levels[name].startswith(f"`{parameter}`: `{default or 'total-queue'}`"), name
+
+
+def test_each_planted_bug_is_listed_with_its_checker(repository: Path) -> None:
+    page = (repository / "docs/development/planted-bugs.md").read_text()
+    rows = [re.findall(r"`(.*?)`", line) for line in page.splitlines() if line.startswith("| `")]
+    checkers = {bug: checker for checker, *bugs in rows for bug in bugs}
+    assert checkers == {bug.name: bug.checker for bug in catalog.bugs()}

@@ -62,3 +62,11 @@ def test_the_checker_of_the_tutorial_judges_a_new_and_a_stored_run(
     checker = ["--checker", "checkers/rising.py:RisingIndex"]
     assert run_command([*arguments, *checker]) == 0
     assert run_command(["check", "store/latest", *checker]) == 0
+
+
+def test_the_sample_report_has_the_parts_of_a_real_one(repository, tmp_path, capsys) -> None:
+    text = (repository / "docs/start/tutorial.md").read_text()
+    command, sample = re.findall(r"```\n(.*?)```", text.partition("## 2.")[2], re.DOTALL)[:2]
+    run_command([*command.split()[1:], "--cluster=sim", "--time-limit=8", f"--store={tmp_path}"])
+    parts = re.compile(r"^(checkers|faults|  [a-z]+(?= +(?:VALID|figures))|  checked for.*)", re.M)
+    assert parts.findall(sample) == parts.findall(capsys.readouterr().out)

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain import catalog
 from splitbrain.cli.main import run_command
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Outcome
@@ -104,17 +103,6 @@ def test_the_history_in_the_documentation_is_judged(
     path.write_text("\n".join(lines[:-2]) + "\n")
     assert run_command(["check", str(path)]) == 1
     assert "lost-message" in capsys.readouterr().out
-
-
-def test_the_documentation_names_every_planted_bug_and_what_finds_it() -> None:
-    rows = dict(
-        re.findall(
-            r"^\| `([\w-]+)` \| .* `delivery`: ([\w-]+) \|",
-            (REPOSITORY / "docs/development/planted-bugs.md").read_text(),
-            re.M,
-        )
-    )
-    assert rows == {bug.name: bug.anomaly for bug in catalog.bugs() if bug.system == "pubsub"}
 
 
 def test_operations_are_ok_in_a_calm_world() -> None:

@@ -22,7 +22,6 @@ from invariants import violations
 
 from splitbrain.system_under_test.reference.node import bundle
 from splitbrain.system_under_test.reference.node.errors import ERRORS
-from splitbrain.system_under_test.reference.node.raft.bugs import BUGS
 from splitbrain.system_under_test.reference.node.trace import read_trace
 from splitbrain.system_under_test.reference.node.wire import FrameDecoder, encode_frame
 
@@ -440,13 +439,10 @@ def test_the_zipapp_is_reproducible_and_contains_only_the_node() -> None:
     assert all(name.endswith(".py") for name in names)
 
 
-def test_the_documentation_has_a_row_for_each_error_and_bug(repository: Path) -> None:
+def test_the_documentation_has_a_row_for_each_error(repository: Path) -> None:
     errors = (repository / "system_under_test/reference/README.md").read_text()
     for code, is_definite in ERRORS.items():
         assert f"| `{code}` | {'definite' if is_definite else 'indefinite'} | " in errors
-    bugs = (repository / "docs/development/planted-bugs.md").read_text()
-    for name in BUGS:
-        assert f"| `{name}` |" in bugs
 
 
 def test_the_node_imports_only_the_standard_library(tmp_path: Path) -> None:
