@@ -52,7 +52,7 @@ def _started(system: str, first: int, count: int, store: str) -> subprocess.Pope
     """Start a program that runs this many seeds from the first one on."""
     program = (sys.executable, "-m", "splitbrain", "run", "--cluster", "replay")
     seeds = ("--seed", str(first), "--test-count", str(count))
-    more = ("--repetitions", "0", "--json", "--store", store)
+    more = ("--repetitions", "0", "--workers", "1", "--json", "--store", store)
     return subprocess.Popen(
         (*program, "--system", system, *_OPTIONS, *seeds, *more), stdout=subprocess.PIPE, text=True
     )

@@ -6,13 +6,20 @@ import json
 import os
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from splitbrain.cli import completion, settings
-from splitbrain.cli.machine import enter_network, fetch_releases, kind_of, prepare_machine
+from splitbrain.cli.machine import (
+    enter_network,
+    fetch_releases,
+    kind_of,
+    prepare_machine,
+    usable_workers,
+)
 from splitbrain.cli.options import (
     COMMANDS,
     DISK,
@@ -118,7 +125,15 @@ _DRAWN = ("node_count", "time_limit_s", "rate_hz")
     metavar="NUMBER",
     help="Seed of the first run; it increases by one each time.  [default: a new one]",
 )
-@parallel_options("one per core")
+@click.option(
+    "--keep-valid",
+    type=click.IntRange(min=0),
+    default=1000,
+    metavar="MB",
+    help="Once the valid runs of this hunt take so much, keep only the plans and results of "
+    "further ones.  [default: 1000]",
+)
+@parallel_options("as many clusters as fit; in the simulator one per core")
 @STORE
 @TRUST
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object at the end.")
@@ -133,6 +148,7 @@ def hunt(
     known: bool,
     fail_fast: bool,
     no_shrink: bool,
+    keep_valid: int,
     workers: int | None,
     dask: str | None,
     store: Path,
@@ -149,9 +165,7 @@ def hunt(
 
     cluster = cluster or usual_cluster(system)
     kind = kind_of(cluster)
-    if (workers or dask) and not kind.is_simulated:
-        message = "--workers and --dask run simulated runs in parallel: they need --cluster sim"
-        raise UsageError(message)
+    workers, dask = usable_workers(kind, workers or (1 if branches else None), dask)
     if branches and not kind.emulated:
         message = "--branches continues runs in emulated machines: it needs --cluster replay"
         raise UsageError(message)
@@ -189,6 +203,7 @@ def hunt(
         limit_s=limit_s,
         fail_fast=fail_fast,
         shrinks=not no_shrink,
+        valid_mb=keep_valid,
         known=earlier,
     )
     if not kind.reproducible:
@@ -206,17 +221,20 @@ def _runner(found: Hunt, plans: Sequence[Plan], workers: int | None, dask: str |
     """Return what performs the runs of a hunt on the cluster of its plans."""
     from splitbrain import catalog  # noqa: PLC0415
     from splitbrain.executors import open_executor  # noqa: PLC0415
-    from splitbrain.hunt.kept_hosts_runner import KeptHostsRunner  # noqa: PLC0415
-    from splitbrain.hunt.runner import ExecutorRunner, in_this_process  # noqa: PLC0415
+    from splitbrain.hunt.runner import ExecutorRunner, PoolRunner, in_this_process  # noqa: PLC0415
+    from splitbrain.hunt.trial import call_of  # noqa: PLC0415
+    from splitbrain.workers.pool import Pool  # noqa: PLC0415
 
     kind = catalog.cluster_kind(plans[0].cluster)
+    every = (*plans, *(known.plan for known in found.known))
     if kind.is_simulated:
-        every = (*plans, *(known.plan for known in found.known))
         names = sorted({name for plan in every for name in plan.names()})
         return ExecutorRunner(open_executor(workers=workers, dask=dask, names=names), found.trial)
-    if kind.keeps_hosts:
-        return KeptHostsRunner(found.store, found.coverage.goals, found.patience_s)
-    return in_this_process(found.trial)
+    if workers == 1 and not (dask or kind.keeps_hosts):
+        return in_this_process(found.trial)
+    goals = found.coverage.goals
+    call = partial(call_of, store=found.store, goals=goals, patience_s=found.patience_s)
+    return PoolRunner(Pool(every, found.store, workers, dask), call)
 
 
 def _goals(plan: Plan, requested: Sequence[str]) -> Sequence[Goal]:

@@ -86,6 +86,17 @@ def fetch_releases(plan: Plan) -> None:
     fetch_upgrades(with_release(plan, system, _say), system, _say)
 
 
+def usable_workers(
+    kind: ClusterKind, workers: int | None, dask: str | None
+) -> tuple[int | None, str | None]:
+    """Return `--workers` and `--dask` as a cluster can use them, and say if it cannot."""
+    if not kind.exists_once:
+        return workers, dask
+    if dask or (workers or 1) > 1:
+        _say("splitbrain: this cluster exists once, so its runs use one worker, on this machine")
+    return 1, None
+
+
 def enter_network(kind: ClusterKind, dask: str | None = None) -> None:
     """Enter the network in which a cluster's nodes are reachable, before user code is imported.
 
@@ -95,7 +106,7 @@ def enter_network(kind: ClusterKind, dask: str | None = None) -> None:
     """
     from splitbrain.cluster.embedded.user_namespace import ensure_root  # noqa: PLC0415
 
-    if kind.network == "private":
+    if kind.network == "private" and not dask:
         ensure_root()
     elif kind.network == "machine" or dask:
         leave_program_network()

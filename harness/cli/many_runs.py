@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from splitbrain.cli.output import console, ignoring_closed_pipe
-from splitbrain.hunt.runner import Runner
+from collections.abc import Callable
+from functools import partial
+
+from splitbrain.cli.output import console, ignoring_closed_pipe, say
+from splitbrain.hunt.runner import PoolRunner, Runner
 from splitbrain.hunt.search import Search, search
 from splitbrain.report.many_runs import ProgressLine, show_many_runs
 from splitbrain.signals import collected_interrupts
+from splitbrain.workers.pool import Pool
 
 
 def show_search(found: Search, runner: Runner, *, quiet: bool, notice: str | None = None) -> None:
@@ -16,9 +20,18 @@ def show_search(found: Search, runner: Runner, *, quiet: bool, notice: str | Non
         collected_interrupts() as pressed,
     ):
         found.say = line.say
+        if isinstance(runner, PoolRunner):
+            show_clusters(runner.pool, line, found.progress)
         if notice is not None:
             line.say(notice)
         search(found, runner, pressed=pressed, on_progress=lambda: line.update(found.progress))
     if not quiet:
         with ignoring_closed_pipe():
             show_many_runs(console(), found.summary(), found.summary_path)
+
+
+def show_clusters(pool: Pool, line: ProgressLine, progress: Callable[[], str]) -> None:
+    """Show a pool's clusters below the progress, and its lost workers on standard error."""
+    line.clusters = pool.lines
+    pool.say = line.say if line.is_live else partial(say, code=0)
+    pool.on_progress = partial(line.update, progress)

@@ -13,7 +13,13 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from splitbrain.cli import completion, settings
-from splitbrain.cli.machine import enter_network, fetch_releases, kind_of, prepare_machine
+from splitbrain.cli.machine import (
+    enter_network,
+    fetch_releases,
+    kind_of,
+    prepare_machine,
+    usable_workers,
+)
 from splitbrain.cli.options import (
     CI_FILES,
     COMMANDS,
@@ -170,7 +176,7 @@ _HELD_S = 3600.0
     metavar="NUMBER",
     help="Number of runs; the seed increases by one each time.  [default: 1]",
 )
-@parallel_options("one per core")
+@parallel_options("as many clusters as fit; in the simulator one per core")
 @STORE
 @click.option(
     "--messages", is_flag=True, help="Store every message of a simulated run, for message diagrams."
@@ -241,11 +247,15 @@ def run(
     shown = partial(Results, as_json=as_json, summary=summary, junit=junit, required=require)
     cluster = cluster or ("embedded" if repeated is None else repeated.plan.cluster)
     kind = kind_of(cluster)
-    missing = ["--cluster sim"] * (not kind.is_simulated) + ["--test-count"] * (test_count == 1)
-    if (workers or dask) and missing:
-        message = f"--workers and --dask distribute simulated runs: add {' and '.join(missing)}"
-        raise UsageError(message)
+    if (workers or dask) and test_count == 1:
+        raise UsageError("--workers and --dask distribute several runs: add --test-count")
+    workers, dask = usable_workers(kind, workers, dask)
     hold_s = keep_for or (_HELD_S if keep else None)
+    is_own = click.get_current_context().obj is OWN_PROCESS
+    # Other processes lack what a caller in Python has set up, so it has to ask for them.
+    in_parallel = dask or (workers > 1 if workers else is_own and test_count > 1 and not hold_s)
+    if hold_s and in_parallel:
+        raise UsageError("--keep holds the hosts of one cluster: leave out --workers and --dask")
     if hold_s and (kind.is_simulated or kind.emulated):
         advice = "`splitbrain shell` enters any run of --cluster replay" if kind.emulated else None
         raise UsageError("--keep holds real nodes: leave it out", advice=advice)
@@ -260,7 +270,7 @@ def run(
     from splitbrain.runs.plan import make_plan  # noqa: PLC0415
 
     keeping = Keeping(keep_data, hold_s)
-    if hold_s and click.get_current_context().obj is OWN_PROCESS:
+    if hold_s and is_own:
         keeping.fork()
     plan = make_plan(options, base)
     kind.precheck(lambda line: click.echo(line, err=True))
@@ -272,6 +282,13 @@ def run(
         plans = [replace(plan, seed=plan.seed + number) for number in range(test_count)]
         if stop_on_violation:
             repeated, repetitions = None, 0
+        if repeated is not None and repetitions is None:
+            repetitions = 0  # this run is itself a repetition
+        if in_parallel:
+            from splitbrain.cli.parallel_runs import ParallelRuns  # noqa: PLC0415
+
+            runs = ParallelRuns(keeping, repeated, repetitions, stop_on_violation)
+            return runs.show(plans, store, results, workers, dask)
         return _run_in_turn(
             plans,
             store,
@@ -368,9 +385,6 @@ def _run_in_turn(
     from splitbrain.runs.execute import execute  # noqa: PLC0415
     from splitbrain.runs.prepare import prepare  # noqa: PLC0415
     from splitbrain.runs.repeat import with_repetitions  # noqa: PLC0415
-
-    if repeated is not None and repetitions is None:
-        repetitions = 0  # this run is itself a repetition
 
     as_json = results.as_json
     for plan in plans:

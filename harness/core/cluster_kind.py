@@ -80,5 +80,10 @@ class ClusterKind:
     def is_simulated(self) -> bool:
         return self.network == "simulated"
 
+    @property
+    def exists_once(self) -> bool:
+        """Whether runs at the same time would share their nodes."""
+        return self.network == "machine" and not self.emulated
+
     def matches(self, source: str) -> bool:
         return any(fnmatchcase(source, pattern) for pattern in self.patterns)

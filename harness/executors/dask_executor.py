@@ -39,7 +39,7 @@ class DaskExecutor(Executor):
         """
         self._address = address
         self._origin = pickle.dumps(origin_of(names))
-        self._client = _connected(address)
+        self._client = connected(address)
         self._futures: dict[Job[Any], Future] = {}
         self._ended: SimpleQueue[Job[Any]] = SimpleQueue()
         self._width, self._counted_s = 0, -math.inf
@@ -124,7 +124,8 @@ class DaskExecutor(Executor):
         _require_same(f"the scheduler {self._address}", scheduler)
 
 
-def _connected(address: str) -> Client:
+def connected(address: str) -> Client:
+    """Connect to a scheduler. Raises: UsageError if there is none."""
     logging.getLogger("distributed.client").setLevel(logging.CRITICAL)  # calls report their errors
     try:
         return Client(address, timeout=CONNECT_S, set_as_default=False)

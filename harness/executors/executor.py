@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import math
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, TypeVarTuple
 
 from splitbrain.core.errors import UsageError
 from splitbrain.executors.job import Executor, Job, executed
+from splitbrain.machine_load import sample
 
 if TYPE_CHECKING:
     from splitbrain.executors.dask_executor import DaskExecutor
@@ -40,8 +41,7 @@ class Workers(Protocol[R_co]):
 class SerialExecutor(Executor):
     """Runs calls in this process, one at a time, when `done` is called; Ctrl-C reaches them.
 
-    It is used for runs on real hosts: these are in this program's network, and would affect each
-    other.
+    It is used for clusters that exist once.
     """
 
     width = 1
@@ -79,27 +79,28 @@ def open_executor(
     """
     from splitbrain.executors.local_executor import LocalExecutor  # noqa: PLC0415 - slow to import
 
-    executor = LocalExecutor(workers or _processors()) if dask is None else _cluster(dask, names)
+    workers = workers or math.ceil(sample().processors)
+    executor = LocalExecutor(workers) if dask is None else _cluster(dask, names)
     try:
         yield executor
     finally:
         executor.close()
 
 
-def _processors() -> int:
-    """Return the number of processors available to this program; on macOS that is all of them."""
-    if hasattr(os, "sched_getaffinity"):
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
-
-
 def _cluster(address: str, names: Iterable[str]) -> DaskExecutor:
-    try:
+    with needing_dask():
         from splitbrain.executors.dask_executor import DaskExecutor  # noqa: PLC0415
+    return DaskExecutor(address, names)
+
+
+@contextmanager
+def needing_dask() -> Iterator[None]:
+    """Turn a failed import into a UsageError that says what to install."""
+    try:
+        yield
     except ModuleNotFoundError as error:
         message = f"a Dask cluster needs the package {error.name}"
         raise UsageError(message, advice="install splitbrain[dask]") from error
-    return DaskExecutor(address, names)
 
 
 def run_calls(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import signal
 from collections import deque
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from multiprocessing import get_context
 from multiprocessing.connection import Connection, wait
@@ -38,6 +38,8 @@ class LocalExecutor(Executor):
     """
 
     width: int = field()
+    around: Callable[[], AbstractContextManager[object]] = nullcontext
+    """Each process enters it while it has one thread, and leaves it when it is closed."""
     _waiting: deque[Job[Any]] = field(default_factory=deque)
     _busy: dict[Connection, tuple[_Worker, Job[Any]]] = field(default_factory=dict)
     _idle: list[_Worker] = field(default_factory=list)
@@ -84,7 +86,7 @@ class LocalExecutor(Executor):
 
     def _assign(self) -> None:
         while self._waiting and len(self._busy) < self.width:
-            worker = self._idle.pop() if self._idle else _start_process()
+            worker = self._idle.pop() if self._idle else _start_process(self.around)
             job = self._waiting.popleft()
             try:
                 worker.pipe.send_bytes(job.call)
@@ -133,18 +135,18 @@ def _cause_of_death(exit_code: int | None) -> str:
     return f"the worker process died, twice: {how}"
 
 
-def _start_process() -> _Worker:
+def _start_process(around: Callable[[], AbstractContextManager[object]]) -> _Worker:
     ours, theirs = get_context("spawn").Pipe()
-    process = get_context("spawn").Process(target=_work, args=(theirs,), name="worker")
+    process = get_context("spawn").Process(target=_work, args=(theirs, around), name="worker")
     with interrupts_blocked():
         process.start()
     theirs.close()  # so that the end of the process is detected
     return _Worker(process, ours)
 
 
-def _work(calls: Connection) -> None:
+def _work(calls: Connection, around: Callable[[], AbstractContextManager[object]]) -> None:
     """Execute calls until the parent closes the connection."""
-    end_with_parent()
-    with suppress(EOFError):
+    with around(), suppress(EOFError):
+        end_with_parent()
         while True:
             calls.send_bytes(executed(calls.recv_bytes()))

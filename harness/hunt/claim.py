@@ -14,7 +14,7 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault import Schedule
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure, Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.batch import Pending, started
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.failures import unknown_reason_of
@@ -113,13 +113,15 @@ def examine(failure: Failure, runs: Sequence[Path], limit_s: float) -> Claim | N
         return None
     plan = replace(run.plan, schedule=run.schedule, resolved=resolved_of(run.evidence))
     claim = Claim(failure=failure, run=run, seed=plan.seed)
-    store = run.path.parents[1]
-    for number in range(1, REPETITIONS + 1):
-        if time.monotonic() < deadline_s and not time_is_up():
-            claim.again.append(_attempt(replace(plan, seed=plan.seed + number), failure, store))
-    if (other := _control_of(plan)) is not None:
-        claim.difference, calm = other
-        claim.control = _attempt(calm, failure, store)
+    again = [replace(plan, seed=plan.seed + number + 1) for number in range(REPETITIONS)]
+    again *= time.monotonic() < deadline_s
+    other = _control_of(plan)
+    with started(execute, [*again, *(other[1:] if other else ())], run.path.parents[1]) as pending:
+        for repeated, result in zip(again, pending, strict=False):
+            if time.monotonic() < deadline_s and not time_is_up():
+                claim.again.append(_attempt(repeated, failure, result))
+        if other is not None:
+            claim.difference, claim.control = other[0], _attempt(other[1], failure, pending[-1])
     failed = [one.run for one in claim.again if one.has_failed and one.run is not None]
     # The plan of a repetition names each fault and its nodes, so it is the best one to repeat.
     claim.run = min(failed, key=lambda one: len(claim.anomaly_of(one).operations), default=run)
@@ -137,12 +139,12 @@ def _control_of(plan: Plan) -> tuple[str, Plan] | None:
     return None
 
 
-def _attempt(plan: Plan, failure: Failure, store: Path) -> Attempt:
+def _attempt(plan: Plan, failure: Failure, pending: Pending) -> Attempt:
     too_late = Attempt(seed=plan.seed, result="not run: the hunt's time was up")
     if time_is_up():
         return too_late
     try:
-        result = execute(plan, store=store, monitor=NullMonitor())
+        result = pending()
     except HarnessError as error:
         return Attempt(seed=plan.seed, result=f"not run: {error}")
     if result.interrupted and time_is_up():

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
@@ -30,6 +30,7 @@ from splitbrain.report.durations import clock_text
 from splitbrain.report.headline import count_text
 from splitbrain.report.many_runs import shrunk_text
 from splitbrain.runs.failures import NOT_RUN, UnknownReason, by_reason
+from splitbrain.store.run_copy import keep_summary
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
 SHRINK_S = 50.0
@@ -109,6 +110,8 @@ class Hunt(Search):
     limit_s: float | None = None
     fail_fast: bool = False
     shrinks: bool = True
+    valid_mb: float = float("inf")
+    """The room that is left for valid runs; of further ones only summaries are kept."""
     known: Sequence[KnownFailure] = ()
     failures: list[FoundFailure] = field(default_factory=list)
     version: str | None = None
@@ -199,6 +202,9 @@ class Hunt(Search):
             return False
         return self.elapsed_s > LATE_SHARE * self.limit_s
 
+    def stops_runs(self) -> bool:
+        return self.is_late() or (self.fail_fast and bool(self.failures))
+
     def plans(self) -> Iterator[Plan]:
         yield from (known.plan for known in self.known)
         for seed in count(self.seed):
@@ -227,7 +233,7 @@ class Hunt(Search):
             self.operations += result.operations
             self.faults.update(result.faults)
         self.learn(result, len(self.coverage.add(result.plan.seed, result.coverage)))
-        self.interrupted |= result.interrupted and not self.is_late()
+        self.interrupted |= result.interrupted and not self.stops_runs()
         self._real_s += [result.real_s] * (result.real_s > 0)
         if result.unsettled is not None and not result.failures:
             reason = UnknownReason("", result.unsettled)
@@ -235,7 +241,7 @@ class Hunt(Search):
 
     def take(self, result: TrialResult) -> Sequence[FoundFailure]:
         """Count a run; return its failures that are of a new kind."""
-        is_cut = result.interrupted and self.is_late() and not result.failures
+        is_cut = result.interrupted and self.stops_runs() and not result.failures
         if is_cut or not self.counts_run(result):
             return ()
         self.count(result)
@@ -276,7 +282,18 @@ class Hunt(Search):
         kinds = self.take(result)
         for new in kinds:
             self._report(new, result, runner)
+        if result.status is Status.VALID and result.path is not None:
+            with suppress(OSError):  # the user may have deleted it
+                self._limit_size(result.path)
         return bool(kinds)
+
+    def _limit_size(self, valid: Path) -> None:
+        had_room = self.valid_mb > 0
+        self.valid_mb -= sum(file.lstat().st_size for file in valid.rglob("*")) / 1e6
+        if self.valid_mb < 0:
+            keep_summary(valid)
+            if had_room:
+                self.say("of further valid runs only plans and results are kept; see --keep-valid")
 
     def _report(self, new: FoundFailure, result: TrialResult, runner: Runner) -> None:
         known = f"; known: {new.finding}" if new.finding else ""

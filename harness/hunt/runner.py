@@ -7,10 +7,14 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
+from splitbrain.core.errors import HarnessError, InterruptedRunError
 from splitbrain.core.run import Plan
 from splitbrain.executors import Executor, Job, WorkerDiedError
 from splitbrain.executors.executor import SerialExecutor, Workers
-from splitbrain.hunt.trial import TrialResult, died
+from splitbrain.hunt.trial import TrialResult, died, not_started
+from splitbrain.runs.deadline import time_is_up
+from splitbrain.workers.call import Call
+from splitbrain.workers.pool import Pool, Run
 
 T = TypeVar("T")
 
@@ -75,3 +79,50 @@ class ExecutorRunner:
 
     def dismiss(self) -> None:
         self.executor.dismiss()
+
+
+@dataclass(slots=True)
+class PoolRunner:
+    """Performs runs on the clusters of a pool, and stops them all once `time_is_up`."""
+
+    pool: Pool
+    call_of: Callable[[Plan], Call]
+    _runs: list[Run] = field(default_factory=list)
+
+    def __enter__(self) -> None:
+        self.pool.__enter__()
+
+    def __exit__(self, *_: object) -> None:
+        self.pool.__exit__()
+
+    @property
+    def has_room(self) -> bool:
+        return self.under_way < max(1, self.pool.width)
+
+    @property
+    def under_way(self) -> int:
+        return len(self._runs)
+
+    def start(self, plan: Plan) -> None:
+        self._runs.append(self.pool.submit(self.call_of(plan)))
+
+    def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
+        here = SerialExecutor()
+        here.submit(act)
+        then(*here.done(None))
+
+    def done(self, timeout_s: float | None) -> Sequence[TrialResult]:
+        for run in self._runs if time_is_up() else ():
+            run.is_stopped = True
+        self.pool.poll()
+        ended = [(run.call.plan, run.outcome) for run in self._runs if run.outcome is not None]
+        self._runs = [run for run in self._runs if run.outcome is None]
+        return [
+            not_started(plan, outcome) if isinstance(outcome, HarnessError) else outcome
+            for plan, outcome in ended
+            if not isinstance(outcome, InterruptedRunError)
+        ]
+
+    def dismiss(self) -> None:
+        self._runs.clear()
+        self.pool.dismiss()

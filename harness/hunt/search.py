@@ -9,6 +9,7 @@ import time
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -74,7 +75,7 @@ class Search(ABC):
 
     @abstractmethod
     def finish(self, pressed: Sequence[int]) -> None:
-        """Do what is left once the runner is closed. pressed: as for `search`."""
+        """Do what is left once the runs are over. pressed: as for `search`."""
 
     @abstractmethod
     def progress(self) -> str:
@@ -85,8 +86,12 @@ class Search(ABC):
         """Return what the terminal, the browser and `--json` show."""
 
     def is_late(self) -> bool:
-        """Return whether runs that this process performs are to stop now."""
+        """Return whether all runs on hosts are to stop now, also those of `finish`."""
         return False
+
+    def stops_runs(self) -> bool:
+        """Return whether the runs of `plans` that are under way on hosts are to stop now."""
+        return self.is_late()
 
     def to_value(self) -> Value:
         return self.summary().to_value()
@@ -114,20 +119,22 @@ def search(
     """
     require_store(found.store, found.stored_as)
     file = SummaryFile(found.store, found.stored_as)
-    try:
-        with stopping_runs_when(found.is_late), runner:
-            for ended in keep_busy(runner, runner.start, found.plans(), pressed, found.say):
-                kept = [found.handle(result, runner) for result in ended]
-                found.interrupted |= bool(pressed)
-                on_progress()
-                file.write_periodically(found.summary, is_due=any(kept))
-    except UsageError:
-        raise
-    except HarnessError as error:
-        found.error = str(error)
-    found.interrupted |= bool(pressed)
-    with stopping_runs_when(found.is_late):
-        found.finish(pressed)
+    with ExitStack() as workers:
+        try:
+            workers.enter_context(runner)
+            with stopping_runs_when(lambda: bool(pressed) or found.stops_runs()):
+                for ended in keep_busy(runner, runner.start, found.plans(), pressed, found.say):
+                    kept = [found.handle(result, runner) for result in ended]
+                    found.interrupted |= bool(pressed)
+                    on_progress()
+                    file.write_periodically(found.summary, is_due=any(kept))
+        except UsageError:
+            raise
+        except HarnessError as error:
+            found.error = str(error)
+        found.interrupted |= bool(pressed)
+        with stopping_runs_when(found.is_late):
+            found.finish(pressed)
     found.stop_clock()
     try:
         file.write(found.summary())

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TypeAlias
@@ -20,22 +20,21 @@ from splitbrain.core.fault import BRANCH
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.journal import FaultState
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import Goal, goals_in, reached
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.runs.execute import execute, judged, keep
+from splitbrain.runs.execute import execute
 from splitbrain.runs.failures import UnknownReason, failures_of, reasons_of, unknown_reason_of
 from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
-from splitbrain.runtime.lifecycle import RunOutcome
 from splitbrain.shrinking.stored_run import shrink
 from splitbrain.store.run_copy import RunCopy
-from splitbrain.store.run_directory import COVERAGE, RunDirectory, load_run
+from splitbrain.store.run_directory import COVERAGE
+from splitbrain.workers.call import Call
+from splitbrain.workers.kept_hosts import KeptHosts
 
-JUDGING_PRIORITY = 10
-"""Runs are judged at this low priority, so that the load of the next one is not disturbed."""
 ENOUGH_FAULTS = 3
 """A run on kept hosts counts if this many faults took hold: hunts draw more than may fit."""
 
@@ -116,20 +115,20 @@ def prepare_for_hosts(plan: Plan) -> Prepared:
     return prepare(plan, ENOUGH_FAULTS)
 
 
-def judge_stored(
-    plan: Plan, same: Plan, path: Path, outcome: RunOutcome, goals: Sequence[Goal]
-) -> TrialResult:
-    """Judge a run that another process has performed and stored, which goes on with the next one.
+def call_of(plan: Plan, store: Path, goals: Sequence[Goal], patience_s: float | None) -> Call:
+    """Return a run of a hunt for a worker. patience_s: as in `Experiment`."""
+    keeps_hosts = catalog.cluster_kind(plan.cluster).keeps_hosts
+    act = partial(_on_kept_hosts, patience_s=patience_s) if keeps_hosts else execute
+    return Call(act, plan, store, partial(_hunted, plan, goals=goals), keeps_hosts)
 
-    same: the plan that names the faults which `plan` draws. outcome: without the evidence, which is
-    read from the run's directory.
-    """
-    os.setpriority(os.PRIO_PROCESS, 0, JUDGING_PRIORITY)
-    run, ready = RunDirectory(path), prepare_for_hosts(plan)
-    with run.under_way():
-        complete = replace(outcome, evidence=load_run(path).evidence)
-        result = keep(run, judged(ready, run, complete))
-        return _hunted(same, result, goals)
+
+def _on_kept_hosts(
+    plan: Plan, *, store: Path, monitor: Monitor, hosts: KeptHosts, patience_s: float | None
+) -> RunResult:
+    ready = prepare_for_hosts(plan)
+    experiment = hosts.placed(replace(ready.experiment, patience_s=patience_s))
+    placed = replace(ready, experiment=experiment)
+    return execute(plan, store=store, monitor=monitor, prepared=placed, hosts=hosts)
 
 
 def not_started(plan: Plan, error: HarnessError) -> TrialResult:

@@ -55,6 +55,9 @@ class ProgressLine:
         animated = console.is_terminal and not console.is_dumb_terminal and not quiet
         self._live = Live(console=console, transient=True, auto_refresh=False) if animated else None
         self._every_s = TERMINAL_S if animated else PLAIN_S
+        self.is_live = animated
+        self.clusters: Callable[[], Sequence[str]] = tuple
+        """Returns a line for each cluster; only a terminal shows more than their number."""
 
     def __enter__(self) -> Self:
         if self._live is not None:
@@ -78,10 +81,14 @@ class ProgressLine:
             return
         self._due_s = now_s + self._every_s
         with suppress(OSError), closed_pipe_raises():
+            clusters = self.clusters()
+            first = line() + f"; {len(clusters)} clusters" * (len(clusters) > 1)
             if self._live is not None:
-                self._live.update(Text(line(), style="dim"), refresh=True)
+                glyphs, width = glyphs_for(self._console), self._console.width - 2
+                lines = [first, *(glyphs.text(one, width) for one in clusters)]
+                self._live.update(Text("\n  ".join(lines), style="dim"), refresh=True)
             else:
-                self._console.print(Text(line()), soft_wrap=True)
+                self._console.print(Text(first), soft_wrap=True)
 
 
 def seeds_line(

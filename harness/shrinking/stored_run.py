@@ -22,6 +22,7 @@ from splitbrain.core.simulated import OnlySimulated, require_hosted
 from splitbrain.core.system import System
 from splitbrain.core.verdict import Anomaly, Failure
 from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.batch import started
 from splitbrain.runs.execute import execute
 from splitbrain.runs.prepare import prepare
 from splitbrain.runs.replay import differs
@@ -291,7 +292,8 @@ def _store(
     if messages:
         options["messages"] = True
     plan = replace(shrinker.plan, cluster_options=options)
-    result = execute(plan, store=store, monitor=monitor)
+    with started(execute, [plan], store, monitor) as (run,):
+        result = run()
     if result.interrupted:
         raise KeyboardInterrupt
     if must_fail and shrinker.target.found(result.verdicts) is None:

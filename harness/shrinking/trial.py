@@ -12,11 +12,11 @@ from pathlib import Path
 
 from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.errors import HarnessError, UsageError
-from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.verdict import Failure, Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.batch import Pending, started
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.runtime.control import Control
 
@@ -68,16 +68,9 @@ class Trial(ABC):
         Raises: KeyboardInterrupt if Ctrl-C ended the run, which is then inconclusive.
         """
 
-    def _run(self, run: Callable[..., RunResult], plan: Plan) -> RunResult:
+    def _run(self, run: Pending, plan: Plan) -> RunResult:
         self.runs += 1
-        prepared = prepare(plan)
-        kept = [
-            (checker, recipe)
-            for checker, recipe in zip(prepared.checkers, prepared.recipes, strict=True)
-            if checker.name == self.target.checker
-        ]
-        checkers, recipes = zip(*kept, strict=True) if kept else ((), ())
-        result = run(plan, prepared=replace(prepared, checkers=checkers, recipes=recipes))
+        result = run()
         if result.interrupted:
             raise KeyboardInterrupt
         sizes = {"fault": result.schedule or (), "operation": result.evidence.history or ()}
@@ -127,7 +120,8 @@ class SimulatedTrial(Trial):
         Raises: UsageError for a plan that cannot be executed; KeyboardInterrupt if Ctrl-C ended the
         run.
         """
-        return self._run(partial(simulate, control=UntilPressed(pressed=self.pressed)), plan)
+        run = partial(simulate, plan, control=UntilPressed(pressed=self.pressed))
+        return self._run(lambda: run(prepared=_with_only(self.target.checker, plan)), plan)
 
 
 @dataclass(slots=True)
@@ -138,13 +132,29 @@ class RealTrial(Trial):
 
     def fails(self, plan: Plan) -> RunResult | None:
         """Run until it fails, with another seed each time, since real runs are not reproducible."""
-        with tempfile.TemporaryDirectory(prefix="splitbrain-shrink-") as folder:
-            run = partial(execute, store=Path(folder), monitor=NullMonitor())
-            for number in range(self.repeats):
+        plans = [replace(plan, seed=plan.seed + number) for number in range(self.repeats)]
+        with (
+            tempfile.TemporaryDirectory(prefix="splitbrain-shrink-") as folder,
+            started(partial(_execute, self.target.checker), plans, Path(folder)) as runs,
+        ):
+            for run in runs:
                 if not self.may_go_on():
                     return None
                 with suppress(HarnessError):
-                    result = self._run(run, replace(plan, seed=plan.seed + number))
+                    result = self._run(run, plan)
                     if self._has_anomaly(result):
                         return result
         return None
+
+
+def _execute(checker: str, plan: Plan, *, store: Path, monitor: Monitor) -> RunResult:
+    return execute(plan, store=store, monitor=monitor, prepared=_with_only(checker, plan))
+
+
+def _with_only(name: str, plan: Plan) -> Prepared:
+    """Prepare a run that only one checker judges."""
+    prepared = prepare(plan)
+    pairs = zip(prepared.checkers, prepared.recipes, strict=True)
+    kept = [(checker, recipe) for checker, recipe in pairs if checker.name == name]
+    checkers, recipes = zip(*kept, strict=True) if kept else ((), ())
+    return replace(prepared, checkers=checkers, recipes=recipes)

@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 from splitbrain.store.run_directory import RunDirectory, store_errors
 from splitbrain.store.seal import SEAL, seal
+
+SUMMARY = ("plan.json", "result.json")
+
+
+def keep_summary(path: Path) -> None:
+    """Delete all of a run but its plan and its result; without a journal it is no longer listed."""
+    for entry in sorted(path.iterdir(), key=lambda entry: entry.name != "journal"):
+        if entry.name not in SUMMARY:
+            shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
 
 
 @dataclass(frozen=True, slots=True)

@@ -208,7 +208,8 @@ def test_a_run_is_shrunk_without_its_branch(
 def test_a_hunt_shrinks_operations_too(machine: Machine, report: Callable[..., str]) -> None:
     planted = ("--system", "raft", "--option", 'bugs=["early-apply"]', "--checker", "raft")
     load = ("--workload", "register", "--nodes", "3", "--time-limit", "4", "--rate", "40")
-    output = report("hunt", "--cluster", "replay", *planted, *load, "--seed", "1", "--fail-fast")
+    here = ("--cluster", "replay", "--workers", "1")
+    output = report("hunt", *here, *planted, *load, "--seed", "1", "--fail-fast")
     assert " operations" in output
     assert {plan.cluster for plan in machine.plans} == {"replay"}
 

@@ -1,4 +1,4 @@
-"""Test runs of a hunt that share hosts: what they see of each other, and when they are judged."""
+"""Test runs of a hunt that share hosts: what they see of each other."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ from splitbrain import catalog
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.kept_hosts_runner import KeptHostsRunner
+from splitbrain.hunt.trial import call_of
 from splitbrain.store.run_directory import load_run
+from splitbrain.workers.call import _HOSTS
+from splitbrain.workers.process import OWN
 from tests.one_node import require_packages
 
 PLAN = Plan(
@@ -47,12 +49,10 @@ def test_runs_on_kept_hosts_begin_without_data(tmp_path):
         replace(PLAN, options={"min_replicas": 0}),
     ]
     marks, keys, results = [], [], []
-    with KeptHostsRunner(tmp_path) as runner:
+    with OWN.kept:
         for number, plan in enumerate(plans):
-            runner.start(plan)
-            while runner.under_way:
-                results += runner.done(60.0)
-            host = runner.hosts._cluster.host("n1")
+            results.append(call_of(plan, tmp_path, (), None).perform()[0])
+            host = _HOSTS._cluster.host("n1")
             marks.append(host.run((*MARK, "GET", "mark")).stdout.strip())
             host.run((*MARK, "SET", "mark", str(number)))
     # On a busy machine the fault may be missed, which makes its run unknown.

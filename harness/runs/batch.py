@@ -1,0 +1,43 @@
+"""Runs that do not depend on each other: on the command's workers, or else one after the other."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
+from functools import partial
+from pathlib import Path
+
+from splitbrain.core.run import Monitor, Plan, RunResult
+from splitbrain.report.null_monitor import NullMonitor
+
+Pending = Callable[[], RunResult]
+"""Returns the result of a run when it has ended, or raises what it raised."""
+Batch = AbstractContextManager[Sequence[Pending]]
+_START: ContextVar[Callable[..., Batch] | None] = ContextVar("start", default=None)
+
+
+def started(
+    act: Callable[..., RunResult],
+    plans: Sequence[Plan],
+    store: Path,
+    monitor: Monitor | None = None,
+) -> Batch:
+    """Provide a run of each plan; those that were not waited for are stopped, or never begin.
+
+    act: picklable, and called like `execute`. monitor: for runs in this process.
+    """
+    if (start := _START.get()) is not None:
+        return start(act, plans, store)
+    here = partial(act, store=store, monitor=monitor or NullMonitor())
+    return nullcontext([partial(here, plan) for plan in plans])
+
+
+@contextmanager
+def starting_with(start: Callable[..., Batch]) -> Iterator[None]:
+    """Let a function stand in for `started` in this thread."""
+    token = _START.set(start)
+    try:
+        yield
+    finally:
+        _START.reset(token)

@@ -1,0 +1,1 @@
+"""Performs runs on several clusters at once, on this machine or on those of a Dask cluster."""

@@ -1,0 +1,52 @@
+"""Chooses how many clusters a machine runs at once, from what the running ones use."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from splitbrain.machine_load import Load, Sample
+
+BUSY = 0.85
+"""The share of the processors' time to aim at."""
+WAITING = 0.75
+"""A machine on which processes wait for a larger share of the time is overloaded."""
+RESERVE = 0.15
+"""The share of the memory that stays free."""
+PER_PROCESSOR = 3
+QUICK_S, OVERLOAD_S, STEADY_S = 2.0, 10.0, 30.0
+"""For how long the load is measured: to add clusters, to remove some, and to add some again."""
+
+
+@dataclass(slots=True)
+class Capacity:
+    """at_first: the free bytes of each kind of memory before there was a cluster."""
+
+    at_first: Sequence[float]
+    width: int = 1
+    _samples: deque[Sample] = field(default_factory=deque)
+    _needs_s: float = QUICK_S
+
+    def measure(self, now: Sample, free: Sequence[float], clusters: int) -> None:
+        """Adjust the width. clusters: how many are at work and have had load, so that it shows."""
+        if clusters != self.width:
+            self._samples.clear()
+            return
+        self._samples.append(now)
+        load, span_s = Load.of(self._samples), now.at_s - self._samples[0].at_s
+        if span_s > STEADY_S:
+            self._samples.popleft()
+        # A later run may need twice as much memory.
+        fitting = min(
+            (left - RESERVE * first) / max(1.0, 2 * (first - left) / clusters)
+            for first, left in zip(self.at_first, free, strict=True)
+        )
+        is_overloaded = (load.busy > BUSY and load.waiting > WAITING) or load.stalled > WAITING
+        if clusters > 1 and (fitting < 0 or (is_overloaded and span_s >= OVERLOAD_S)):
+            self.width, self._needs_s = clusters * 3 // 4, STEADY_S
+        elif span_s >= self._needs_s and not is_overloaded:
+            # Of more than two processors for each cluster, the rest is taken to be others' load.
+            each = max(1e-3, min(load.busy / clusters, 2 / now.processors))
+            most = min(3 * clusters, PER_PROCESSOR * now.processors) - clusters
+            self.width += max(0, int(min((BUSY - load.busy) / each + 0.5, fitting, most)))

@@ -1,0 +1,76 @@
+"""Shows the files that a worker received at the paths that they have for the user.
+
+Plans and systems name absolute paths, so those must hold. Only the process's own mount namespace
+changes.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import filecmp
+import io
+import json
+import os
+import tarfile
+from pathlib import Path
+
+from splitbrain.cluster.agent.tool import require_success
+
+_CLONE_NEWNS, _BIND, _MOVE, _RECURSIVE, _PRIVATE = 0x20000, 0x1000, 0x2000, 0x4000, 0x40000
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def receive(archive: bytes, working_directory: str, folder: Path) -> None:
+    """Unpack the archive of `sent_files` into an empty folder."""
+    with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+        tar.extraction_filter = lambda member, _: member  # the sender runs code here anyway
+        tar.extractall(folder / "files")
+        (folder / "whole").write_text(json.dumps([f"/{one.name}" for one in tar if one.isdir()]))
+    (folder / "files" / working_directory.lstrip("/")).mkdir(parents=True, exist_ok=True)
+    (folder / "cwd").symlink_to(working_directory)
+    (folder / "stage").mkdir()
+
+
+def show_files(folder: Path) -> None:
+    """Lay the received files over this machine's, and enter the user's working directory."""
+    require_success(_libc.unshare(_CLONE_NEWNS))
+    _mount("none", "/", _RECURSIVE | _PRIVATE)
+    whole = {*map(Path, json.loads((folder / "whole").read_text()))} - {*folder.parents}
+    _merge(folder / "files", Path("/"), folder / "stage", whole)
+    os.chdir(folder / "cwd")
+
+
+def _merge(received: Path, target: Path, stage: Path, whole: set[Path]) -> None:
+    """whole: directories that replace this machine's, such as the home."""
+    new = {}
+    for entry in received.iterdir():
+        own = target / entry.name
+        if own in whole or not os.access(own, os.R_OK):
+            new[entry.name] = entry
+        elif entry.is_dir() and own.is_dir():
+            if not entry.is_symlink():
+                _merge(entry, own, stage, whole)
+        elif not (entry.exists() and filecmp.cmp(entry, own)):
+            new[entry.name] = entry
+    if new:
+        _replace(target, {own.name: own for own in target.iterdir()} | new, stage)
+
+
+def _replace(target: Path, entries: dict[str, Path], stage: Path) -> None:
+    """Mount a directory in memory over the machine's, in which no mount point may be made."""
+    _mount("tmpfs", stage, 0)
+    for name, entry in entries.items():
+        if entry.is_symlink():
+            (stage / name).symlink_to(entry.readlink())
+        elif entry.exists():
+            (Path.mkdir if entry.is_dir() else Path.touch)(stage / name)
+            _mount(entry, stage / name, _BIND | _RECURSIVE)
+    os.chdir(stage)
+    _mount(".", target, _MOVE)
+    if target == target.parent:
+        os.chroot(".")
+
+
+def _mount(source: Path | str, target: Path | str, flags: int) -> None:
+    paths = os.fsencode(source), os.fsencode(target)
+    require_success(_libc.mount(*paths, b"tmpfs", ctypes.c_ulong(flags), None))
