@@ -82,6 +82,13 @@ class Clock(NodeFault[ClockParameters]):
         shape, sign = rng.child("shape").choice(_SHAPES), rng.child("sign").choice((1, -1))
         return structs.replace(fault, params=_random_parameters(rng, shape, sign))
 
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value]:
+        """Mostly jump, by more than any timeout of a failover."""
+        sign = rng.choice((1, -1, -1))
+        if rng.integer(5, 1):
+            return {"offset_s": sign * round(context.failover_s * rng.log_uniform(3, 3000, 2), 3)}
+        return _random_parameters(rng, rng.choice(_SHAPES[1:], 2), sign)
+
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         parameters, nodes = self.read_parameters(fault), nodes_of(fault, view)
         skews: dict[str, Value] = {

@@ -9,7 +9,7 @@ request it by name. A hunt draws it for a system that declares `survives_corrupt
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal, get_args
 
 import msgspec
@@ -70,6 +70,10 @@ class Corruption(NodeFault[CorruptionParameters]):
         """Choose among all shapes, always on the first node: as in `draw`, only one is ever hit."""
         params: dict[str, Value] = {"shape": rng.choice(SHAPES)}
         return structs.replace(fault, target=[context.nodes[0]], params=params)
+
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value] | None:
+        """Flip a bit where most data is, on a node whose data the others have too."""
+        return None if target in ("all", "leader") else {"shape": "bitflip", "by_size": True}
 
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         parameters, nodes = self.read_parameters(fault), nodes_of(fault, view)

@@ -79,6 +79,9 @@ class Disk(UniformFault[DiskParameters]):
             params["error"] = round(rng.child("error").uniform(0.05, 1.0), 2)
         return params
 
+    def mild(self, rng: Keyed) -> Mapping[str, Value]:
+        return {"shape": "slow", "slow_ms": round(rng.log_uniform(2, 12), 1)}
+
     def heal(self, testbed: Testbed, injection: Injection) -> None:
         """Remove this fault, start the daemons that died of it, and restart the disabled ones.
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
@@ -69,6 +69,12 @@ class Membership(NodeFault[MembershipParameters]):
         target = "one" if fault.target in ("majority", "all") else fault.target
         params: dict[str, Value] = {"wish": rng.choice(("remove", "remove", "add", "transfer"))}
         return msgspec.structs.replace(fault, target=target, params=params)
+
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value] | None:
+        """Remove a node, or make a follower the leader."""
+        if target == "all" or len(context.nodes) < 3:
+            return None
+        return {"wish": "transfer" if target != "leader" and rng.integer(2) else "remove"}
 
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         wish = self.read_parameters(fault).wish

@@ -135,6 +135,16 @@ class Packets(ShapedFault[PacketParameters]):
             params["peers"] = CLIENTS
         return structs.replace(fault, params=params)
 
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value]:
+        """Hold a connection, let messages arrive only after a failover, or take any shape."""
+        late_ms = min(60_000, round(1000 * context.failover_s * rng.uniform(1, 2.5)))
+        direction, shape = rng.choice(("in", "in", "out"), 1), rng.choice(self.shapes, 2)
+        late: dict[str, Value] = {"shape": "delay", "delay_ms": late_ms, "direction": direction}
+        return rng.choice(({"shape": "hold"}, late, self.random_parameters(rng, shape)), 3)
+
+    def mild(self, rng: Keyed) -> Mapping[str, Value]:
+        return {"shape": "delay", "delay_ms": round(rng.log_uniform(4, 30), 1)}
+
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         parameters, nodes = self.read_parameters(fault), nodes_of(fault, view)
         peers: Sequence[str] = (CLIENTS,)

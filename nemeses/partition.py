@@ -105,6 +105,18 @@ class Partition(NodeFault[PartitionParameters]):
             params["direction"] = rng.child("direction").choice(("deaf", "mute"))
         return structs.replace(fault, target=target, params=params)
 
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value] | None:
+        """Mostly cut a node off altogether. All nodes lose each other, or some of their links."""
+        if target != "all":
+            shapes = ["group"] * 7 + ["one-way"] * 2 + ["clients"] * ("clients" in context.powers)
+            shape = rng.choice(shapes)
+            return {} if shape == "group" else {"shape": shape}
+        nodes = context.nodes
+        if len(nodes) >= 3 and rng.integer(3):
+            return {"shape": rng.choice(("majorities-ring", "bridge"), 1)}
+        grudge: Value = {node: [peer for peer in nodes if peer != node] for node in nodes}
+        return {"grudge": grudge} if len(nodes) > 1 else None
+
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         """Decide which nodes drop whose packets.
 

@@ -8,6 +8,7 @@ down until the others have failed over, and is active only once the system has s
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from functools import partial
 
 from msgspec import structs
@@ -40,6 +41,9 @@ class Wipe(VariedFault[NoParameters]):
 
     def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
         return structs.replace(fault, target="leader" if fault.target == "leader" else "one")
+
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value] | None:
+        return None if target == "all" else {}
 
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         resolved = super().resolve(fault, view)

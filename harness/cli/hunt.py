@@ -159,7 +159,7 @@ def hunt(
     """Search for failures with many random runs, and shrink each one found.
 
     Workloads, faults, load, cluster size and options of the system vary from run to run. Exit
-    codes: 1 if a failure was found, 0 if not, 2 if no run reached a verdict.
+    codes: 1 if a failure was found, 0 if not, 2 if no run reached a verdict or had a fault.
     """
     from splitbrain.hunt.plans import plan_in_turn, plans_of, usual_cluster  # noqa: PLC0415
 
@@ -181,7 +181,7 @@ def hunt(
         known_failures,
     )
     from splitbrain.hunt.hunt import Hunt  # noqa: PLC0415
-    from splitbrain.hunt.strategy import Strategy  # noqa: PLC0415
+    from splitbrain.hunt.planner import Planner  # noqa: PLC0415
     from splitbrain.runs.plan import make_plan  # noqa: PLC0415
 
     if options.seed is None:
@@ -195,8 +195,7 @@ def hunt(
     coverage = Coverage(_goals(plans[0], goals))
     in_turn = Branches(lambda seed: plan_in_turn(plans, seed, fixed), branches)
     found = Hunt(
-        plan_of=in_turn.plan_of,
-        learn=in_turn.learn,
+        chooser=in_turn if kind.reproducible else Planner(plans, store, fixed, limit_s),
         seed=plans[0].seed,
         store=store,
         coverage=coverage,
@@ -206,8 +205,6 @@ def hunt(
         valid_mb=keep_valid,
         known=earlier,
     )
-    if not kind.reproducible:
-        Strategy(plans, fixed, limit_s).lead(found)
     runner = _runner(found, plans, workers, dask)
     slow = "a new emulated machine takes minutes to make, and to set each system up"
     show_search(found, runner, quiet=as_json, notice=slow if kind.emulated else None)

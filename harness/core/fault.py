@@ -25,7 +25,15 @@ FORMER_KINDS: Mapping[str, str] = {"damage": "corruption"}
 """Former names of fault kinds, which stored runs and schedules may have, to the current names."""
 BRANCH = "branch"
 """The kind of a fault that saves an emulated machine, and changes nothing in it."""
-OPTIONAL_MEMBERS = ("effects", "params", "varied", "refused", "runs_alone", "invites_crash")
+OPTIONAL_MEMBERS = (
+    "effects",
+    "params",
+    "varied",
+    "aimed",
+    "refused",
+    "runs_alone",
+    "invites_crash",
+)
 """What a nemesis may have, and its wrappers pass on."""
 
 Name = Annotated[str, msgspec.Meta(min_length=1)]
@@ -442,6 +450,14 @@ class Varies(Protocol):
         A target that is not valid with these parameters is replaced, by None if they determine the
         nodes.
         """
+
+
+@runtime_checkable
+class Aims(Protocol):
+    """A nemesis that chooses parameters for a hunt, which has chosen the target."""
+
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value] | None:
+        """Return parameters with which the target notices the fault; None if it must not be hit."""
 
 
 def resolved_by(nemesis: Nemesis, fault: Fault, view: ClusterView) -> ResolvedFault:

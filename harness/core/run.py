@@ -14,6 +14,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import ResolvedFault, Schedule
 from splitbrain.core.operation import Operation
 from splitbrain.core.roles import split_aim
+from splitbrain.core.scenario import Scenario
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status, Verdict, worst_first
 
@@ -82,6 +83,8 @@ class Plan:
     """The faults; None draws them from the seed."""
     resolved: tuple[ResolvedFault, ...] | None = None
     """Faults with the exact nodes that they hit, instead of a schedule."""
+    scenarios: tuple[Scenario, ...] = ()
+    """What a hunt has chosen instead of a drawing; of the kinds in `nemeses`."""
     options: Mapping[str, Value] = field(default_factory=dict)
     """The system's options, by name."""
     parameters: Mapping[str, Value] = field(default_factory=dict)
@@ -96,6 +99,12 @@ class Plan:
     """Absolute paths of files and directories that hosts need."""
     operations: tuple[PlannedOperation, ...] | None = None
     """The workers' operations, one by one; None for those that the workload generates."""
+
+    @property
+    def plays_scenarios(self) -> bool:
+        """Whether the faults come from `scenarios`: a schedule or resolved faults replace them."""
+        is_replaced = self.schedule is not None or self.resolved is not None
+        return bool(self.scenarios and self.nemeses) and not is_replaced
 
     def kinds(self) -> tuple[str, ...]:
         """Return the kinds of the plan's faults."""

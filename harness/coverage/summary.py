@@ -52,3 +52,24 @@ def of_goals(runs: Sequence[tuple[int, Mapping[str, bool]]]) -> CoverageSummary:
             seeds.setdefault(name, []).extend([seed] if is_reached else [])
     reached = [GoalReached(name, len(own), min(own, default=None)) for name, own in seeds.items()]
     return CoverageSummary(runs=len(runs), goals=reached)
+
+
+class Covered(msgspec.Struct, frozen=True):
+    """How often a situation came about, in runs with a verdict."""
+
+    effect: str
+    node: str
+    state: str
+    count: int
+
+
+class Tested(msgspec.Struct, frozen=True, kw_only=True):
+    """What the hunts of a store have tested on real nodes."""
+
+    observed: dict[str, str] = {}
+    situations: Sequence[Covered] = ()
+    failovers: int = 0
+    earlier: int = 0
+    """How much of the counts is from earlier hunts."""
+    untested: dict[str, str] = {}
+    """What was not tested, each with the reason or what to add; the most useful first."""

@@ -14,6 +14,7 @@ from splitbrain.core.evidence import VERSION
 from splitbrain.core.exit_code import FAILED, INVALID
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Failure, Status, found_anomalies
+from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.plans import plan_in_turn, plans_of
 from splitbrain.hunt.runner import in_this_process
@@ -115,7 +116,7 @@ def hunt(plan: Plan, seed: int, limit_s: float) -> Outcome:
     )
     with tempfile.TemporaryDirectory(prefix="splitbrain-gate-") as store:
         found = Hunt(
-            plan_of=partial(plan_in_turn, plans_of(options)),
+            chooser=Branches(partial(plan_in_turn, plans_of(options))),
             seed=seed_of_run(seed, 0),
             store=Path(store),
             clock=_busy_s,

@@ -17,11 +17,11 @@ LEARNING_RUNS = 3
 
 @dataclass(slots=True)
 class Branches:
-    """The plans of a hunt that branches."""
+    """The `Chooser` for clusters on which a seed determines its run."""
 
     from_start: Callable[[int], Plan]
     """Returns the plan of a seed for a run from the start."""
-    most: int
+    most: int = 0
     """How many runs continue from a state, while each of them shows something new; 0 for none."""
     _seen: Counter[Ending] = field(default_factory=Counter)
     """In how many runs an operation ended like this."""
@@ -31,7 +31,7 @@ class Branches:
     """The plan whose branch the next run continues from."""
     _continued: int = 0
 
-    def plan_of(self, seed: int) -> Plan:
+    def plan_of(self, seed: int, left_s: float | None = None) -> Plan:
         """Return the plan of the next run, which continues from a branch or saves one if it can."""
         if self._plan is not None:
             return replace(self._plan, seed=seed)
@@ -42,6 +42,12 @@ class Branches:
         start = When(rare, within_s=plan.time_limit_s)
         fault = Fault(id="rare", kind=BRANCH, start=start, duration_s=0, params={"seed": seed})
         return replace(plan, schedule=Schedule((fault,)))
+
+    def counts(self, result: TrialResult) -> bool:
+        return True
+
+    def tested(self) -> None:
+        return None
 
     def learn(self, result: TrialResult, new: int) -> None:
         """Decide where the next run starts. new: the number of new behaviours of the last one."""

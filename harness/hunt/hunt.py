@@ -15,12 +15,14 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from statistics import median
+from typing import Protocol
 
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.coverage import Coverage
+from splitbrain.coverage.summary import Tested
 from splitbrain.hunt.claim_page import document
 from splitbrain.hunt.earlier_failures import KnownFailure, file_of, remember
 from splitbrain.hunt.runner import Runner
@@ -29,6 +31,7 @@ from splitbrain.hunt.trial import StoredFailure, TrialResult, record, shrink_sto
 from splitbrain.report.durations import clock_text
 from splitbrain.report.headline import count_text
 from splitbrain.report.many_runs import shrunk_text
+from splitbrain.report.situations import observed_text
 from splitbrain.runs.failures import NOT_RUN, UnknownReason, by_reason
 from splitbrain.store.run_copy import keep_summary
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary
@@ -99,11 +102,27 @@ class FoundFailure:
         )
 
 
+class Chooser(Protocol):
+    """Chooses the runs of a hunt, several of which may be under way."""
+
+    def plan_of(self, seed: int, left_s: float | None = None) -> Plan:
+        """Return the plan of the next run. left_s: for how long runs may still go on."""
+
+    def counts(self, result: TrialResult) -> bool:
+        """Return whether a run that has ended says something about the system."""
+
+    def learn(self, result: TrialResult, new: int) -> None:
+        """Take note of a run that counts. new: how many behaviours it was the first to show."""
+
+    def tested(self) -> Tested | None:
+        """Return what has been tested so far, if it keeps an account."""
+
+
 @dataclass(kw_only=True)
 class Hunt(Search):
     """A search with plans that vary, whose failures are shrunk."""
 
-    plan_of: Callable[[int], Plan]
+    chooser: Chooser
     seed: int
     """That of the first run."""
     coverage: Coverage = field(default_factory=Coverage)
@@ -125,17 +144,15 @@ class Hunt(Search):
     not_reproduced: list[KnownFailure] = field(default_factory=list)
     branched: int = 0
     """The number of runs that continued from a branch."""
-    learn: Callable[[TrialResult, int], None] = lambda _, __: None
-    """Called with each result, and the number of behaviours that it was the first to show."""
-    counts_run: Callable[[TrialResult], bool] = lambda _: True
-    """Returns whether a run says something about the system."""
+    _wants_faults: bool = False
+    _has_observed: bool = False
     _over: str | None = None
     _real_s: list[float] = field(default_factory=list)
     """How long runs on real nodes took."""
 
     @property
     def stored_as(self) -> Plan:
-        return replace(self.plan_of(self.seed), workload="hunt")
+        return replace(self.chooser.plan_of(self.seed), workload="hunt", scenarios=())
 
     @property
     def trial(self) -> Callable[[Plan], TrialResult]:
@@ -157,7 +174,13 @@ class Hunt(Search):
             return BAD_USAGE
         if self.failures:
             return INVALID
-        return VALID if self.counts[Status.VALID] and not self.interrupted else UNKNOWN
+        is_tested = self.counts[Status.VALID] and not self.no_faults
+        return VALID if is_tested and not self.interrupted else UNKNOWN
+
+    @property
+    def no_faults(self) -> bool:
+        """Whether faults were wanted, and none took hold in a run with a verdict."""
+        return self._wants_faults and not self.faults.total() and not self.failures
 
     @property
     def unshrunk(self) -> Sequence[FoundFailure]:
@@ -211,7 +234,7 @@ class Hunt(Search):
             self._over = self._why_over()
             if self.ended is not None:
                 return
-            yield self.plan_of(seed)
+            yield self.chooser.plan_of(seed, self.left_s())
 
     def _why_over(self) -> str | None:
         if (left_s := self.left_s()) is not None and left_s <= self._usual_run_s / 2:
@@ -227,12 +250,13 @@ class Hunt(Search):
 
     def count(self, result: TrialResult) -> None:
         super().count(result)
+        self._wants_faults |= bool(result.plan.nemeses)
         self.branched += result.branched
         self.version = self.version or result.version
         if result.status is not Status.UNKNOWN:
             self.operations += result.operations
             self.faults.update(result.faults)
-        self.learn(result, len(self.coverage.add(result.plan.seed, result.coverage)))
+        self.chooser.learn(result, len(self.coverage.add(result.plan.seed, result.coverage)))
         self.interrupted |= result.interrupted and not self.stops_runs()
         self._real_s += [result.real_s] * (result.real_s > 0)
         if result.unsettled is not None and not result.failures:
@@ -242,7 +266,7 @@ class Hunt(Search):
     def take(self, result: TrialResult) -> Sequence[FoundFailure]:
         """Count a run; return its failures that are of a new kind."""
         is_cut = result.interrupted and self.stops_runs() and not result.failures
-        if is_cut or not self.counts_run(result):
+        if is_cut or not self.chooser.counts(result):
             return ()
         self.count(result)
         known = next((known for known in self.known if known.plan == result.plan), None)
@@ -280,6 +304,9 @@ class Hunt(Search):
 
     def handle(self, result: TrialResult, runner: Runner) -> bool:
         kinds = self.take(result)
+        if not self._has_observed and (tested := self.chooser.tested()) and tested.observed:
+            self._has_observed = True
+            self.say(f"observed: {observed_text(tested)}")
         for new in kinds:
             self._report(new, result, runner)
         if result.status is Status.VALID and result.path is not None:
@@ -363,7 +390,8 @@ class Hunt(Search):
             count_text(self.runs, "run"),
             count_text(len(self.failures), "failure")
             + f" ({shrinking} being shrunk)" * bool(shrinking),
-            count_text(len(self.coverage), "behaviour"),
+            count_text(self.faults.total(), "fault"),
+            *[count_text(len(self.coverage), "behaviour")] * bool(self.runs and not self._real_s),
             *[f"{self.coverage.goals_reached} of {goals} goals"] * bool(goals),
         ]
         return "; ".join(parts)
@@ -383,6 +411,8 @@ class Hunt(Search):
             unknown_reasons=by_reason(self.unknown_reasons),
             unsettled=by_reason(self.unsettled),
             coverage=self.coverage.summary(),
+            no_faults=self.no_faults,
+            tested=self.chooser.tested(),
         )
 
 

@@ -8,10 +8,8 @@ from dataclasses import replace
 from splitbrain import catalog
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
-from splitbrain.core.fault import DrawContext
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.run import DRAWINGS, Plan
-from splitbrain.hunt.faults import slowness_of
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
 from splitbrain.runs.plan import PlanOptions, make_plan, nodes_of_roles
@@ -74,10 +72,9 @@ def _for_this_machine(plan: Plan, options: PlanOptions) -> Plan:
     """Return a plan for hosts that share a machine: with few nodes, and more clients.
 
     Each further node costs time that the others lack, and clients of a node that is cut off wait.
-    A system that recovers slowly gets longer runs and faults, since it would not notice short ones.
     """
     system = catalog.system(plan.system, plan.options, seed=plan.seed)
-    slowness, workload = slowness_of(system), catalog.workload(plan.workload)
+    workload = catalog.workload(plan.workload)
     is_apart = abilities_of(system).driver_may_crash
     is_apart = is_apart and not share_memory(system, workload, workload.vocabulary)
     return replace(
@@ -85,15 +82,13 @@ def _for_this_machine(plan: Plan, options: PlanOptions) -> Plan:
         client_processes=options.client_processes or (2 if is_apart else 1),
         node_count=options.node_count or nodes_of_roles(plan) or min(plan.node_count, HOSTS),
         concurrency=CLIENTS,
-        time_limit_s=options.time_limit_s or plan.time_limit_s * slowness,
-        interval_s=DrawContext(nodes=(), time_limit_s=0).interval_s * slowness,
     )
 
 
 def plan_in_turn(plans: Sequence[Plan], seed: int, fixed: Collection[str] = ()) -> Plan:
     """Return the plan for a seed; consecutive seeds combine each plan with each drawing strategy.
 
-    For clusters whose seeds repeat exactly; others have a `Strategy`. fixed: as for `plan_of_seed`.
+    For clusters whose seeds repeat exactly; others have a `Planner`. fixed: as for `plan_of_seed`.
     """
     kind = catalog.cluster_kind(plans[0].cluster)
     runs = SET_UP_RUNS if kind.emulated else len(DRAWINGS)

@@ -34,20 +34,17 @@ def plan_of_seed(
     base: Plan,
     seed: int,
     fixed: Collection[str] = (),
-    setup_seed: int | None = None,
     *,
     all_options: bool = False,
 ) -> Plan:
     """Return the variant of a plan for a seed, as plain values.
 
     The drawing strategies alternate over consecutive seeds. fixed: names of the plan's fields that
-    are not varied; options and parameters that the plan sets are not varied either. setup_seed: the
-    seed for the number of nodes and the system's options; plans that share it can share hosts.
+    are not varied; options and parameters that the plan sets are not varied either.
     all_options: whether every drawable option of the system is drawn, and none keeps its default.
     Raises: UsageError when the plan's system or one of its options does not exist.
     """
     rng = Keyed.of(seed, "plan")
-    setup = rng if setup_seed is None else Keyed.of(setup_seed, "setup")
     drawn: dict[str, Any] = {"drawing": DRAWINGS[seed % len(DRAWINGS)]}
     for name, (low, high) in _TIMES.items():
         usual = getattr(base, name)
@@ -58,9 +55,9 @@ def plan_of_seed(
     if base.node_count >= _LEAST_NODES:
         sizes = (_LEAST_NODES, base.node_count, base.node_count, base.node_count + 2)
         drawn["node_count"] = min(
-            setup.child("node_count").choice(sizes), int(LIMITS["node_count"][1])
+            rng.child("node_count").choice(sizes), int(LIMITS["node_count"][1])
         )
-    options = _some_of(_drawable_options(base), setup.child("options"), takes_all=all_options)
+    options = _some_of(_drawable_options(base), rng.child("options"), takes_all=all_options)
     drawn["options"] = {**options, **base.options}
     drawn["parameters"] = {**_drawn_parameters(base, rng.child("parameters")), **base.parameters}
     plan = replace(base, seed=seed, **{name: drawn[name] for name in drawn if name not in fixed})

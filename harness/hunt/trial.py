@@ -19,9 +19,11 @@ from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.fault import BRANCH
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.journal import FaultState
+from splitbrain.core.observed import Observed, observed_in
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import Monitor, Plan, RunResult
-from splitbrain.core.verdict import Failure, Status
+from splitbrain.core.scenario import Played
+from splitbrain.core.verdict import Checker, Failure, Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import Goal, goals_in, reached
 from splitbrain.report.null_monitor import NullMonitor
@@ -35,8 +37,8 @@ from splitbrain.store.run_directory import COVERAGE
 from splitbrain.workers.call import Call
 from splitbrain.workers.kept_hosts import KeptHosts
 
-ENOUGH_FAULTS = 3
-"""A run on kept hosts counts if this many faults took hold: hunts draw more than may fit."""
+SEARCH_S = 10.0
+"""For how long a checker may search in a hunt; `splitbrain check` gives it its usual time."""
 
 Ending: TypeAlias = tuple[str, str, str]
 """How an operation ended: its outcome, "error" or "served_by", and the error or the node."""
@@ -68,8 +70,10 @@ class TrialResult:
     """Whether each kind of operation that was tried succeeded at least once."""
     real_s: float = 0.0
     """How long it took on real nodes."""
-    set_up_s: float = 0.0
-    """The part of that before the load."""
+    load_s: float = 0.0
+    """The part of that with the load."""
+    played: Played = field(default_factory=Played)
+    observed: Observed = field(default_factory=Observed)
     faults: Mapping[str, int] = field(default_factory=dict)
     """The number of faults that took effect, by kind."""
     path: Path | None = None
@@ -104,15 +108,24 @@ def try_plan(plan: Plan, store: Path, goals: Sequence[Goal]) -> TrialResult:
         if catalog.cluster_kind(plan.cluster).is_simulated:
             result = simulate(plan)
         else:
-            result = execute(plan, store=store, monitor=NullMonitor())
+            ready = prepare_for_hosts(plan) if plan.scenarios else None
+            result = execute(plan, store=store, monitor=NullMonitor(), prepared=ready)
     except HarnessError as error:  # only this plan cannot be used
         return not_started(plan, error)
     return _hunted(plan, result, goals)
 
 
 def prepare_for_hosts(plan: Plan) -> Prepared:
-    """Prepare a run on kept hosts, to perform it or to judge it."""
-    return prepare(plan, ENOUGH_FAULTS)
+    """Prepare a run on real nodes, with checkers that do not hold the hunt up."""
+
+    def hurried(checker: Checker) -> Checker:
+        given = checker.parameters() if catalog.is_builtin("checker", checker.name) else {}
+        if "time_limit_s" not in given or ":" in str(given.get("model")):  # a user's own model
+            return checker
+        return catalog.checker(checker.name, {**given, "time_limit_s": SEARCH_S})
+
+    ready = prepare(plan)
+    return replace(ready, checkers=tuple(map(hurried, ready.checkers)))
 
 
 def call_of(plan: Plan, store: Path, goals: Sequence[Goal], patience_s: float | None) -> Call:
@@ -177,7 +190,9 @@ def _hunted(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> TrialResult
         trial,
         has_served=_has_served(result.evidence.history),
         real_s=times_s.get("done", 0.0),
-        set_up_s=times_s.get("main", 0.0),
+        load_s=times_s.get("heal", 0.0) - times_s.get("main", 0.0),
+        played=Played.of(result.evidence.facts),
+        observed=observed_in(result.evidence),
         findings={one: known[str(one)] for one in trial.failures if str(one) in known},
         unsettled=settling_warning(result.evidence),
         coverage=replace(_coverage_of(result, goals), learned=goals_in(result.verdicts)),

@@ -21,10 +21,8 @@ LATEST_SHOWN = 5
 HUNDREDS_SHOWN = 40
 
 
-def coverage_report(coverage: CoverageSummary, glyphs: Glyphs) -> RenderableType:
-    """Return the goals, unreached ones first, the rate of new behaviours, and the latest."""
-    if not coverage.goals:
-        return _behaviours(coverage, glyphs)
+def goals_report(coverage: CoverageSummary, glyphs: Glyphs) -> RenderableType:
+    """Return the goals, unreached ones first."""
     never = len(coverage.never_reached)
     shown = f"{never} of {len(coverage.goals)} never reached" if never else "all reached"
     rows = [
@@ -34,8 +32,13 @@ def coverage_report(coverage: CoverageSummary, glyphs: Glyphs) -> RenderableType
         )
         for goal in sorted(coverage.goals, key=lambda goal: goal.runs > 0)
     ]
-    goals = _section("goals", f"{shown} in {count_text(coverage.runs, 'run')}", rows)
-    return Group(goals, Text(), _behaviours(coverage, glyphs))
+    return section("goals", f"{shown} in {count_text(coverage.runs, 'run')}", rows)
+
+
+def coverage_report(coverage: CoverageSummary, glyphs: Glyphs) -> RenderableType:
+    """Return the goals, the rate of new behaviours, and the latest."""
+    goals = [goals_report(coverage, glyphs), Text()] if coverage.goals else []
+    return Group(*goals, _behaviours(coverage, glyphs))
 
 
 def reached_text(goal: GoalReached) -> str:
@@ -66,10 +69,11 @@ def _behaviours(coverage: CoverageSummary, glyphs: Glyphs) -> RenderableType:
     most, top = max([*hundreds, 1]), len(glyphs.levels) - 1
     bars = "".join(glyphs.levels[-(-count * top // most)] for count in hundreds)
     curve = f"  {bars}" if len(hundreds) > 1 else ""
-    return _section("behaviours", pace_text(coverage) + curve, rows)
+    return section("behaviours", pace_text(coverage) + curve, rows)
 
 
-def _section(name: str, shown: str, rows: Sequence[Sequence[Text]]) -> RenderableType:
+def section(name: str, shown: str, rows: Sequence[Sequence[Text]]) -> RenderableType:
+    """Return a heading with a remark, and a table below it."""
     table = Table.grid(padding=(0, 2, 0, 0))
     for row in rows:
         table.add_row(*row)

@@ -15,12 +15,13 @@ from rich.text import Text
 from splitbrain.core.verdict import Status
 from splitbrain.report.checker_table import STATUS_STYLES
 from splitbrain.report.commands import command_to_repeat
-from splitbrain.report.coverage import coverage_report
+from splitbrain.report.coverage import coverage_report, goals_report
 from splitbrain.report.durations import clock_text
 from splitbrain.report.glyphs import glyphs_for
 from splitbrain.report.headline import count_text
 from splitbrain.report.indented import Indented, table_of
 from splitbrain.report.output import buffered_output, closed_pipe_raises
+from splitbrain.report.situations import tested_report
 from splitbrain.store.summary_file import (
     CampaignSummary,
     FailureGroup,
@@ -163,8 +164,15 @@ def _show_hunt(console: Console, summary: HuntSummary) -> None:
     for group in summary.unsettled[:UNKNOWN_SHOWN_HUNT]:
         _show_heading(console, Status.UNKNOWN, f"slow to settle in {len(group.seeds):,}")
         _show_lines(console, [group.reason, _seeds_text(group.seeds)])
-    console.print()
-    console.print(coverage_report(summary.coverage, glyphs))
+    if summary.no_faults:
+        _show_heading(console, Status.UNKNOWN, "unknown: faults were wanted, and none took hold")
+    sections = [coverage_report(summary.coverage, glyphs)]
+    if summary.tested is not None:
+        sections = [goals_report(summary.coverage, glyphs)] if summary.coverage.goals else []
+        sections += tested_report(summary.tested, glyphs)
+    for section in sections:
+        console.print()
+        console.print(section)
 
 
 def _tested(summary: HuntSummary) -> str:

@@ -67,6 +67,8 @@ logger = logging.getLogger(__name__)
 
 ALWAYS = ("stats", "faults", "recovery", "logs")
 """The checkers that judge every run, whatever its workload and system."""
+ENOUGH_FAULTS = 3
+"""A run of a hunt counts if this many faults took hold, even if it missed most others."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,10 +86,9 @@ class Prepared:
     warnings: tuple[str, ...] = ()
 
 
-def prepare(plan: Plan, enough_faults: int | None = None) -> Prepared:
+def prepare(plan: Plan) -> Prepared:
     """Build everything that a plan names, and draw its faults if it has none.
 
-    enough_faults: `enough` of the checker `faults`.
     Raises: UsageError or ContractError for the first name or number that cannot be used.
     """
     _require_limits(plan)
@@ -131,7 +132,7 @@ def prepare(plan: Plan, enough_faults: int | None = None) -> Prepared:
         own_clients.precheck(load, cluster)
     always = _always(system, cluster)
     spare = _spare_kinds(plan, nemeses, optional)
-    required = {**_required_faults(plan, nemeses, spare), "enough": enough_faults}
+    required = _required_faults(plan, nemeses, spare)
     checkers = _checkers(plan, system, workload, load, always=always, required_faults=required)
     with plugin_code(f"{plan.workload}: setup"):
         workload.setup(load)  # reports invalid parameters before there are hosts
@@ -335,7 +336,7 @@ def _schedule(
         require_resolved(plan.resolved, nemeses, system, cluster)
         return Schedule(tuple(item.fault for item in plan.resolved))
     schedule = plan.schedule or Schedule(())
-    if _is_drawn(plan):
+    if _is_drawn(plan) and not plan.plays_scenarios:
         for branch in schedule:
             plan = replace(plan, seed=Branch().read_parameters(branch).seed)
         kinds = [nemesis for kind, nemesis in available.items() if kind != BRANCH]
@@ -351,7 +352,7 @@ def _is_drawn(plan: Plan) -> bool:
 
 def _drawn(plan: Plan, system: System, cluster: Cluster, nemeses: Sequence[Nemesis]) -> Schedule:
     """Return random faults for a plan."""
-    return draw(plan.drawing, nemeses, plan.seed, _draw_context(plan, system, cluster))
+    return draw(plan.drawing, nemeses, plan.seed, draw_context(plan, system, cluster))
 
 
 def failover_of(system: System) -> float:
@@ -373,7 +374,7 @@ def _overtime(
 
     if not (plan.overtime and nemeses) or plan.operations is not None or BRANCH in nemeses:
         return None
-    context, is_drawn = _draw_context(plan, system, cluster), _is_drawn(plan)
+    context, is_drawn = draw_context(plan, system, cluster), _is_drawn(plan)
 
     def episodes(available: Sequence[Nemesis], pace: float) -> Episodes:
         kinds = available if is_drawn else ()
@@ -391,7 +392,8 @@ def _overtime(
     )
 
 
-def _draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
+def draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
+    """Return what nemeses may know when they draw faults for a plan."""
     interval = {} if plan.interval_s is None else {"interval_s": plan.interval_s}
     powers = {"primaries"} if abilities_of(system).primaries or plan.observes else set()
     if clients_reason(make_testbed(system, cluster)) is None:
@@ -450,7 +452,7 @@ def drawn_later(
 def _spare_kinds(plan: Plan, nemeses: Collection[str], optional: frozenset[str]) -> frozenset[str]:
     """Return the kinds that need not take hold: all, if the kinds themselves are drawn."""
     draws_kinds = _is_drawn(plan) and plan.drawing in (*DRAWINGS[1:], CATCH_UP)
-    return frozenset(nemeses) - {BRANCH} if draws_kinds else optional
+    return frozenset(nemeses) - {BRANCH} if draws_kinds or plan.scenarios else optional
 
 
 def _required_faults(
@@ -461,8 +463,11 @@ def _required_faults(
     Of the optional kinds one is enough.
     """
     return {
+        "enough": ENOUGH_FAULTS if plan.scenarios else None,
         "kinds": [*sorted(nemeses.keys() - optional - {BRANCH})],
-        "of_package": [*sorted(optional)] if _is_drawn(plan) else [],
+        "of_package": [*sorted(optional)]
+        if _is_drawn(plan) or (plan.scenarios and plan.kinds())
+        else [],
     }
 
 

@@ -11,10 +11,11 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from splitbrain.core.episode import Episode, Episodes
-from splitbrain.core.fault import Fault, Nemesis
+from splitbrain.core.fault import Fault, Nemesis, Schedule
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import FaultState
 from splitbrain.generators.limits import TimeLimit
+from splitbrain.runtime.fault_scheduler import ActiveSchedule
 
 OVERTIME = 12.0
 """By how many failovers the load may exceed its time limit, multiplied by the pace."""
@@ -40,7 +41,7 @@ class Overtime:
 
 
 class FaultProgress:
-    """The scheduler calls `changed` and `next_faults`; the interpreter calls `goes_on`."""
+    """The scheduler calls `changed` and `direct`; the interpreter calls `goes_on`."""
 
     def __init__(
         self,
@@ -92,6 +93,9 @@ class FaultProgress:
         if state in _OVER:
             self._open.discard(fault.id)
         self._lack = self._lacking()  # the next step of the scheduler may take long
+
+    def direct(self, scheduler: ActiveSchedule) -> None:
+        scheduler.add(Schedule(tuple(self.next_faults(scheduler.elapsed_s()))))
 
     def next_faults(self, now_s: float) -> Sequence[Fault]:
         """Return the faults to add to the schedule now."""

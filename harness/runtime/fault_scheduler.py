@@ -31,6 +31,9 @@ import time
 import traceback
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from typing import Protocol
+
+from msgspec import structs
 
 from splitbrain.core.crash import located_error
 from splitbrain.core.effects import Effect, declared_effects
@@ -64,7 +67,6 @@ from splitbrain.core.value import Value
 from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.conditions import Watch
 from splitbrain.runtime.effect_recorder import EffectRecorder
-from splitbrain.runtime.fault_progress import FaultProgress
 from splitbrain.store.journal_file import Journal
 
 POLL_S = 0.05
@@ -84,7 +86,7 @@ _UNHEALED = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 
 
 @dataclass(slots=True)
-class _ScheduledFault:
+class ScheduledFault:
     """The state of one fault."""
 
     fault: Fault
@@ -111,6 +113,28 @@ class _ScheduledFault:
     """It never became active and never will, though a partial injection may still have to be
     healed."""
     nodes: tuple[str, ...] = ()
+    is_directed: bool = False
+    """A `Director` decides when it is healed, and its duration is recorded then."""
+
+    def ended(self, now_s: float) -> Value:
+        """Give a directed fault its duration; return it as resolved, if that has changed it."""
+        if not self.is_directed or self.fault.duration_s is not None:
+            return None
+        lasted_s = round(now_s - (self.active_s or now_s), 3)
+        self.fault = structs.replace(self.fault, duration_s=lasted_s)
+        if self.injection is None:
+            return None
+        return structs.replace(self.injection.resolved, fault=self.fault).to_value()
+
+
+class Director(Protocol):
+    """Adds faults to a schedule while it is carried out."""
+
+    def changed(self, fault: Fault, state: FaultState) -> None:
+        """Take note of a step of a fault."""
+
+    def direct(self, scheduler: ActiveSchedule) -> None:
+        """Add or heal what is due now."""
 
 
 @dataclass(slots=True)
@@ -139,10 +163,10 @@ class ActiveSchedule:
     """Returns whether the run is to end, so that healing does not wait for daemons to get ready."""
     pace: float = 1.0
     """How many times slower than plain hardware the cluster is; faults wait that much longer."""
-    progress: FaultProgress | None = None
-    """Is told every step, and adds further faults."""
+    progress: Director | None = None
     events: list[FaultEvent] = field(default_factory=list)
-    _entries: list[_ScheduledFault] = field(default_factory=list)
+    _leading: tuple[str, ...] = ()
+    _entries: list[ScheduledFault] = field(default_factory=list)
     _ahead: list[tuple[float, int]] = field(default_factory=list)
     """A heap of the entries whose fixed time has not come: that time, and their index."""
     _open: list[int] = field(default_factory=list)
@@ -158,18 +182,40 @@ class ActiveSchedule:
     def add(self, schedule: Schedule) -> None:
         """Add faults; their times count from the start too."""
         for fault in schedule:
-            entry = _ScheduledFault(fault)
+            entry = ScheduledFault(fault)
             self._entries.append(entry)
             if isinstance(fault.start, At):
                 entry.due_s = fault.start.s
             heapq.heappush(self._ahead, (entry.due_s or 0.0, len(self._entries) - 1))
             self._write(entry, FaultState.PLANNED)
 
+    def inject_now(self, fault: Fault) -> None:
+        """Add a fault and begin to inject it, even while daemons are starting."""
+        for other in self._opened():
+            if other.is_starting:  # so that a repetition does not wait for them either
+                delay_s = round(self.elapsed_s() - (other.healed_s or 0.0), 3)
+                fault = structs.replace(fault, start=After(other.fault.id, delay_s, healed=True))
+        self._entries.append(entry := ScheduledFault(fault, due_s=0.0, is_directed=True))
+        self._open.append(len(self._entries) - 1)
+        self._write(entry, FaultState.PLANNED)
+        self._advance(entry)
+
+    def heal_now(self, fault_id: str) -> None:
+        """Heal a fault, or give it up if it has not taken hold."""
+        entry = self.entry(fault_id)
+        if entry.state == FaultState.ACTIVE:
+            self._heal(entry)
+        elif entry.state in (FaultState.PLANNED, FaultState.INJECTING):
+            self._give_up(entry, entry.waits_for or "it took too long")
+
+    def entry(self, fault_id: str) -> ScheduledFault:
+        return next(entry for entry in reversed(self._entries) if entry.fault.id == fault_id)
+
     def advance(self) -> float:
         """Do what is due, and return in how many seconds to look again."""
         if self.progress is not None and not self._ended:
             with contextlib.suppress(StoreError):  # the load ends for the same reason
-                self.add(Schedule(tuple(self.progress.next_faults(self.elapsed_s()))))
+                self.progress.direct(self)
         while self._ahead and self._ahead[0][0] <= self.elapsed_s():
             bisect.insort(self._open, heapq.heappop(self._ahead)[1])
         for entry in self._opened():
@@ -182,7 +228,7 @@ class ActiveSchedule:
             self.idle()
         return self._pause_s()
 
-    def _opened(self) -> list[_ScheduledFault]:
+    def _opened(self) -> list[ScheduledFault]:
         return [self._entries[at] for at in self._open]
 
     def end(self) -> None:
@@ -260,7 +306,7 @@ class ActiveSchedule:
             entry.state == FaultState.PLANNED and entry.due_s is None for entry in self._opened()
         )
 
-    def _advance(self, entry: _ScheduledFault) -> None:
+    def _advance(self, entry: ScheduledFault) -> None:
         now = self.elapsed_s()
         self._heal_if_due(entry, now)
         if entry.state == FaultState.PLANNED and entry.due_s is None:
@@ -271,15 +317,14 @@ class ActiveSchedule:
                 self._miss(entry, one_line(f"its condition cannot be watched: {why}"))
         is_ahead = entry.state in (FaultState.PLANNED, FaultState.INJECTING)
         if is_ahead and entry.due_s is not None and now >= entry.due_s:
-            if isinstance(entry.fault.start, At) and any(
-                item.is_starting for item in self._opened()
-            ):
+            is_timed = entry.state == FaultState.PLANNED and isinstance(entry.fault.start, At)
+            if is_timed and any(item.is_starting for item in self._opened()):
                 entry.waits_for = "daemons that another fault had stopped were not ready again"
                 entry.due_s = now + RETRY_S
             else:
                 self._inject(entry)
 
-    def _heal_if_due(self, entry: _ScheduledFault, now: float) -> None:
+    def _heal_if_due(self, entry: ScheduledFault, now: float) -> None:
         if entry.state == FaultState.HEALING and entry.heal_at_s is None:  # it failed
             entry.heal_at_s = now + HEAL_AGAIN_S
         if entry.state == FaultState.ACTIVE and hasattr(self.testbed.daemons, "why_over"):
@@ -291,7 +336,7 @@ class ActiveSchedule:
         if is_on and entry.heal_at_s is not None and now >= entry.heal_at_s:
             self._heal(entry)
 
-    def _due(self, entry: _ScheduledFault, now: float) -> float | None:
+    def _due(self, entry: ScheduledFault, now: float) -> float | None:
         start = entry.fault.start
         if isinstance(start, After):
             moment = self._moment_of(entry, start.fault, healed=start.healed)
@@ -312,7 +357,7 @@ class ActiveSchedule:
         return None
 
     def _moment_of(
-        self, entry: _ScheduledFault, other_id: str, *, healed: bool = False
+        self, entry: ScheduledFault, other_id: str, *, healed: bool = False
     ) -> float | None:
         other = self._entry_of(other_id)
         if isinstance(other, str):
@@ -320,14 +365,14 @@ class ActiveSchedule:
             return None
         return other.healed_s if healed else other.active_s
 
-    def _entry_of(self, fault_id: str) -> _ScheduledFault | str:
+    def _entry_of(self, fault_id: str) -> ScheduledFault | str:
         """Return another fault's state, or the reason why waiting for it is pointless."""
         found = next((item for item in self._entries if item.fault.id == fault_id), None)
         if found is None:
             return "is not in the schedule"
         return "was missed" if found.is_missed else found
 
-    def _inject(self, entry: _ScheduledFault) -> None:
+    def _inject(self, entry: ScheduledFault) -> None:
         try:
             if entry.injection is None and not self._begin(entry):
                 return
@@ -349,7 +394,7 @@ class ActiveSchedule:
                 entry.heal_at_s = entry.active_s + entry.fault.duration_s
             self._write(entry, FaultState.ACTIVE, proof=entry.injection.proof or NO_PROOF)
 
-    def _injected(self, entry: _ScheduledFault, resolved: ResolvedFault) -> Injection:
+    def _injected(self, entry: ScheduledFault, resolved: ResolvedFault) -> Injection:
         """Inject a fault. While that goes on, heal the others, whose nodes it may wait for."""
         assert entry.recorder is not None
         while True:
@@ -360,7 +405,7 @@ class ActiveSchedule:
                     other.heal_at_s = 0.0
                 self._heal_if_due(other, self.elapsed_s())
 
-    def _begin(self, entry: _ScheduledFault) -> bool:
+    def _begin(self, entry: ScheduledFault) -> bool:
         """Resolve the fault's targets and journal them; return whether that was possible."""
         runs_alone = getattr(self.nemeses[entry.fault.kind], "runs_alone", False)
         if runs_alone and any(other.state in _UNHEALED for other in self._opened()):
@@ -381,7 +426,7 @@ class ActiveSchedule:
     def _watch_effects(self, fault_id: str) -> None:
         """Start watching for effects of a fault; not needed in virtual time."""
 
-    def _wait(self, entry: _ScheduledFault, why: str, patience_s: float) -> str | None:
+    def _wait(self, entry: ScheduledFault, why: str, patience_s: float) -> str | None:
         """Schedule another attempt, or return the reason for giving up after `patience_s`."""
         entry.waits_for = why
         now, patience_s = self.elapsed_s(), patience_s * max(1.0, self.pace)
@@ -392,7 +437,7 @@ class ActiveSchedule:
         entry.due_s = now + RETRY_S
         return None
 
-    def _resolve(self, entry: _ScheduledFault) -> ResolvedFault | None:
+    def _resolve(self, entry: ScheduledFault) -> ResolvedFault | None:
         """Return what the fault hits, or None if that has to be resolved again later."""
         pinned = self.pinned.get(entry.fault.id)
         if pinned is not None:
@@ -402,9 +447,12 @@ class ActiveSchedule:
             other = self._entry_of(reference.fault)
             if isinstance(other, str):
                 raise HarnessError(f"its target depends on {reference.fault!r}, which {other}")
+        # Asking takes time, in which the moment that a director has waited for would pass.
+        if not entry.is_directed or (reference is None and entry.fault.target != "all"):
+            self._leading = self._primaries()
         view = ClusterView(
             nodes=self.testbed.nodes,
-            primaries=self._primaries(),
+            primaries=self._leading,
             rng=Keyed.of(self.seed, "resolve", entry.fault.id),
             victims={other.fault.id: other.nodes for other in self._entries if other.nodes},
             roles=self.testbed.roles,
@@ -423,17 +471,18 @@ class ActiveSchedule:
     def _primaries(self) -> tuple[str, ...]:
         return self.testbed.primaries() if self.testbed.primaries is not None else ()
 
-    def _give_up(self, entry: _ScheduledFault, reason: str) -> None:
+    def _give_up(self, entry: ScheduledFault, reason: str) -> None:
         unhealed = None if entry.injection is None else self._heal(entry)
         self._miss(entry, reason)
         if unhealed is not None:
             entry.state = FaultState.HEALING  # it is tried again
 
-    def _miss(self, entry: _ScheduledFault, reason: str) -> None:
+    def _miss(self, entry: ScheduledFault, reason: str) -> None:
         entry.state, entry.is_missed = FaultState.MISSED, True
+        entry.ended(self.elapsed_s())
         self._write(entry, FaultState.MISSED, error=reason)
 
-    def _heal(self, entry: _ScheduledFault) -> str | None:
+    def _heal(self, entry: ScheduledFault) -> str | None:
         """Heal a fault; return the reason if it is not healed, with the next try in `heal_at_s`."""
         assert entry.injection is not None
         assert entry.recorder is not None
@@ -441,7 +490,7 @@ class ActiveSchedule:
         goes_on = entry.state == FaultState.HEALING and entry.heal_at_s is not None
         entry.state = FaultState.HEALING
         if not goes_on:
-            self._write(entry, FaultState.HEALING)
+            self._write(entry, FaultState.HEALING, resolved=entry.ended(self.elapsed_s()))
         entry.is_starting = False
         error = "?"
         for _ in range(HEAL_ATTEMPTS):
@@ -471,7 +520,7 @@ class ActiveSchedule:
 
     def _write(
         self,
-        entry: _ScheduledFault,
+        entry: ScheduledFault,
         state: FaultState,
         *,
         resolved: Value = None,

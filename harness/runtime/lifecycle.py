@@ -19,6 +19,7 @@ from splitbrain.core.abilities import abilities_of
 from splitbrain.core.client import ClientFactory
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.crash import located_error
+from splitbrain.core.episode import failover_s
 from splitbrain.core.errors import (
     ESCAPES,
     HarnessError,
@@ -40,6 +41,7 @@ from splitbrain.core.operation import Vocabulary
 from splitbrain.core.polling import pause_after
 from splitbrain.core.roles import Roles
 from splitbrain.core.run import Monitor, Plan
+from splitbrain.core.scenario import PLAYED, Played
 from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.system import (
     DaemonSpec,
@@ -65,6 +67,8 @@ from splitbrain.runtime.observer import Observer
 from splitbrain.runtime.progress import ProgressReporter
 from splitbrain.runtime.replica_reader import ReplicaReader
 from splitbrain.runtime.run_journal import RunJournal
+from splitbrain.runtime.scenario_player import ScenarioPlayer
+from splitbrain.runtime.service_watch import ServiceWatch
 from splitbrain.runtime.start_up import StartUp
 from splitbrain.runtime.testbed import left_out, make_testbed
 from splitbrain.runtime.timing import Workers, timing_of
@@ -177,6 +181,7 @@ class Lifecycle:
         self._specs: Mapping[str, Sequence[DaemonSpec]] = {}
         self._failure: HarnessError | None = None
         self._nemeses: Mapping[str, Nemesis] = {}
+        self._left_out: Mapping[str, str] = {}
         self._expired: dict[str, Value] = {}
         self._is_sound = True
         """Whether all faults were healed by the controller, and the system settled afterwards."""
@@ -316,7 +321,9 @@ class Lifecycle:
         """
         self._observer.prepare()
         testbed, nemeses = self._testbed(), self._experiment.nemeses
-        reasons = left_out(nemeses, self._experiment.optional, testbed, self._cluster)
+        self._left_out = reasons = left_out(
+            nemeses, self._experiment.optional, testbed, self._cluster
+        )
         for kind, reason in reasons.items():
             self._records.note("info", f"the nemesis {kind!r} is left out: {reason}")
             self._monitor.message(f"no {kind} here: {reason}")
@@ -480,7 +487,7 @@ class Lifecycle:
     def _main(self, load: Load) -> float:
         """Perform the load with its faults; return for how long it went on after its time limit."""
         assert self._interpreter is not None
-        progress = self._fault_progress(load)
+        progress = self._player(load) if self._plan.plays_scenarios else self._fault_progress(load)
         self._observer.begin(self._specs)
         if isinstance(self._interpreter, RealTimeInterpreter):
             own, pace = self._experiment.own_timeouts, self._cluster.topology.pace
@@ -536,7 +543,23 @@ class Lifecycle:
             succeeded=lambda: self._counts()["ok"],
         )
 
-    def _record_progress(self, progress: FaultProgress, schedule: Schedule) -> None:
+    def _player(self, load: Load) -> ScenarioPlayer:
+        overtime, facts = self._experiment.overtime, self._system.facts
+        primaries, topology = self._abilities.primaries, self._cluster.topology
+        return ScenarioPlayer(
+            scenarios=self._plan.scenarios,
+            service=ServiceWatch(self._run.follow_journal()),
+            time_limit_s=load.time_limit_s,
+            failover_s=failover_s(facts, recovery_bound_s(facts)),
+            recovery_bound_s=self._recovery_bound_s(),
+            floor=overtime.floor if overtime else None,
+            leaders=self._timing.leaders(lambda: primaries(topology)) if primaries else tuple,
+            played=Played(left_out={**self._left_out}),
+        )
+
+    def _record_progress(
+        self, progress: FaultProgress | ScenarioPlayer, schedule: Schedule
+    ) -> None:
         """Store the faults with the times that they had, and by how much the load was longer."""
         self._store_schedule(schedule)
         if progress.reason is not None:
@@ -544,7 +567,9 @@ class Lifecycle:
             self._records.note("info", text)
             self._monitor.message(text)
             self._measured[OVERTIME] = progress.overtime_s
-            self._run.write_json("facts.json", self._facts())
+        if isinstance(progress, ScenarioPlayer):
+            self._measured[PLAYED] = progress.played.to_value()
+        self._run.write_json("facts.json", self._facts())
 
     def _perform(
         self,

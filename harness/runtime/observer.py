@@ -115,9 +115,7 @@ class Observer:
     def _guess(self, heard: Heard) -> tuple[str, str | None]:
         hub = hub_of(heard, self._former)
         if hub != self._former:  # only one that has had several peers is kept when it has one left
-            self._former = (
-                hub if hub and _peers(heard, hub) > 1 else None
-            )
+            self._former = hub if hub and _peers(heard, hub) > 1 else None
         if hub is not None:
             return "peers", hub
         nodes = self._cluster.topology.nodes

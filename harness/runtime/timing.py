@@ -27,7 +27,7 @@ from splitbrain.runtime.client_processes import ClientProgram
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.interpreter import Interpreter
 from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
-from splitbrain.runtime.scheduler import Scheduler, VirtualScheduler
+from splitbrain.runtime.scheduler import LeaderQueries, Scheduler, VirtualScheduler
 from splitbrain.runtime.stall_detector import detecting_pauses
 from splitbrain.runtime.virtual_interpreter import VirtualInterpreter
 from splitbrain.store.journal_file import Journal
@@ -105,6 +105,10 @@ class Timing:
         """The class of schedulers; see `ActiveSchedule` for its arguments."""
         return Scheduler
 
+    def leaders(self, query: Callable[[], tuple[str, ...]]) -> Callable[[], tuple[str, ...]]:
+        """Return a system's query for its leaders, such that it never takes long."""
+        return LeaderQueries(query)
+
     def messages(self) -> tuple[Message, ...] | None:
         """Return all messages of the run; None on real hosts, where they are not recorded."""
         return None
@@ -170,6 +174,9 @@ class VirtualTiming(Timing):
     @property
     def scheduler(self) -> Callable[..., Scheduler | VirtualScheduler]:
         return partial(VirtualScheduler, world=self._world)
+
+    def leaders(self, query: Callable[[], tuple[str, ...]]) -> Callable[[], tuple[str, ...]]:
+        return query
 
     def messages(self) -> tuple[Message, ...] | None:
         return self._world.messages()

@@ -464,7 +464,7 @@ def resolved_of(evidence: Evidence) -> tuple[ResolvedFault, ...]:
     seen: dict[str, ResolvedFault] = {}
     for _, event in evidence.faults or ():
         if isinstance(event, FaultEvent) and event.resolved is not None:
-            seen.setdefault(event.fault, ResolvedFault.from_value(event.resolved))
+            seen[event.fault] = ResolvedFault.from_value(event.resolved)
     return tuple(seen.values())
 
 
@@ -578,6 +578,8 @@ def plan_to_value(plan: Plan) -> Value:
 def _to_value(item: object) -> Value:
     if isinstance(item, (Schedule, ResolvedFault, PlannedOperation)):
         return item.to_value()
+    if isinstance(item, msgspec.Struct):
+        return require_value(msgspec.json.decode(msgspec.json.encode(item)))
     return [_to_value(part) for part in item] if isinstance(item, tuple) else require_value(item)
 
 

@@ -17,7 +17,7 @@ from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Failure, Status
-from splitbrain.coverage.summary import CoverageSummary
+from splitbrain.coverage.summary import CoverageSummary, Tested
 from splitbrain.store.reading import read_json_file
 from splitbrain.store.run_directory import RunDirectory, family_of, now_for_names, plan_to_value
 
@@ -102,6 +102,8 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     faults: Mapping[str, int] = {}
     known_and_gone: Sequence[str] = ()
     unsettled: Sequence[UnknownGroup] = ()
+    no_faults: bool = False
+    tested: Tested | None = None
 
 
 def read_summary(file: Path) -> tuple[Mapping[str, Value], Summary]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from splitbrain.checking.check import show_path, watch_path
 from splitbrain.core.history import OUTCOMES
 from splitbrain.core.run import RunResult
+from splitbrain.coverage.summary import Tested
 from splitbrain.report.checker_table import FIGURE_TABLES, FigureTable, checker_lines
 from splitbrain.report.commands import command_to_repeat
 from splitbrain.report.coverage import pace_text, reached_text
@@ -16,8 +17,9 @@ from splitbrain.report.headline import verdict_reasons
 from splitbrain.report.html import asset, html
 from splitbrain.report.operation_text import OUTCOME_WORDS
 from splitbrain.report.page.document import page
+from splitbrain.report.situations import TEXT_LIMIT, full_grid, points_grid, situations_text
 from splitbrain.store.run_directory import plan_to_value
-from splitbrain.store.summary_file import CampaignSummary, FailureGroup, read_summary
+from splitbrain.store.summary_file import CampaignSummary, FailureGroup, HuntSummary, read_summary
 
 VALUE_LIMIT = 200
 REASON_LIMIT = 1000
@@ -79,17 +81,34 @@ def campaign_page(file: Path) -> str:
         for group in (*summary.failures, *unknown)
     ]
     label, coverage = f"{plan.get('system')} {plan.get('workload')}", summary.coverage
+    tested = summary.tested if isinstance(summary, HuntSummary) else None
     return html(
         asset(__package__, "assets/campaign.html"),
         style=STYLE,
         label=UNICODE.text(label, VALUE_LIMIT),
         groups=shown,
         counts=summary.counts,
-        pace=pace_text(coverage) if coverage.behaviours else "",
+        pace=pace_text(coverage) if coverage.behaviours and not tested else "",
+        no_faults=isinstance(summary, HuntSummary) and summary.no_faults,
+        tables=_tested_tables(tested) if tested else (),
         goals=[
             (UNICODE.text(goal.goal, VALUE_LIMIT), reached_text(goal)) for goal in coverage.goals
         ],
     )
+
+
+def _tested_tables(tested: Tested) -> list[tuple[str, list[list[str]]]]:
+    tables: dict[str, Sequence[Sequence[str]]] = {
+        "Not tested": [*tested.untested.items()],
+        "Observed": [*tested.observed.items()],
+        f"Situations: {situations_text(tested)}": full_grid(tested),
+        "Crash points": points_grid(tested),
+    }
+    return [
+        (name, [[UNICODE.text(cell, TEXT_LIMIT) for cell in row] for row in rows])
+        for name, rows in tables.items()
+        if rows
+    ]
 
 
 def _group(group: FailureGroup, command: str | None, store: Path) -> Mapping[str, object]:

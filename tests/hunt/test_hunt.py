@@ -18,6 +18,7 @@ from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.coverage import Coverage
+from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.earlier_failures import KnownFailure, folder_of, known_failures, remember
 from splitbrain.hunt.hunt import SHRINK_SHARE, Hunt
 from splitbrain.hunt.runner import in_this_process
@@ -34,7 +35,7 @@ DIVERGED = Failure("raft", "divergent-commit")
 
 def begun(tmp_path: Path, **given) -> Hunt:
     return Hunt(
-        plan_of=lambda seed: replace(PLAN, seed=seed),
+        chooser=Branches(lambda seed: replace(PLAN, seed=seed)),
         seed=1,
         store=tmp_path,
         coverage=Coverage(),
@@ -321,3 +322,13 @@ def test_a_failure_that_no_stored_run_shows_gets_no_folder(tmp_path, monkeypatch
     found = begun(tmp_path, limit_s=0.2)
     hunt(found)
     assert [item.claim for item in found.failures] == [None] * 3
+
+
+def test_a_hunt_is_unknown_if_faults_were_wanted_and_none_took_hold(tmp_path):
+    found, wanted = begun(tmp_path), replace(PLAN, nemeses=("kill",))
+    found.take(TrialResult(plan=PLAN, status=Status.VALID))
+    assert found.exit_code == VALID
+    found.take(TrialResult(plan=wanted, status=Status.UNKNOWN, faults={"kill": 1}))
+    assert (found.exit_code, found.summary().no_faults) == (UNKNOWN, True)
+    found.take(TrialResult(plan=wanted, status=Status.VALID, faults={"kill": 1}))
+    assert found.exit_code == VALID

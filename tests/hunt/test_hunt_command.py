@@ -71,16 +71,6 @@ def test_hunt_finds_a_planted_bug_and_its_run_can_be_replayed(carry_out):
     assert all(one["known"] for one in repeated)
 
 
-def test_systems_that_recover_slowly_get_longer_runs_and_faults():
-    def times(system, **given):
-        (plan,) = plans_of(PlanOptions(cluster="embedded", system=system, **given), ["queue"])
-        return plan.time_limit_s, plan.interval_s
-
-    assert times("rabbitmq") == (72.0, 60.0)
-    assert times("rabbitmq", time_limit_s=5.0)[0] == 5.0
-    assert times("redis") < times("rabbitmq")
-
-
 def test_workloads_that_check_what_is_not_promised_are_left_out_unless_named():
     options = PlanOptions(cluster="embedded", system="nats")
     workloads = {plan.workload for plan in plans_of(options)}

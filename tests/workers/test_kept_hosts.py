@@ -62,6 +62,5 @@ def test_runs_on_kept_hosts_begin_without_data(tmp_path):
     for result in results:
         evidence = load_run(result.path).evidence
         keys.append({operation.key for operation in evidence.history})
-    assert '"enough":3' in "".join((results[1].path / "checkers.json").read_text().split())
     assert keys[0].isdisjoint(keys[1])
     assert keys[0] & keys[2]

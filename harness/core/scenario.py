@@ -1,0 +1,110 @@
+"""Scenarios: faults that begin and end by what the system does, not at fixed times.
+
+Times are for plain hardware; a run multiplies them by the pace of its cluster. The schedule that a
+run stores has the same faults, with the times that they had.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Literal
+
+import msgspec
+
+from splitbrain.core.fault import At, Fault, Seconds
+from splitbrain.core.value import Value
+
+PLAYED = "scenarios"
+"""The name of the fact that holds `Played`."""
+
+
+class Inject(msgspec.Struct, frozen=True, tag="inject"):
+    """Begin to inject a fault. It lasts until `Heal`, or the end of its scenario."""
+
+    id: str
+    kind: str
+    target: Any = None
+    params: Mapping[str, Any] = {}
+
+    def fault(self, at_s: float = 0.0) -> Fault:
+        fields = msgspec.structs.asdict(self)
+        return Fault(**fields, start=At(round(at_s, 3)))
+
+
+class AwaitFault(msgspec.Struct, frozen=True, tag="await-fault"):
+    """Wait until a fault has taken hold. If it does not in time, the scenario ends."""
+
+    fault: str
+    within_s: Seconds
+
+
+class AwaitFailover(msgspec.Struct, frozen=True, tag="await-failover"):
+    """Wait until the system serves without the leader that a fault has hit."""
+
+    fault: str
+    within_s: Seconds
+    usual_s: Seconds
+    """How long a failover takes. A system that just serves on gets a little longer to notice."""
+    is_silenced: bool = False
+    """Whether the leader cannot take part, so that service after an outage proves a failover."""
+
+
+class AwaitWrites(msgspec.Struct, frozen=True, tag="await-writes"):
+    """Wait until so many more writes have succeeded, or the time is over."""
+
+    count: int
+    within_s: Seconds
+
+
+class Sleep(msgspec.Struct, frozen=True, tag="sleep"):
+    """Let time pass."""
+
+    s: Seconds
+
+
+class Heal(msgspec.Struct, frozen=True, tag="heal"):
+    """Heal a fault, and wait for so long until its daemons are ready."""
+
+    fault: str
+    within_s: Seconds = 0.0
+
+
+Step = Inject | AwaitFault | AwaitFailover | AwaitWrites | Sleep | Heal
+
+
+class Scenario(msgspec.Struct, frozen=True):
+    """The steps that bring one situation about. The next begins when the system serves again."""
+
+    situation: str
+    steps: tuple[Step, ...]
+    when: Literal["in-turn", "throughout", "last"] = "in-turn"
+    """The faults of "throughout" stay for the whole load; "last" comes when its time is over."""
+    needs_failover: bool = False
+    """Whether the situation comes about only if its first `AwaitFailover` sees one."""
+
+    @property
+    def injects(self) -> list[Inject]:
+        return [step for step in self.steps if isinstance(step, Inject)]
+
+
+class Played(msgspec.Struct, kw_only=True):
+    """What came of the scenarios of a run."""
+
+    took_hold: dict[int, bool] = {}
+    """For each scenario that began, by its index, whether its situation came about."""
+    took_s: dict[int, float] = {}
+    failovers_s: list[float] = []
+    """For each failover, how long no write succeeded."""
+    no_failovers: int = 0
+    """How often the system did not serve without its leader."""
+    restarts_s: list[float] = []
+    left_out: dict[str, str] = {}
+    """The kinds that cannot work on the cluster, each with the reason."""
+
+    def to_value(self) -> Value:
+        value: Value = msgspec.to_builtins(self, str_keys=True)
+        return value
+
+    @classmethod
+    def of(cls, facts: Mapping[str, Value]) -> Played:
+        return msgspec.convert(facts.get(PLAYED, {}), cls, str_keys=True)

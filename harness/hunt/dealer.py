@@ -1,0 +1,158 @@
+"""Deals the scenarios of one run: kinds that have not come yet, then the rarest situations."""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from splitbrain.core.effects import Effect
+from splitbrain.core.fault import in_role
+from splitbrain.core.observed import FileOperation
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.scenario import AwaitFault, Inject, Scenario
+from splitbrain.hunt.fault_kinds import (
+    ALL,
+    CORRUPTION,
+    CRASH,
+    LEADER,
+    POWER_CUT,
+    SINGLE,
+    FaultKind,
+    plainest,
+)
+from splitbrain.hunt.scenario_writer import INJECT_S, ScenarioWriter, Times
+from splitbrain.hunt.situations import SERVING, SILENCING, Situation, situations_of
+
+QUICK_FAILOVER_S = 1.5
+"""A system that fails over so quickly gets twice the share of failovers; slower ones get less."""
+SLOW_SHARE, LAST_CRASH_SHARE = 0.6, 0.7
+"""The shares of runs with slow links or disks throughout, and with a crash of all at the end."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Dealer:
+    """The counts include what runs under way are expected to add."""
+
+    kinds: Sequence[FaultKind]
+    operations: Sequence[FileOperation]
+    times: Times
+    rng: Keyed
+    situations: Counter[str]
+    misses: Counter[str]
+    """How often a situation did not come about; each counts half, or it would take all time."""
+    had: Counter[str]
+    """How often each kind has come."""
+    _numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
+    _written: int = 0
+
+    def deal(self, count: int, *, may_slow: bool) -> tuple[Scenario, ...]:
+        """Return so many scenarios, and those that open and end the run."""
+        weight = min(2.0, max(0.5, 2 * QUICK_FAILOVER_S / self.times.failover_s))
+        weights = situations_of(self.kinds, self.operations, weight)
+        # A second node with damaged files, or a crash of all others, is more than systems promise.
+        damaging = [kind for kind in self.kinds if kind.effect == CORRUPTION]
+        new = [kind for kind in self.rng.shuffled(self.kinds) if not self.had[kind.name]]
+        # Failovers are timed first, and reboots may take minutes.
+        new.sort(
+            key=lambda kind: (
+                Effect.REBOOTS in kind.effects or kind.runs_alone,
+                kind.effect not in SILENCING,
+            )
+        )
+        once = {kind.name: kind for kind in (*damaging, *new)}
+        first = [self._first_of(kind, [*weights]) for kind in once.values()]
+        if damaging:
+            weights = {
+                one: 1.0
+                for one in weights
+                if one.state == SERVING and one.who != ALL and one.effect != CORRUPTION
+            }
+        found = [*first, *itertools.islice(self._rarest(weights), count)]
+        slow = self._slow() if may_slow and not first else ()
+        return (*slow, *found, *(() if damaging else self._last()))
+
+    def _first_of(self, kind: FaultKind, situations: Sequence[Situation]) -> Scenario:
+        """Return a scenario with this kind alone; a failover if it can cause one, to time that."""
+        own = [one for one in situations if self._fits(kind, one)]
+        plain = [one for one in own if one.state == SERVING] or own[-1:]
+        deposing = [one for one in plain if one.who == LEADER and one.effect in SILENCING]
+        is_quick = self.times.failover_s <= 2 * QUICK_FAILOVER_S or kind in plainest(
+            self.kinds, CRASH
+        )
+        return self._write(self.rng.child(kind.name).choice((is_quick and deposing) or plain), kind)
+
+    def _rarest(self, weights: dict[Situation, float]) -> Iterator[Scenario]:
+        situations = [*weights]
+
+        def due(index: int) -> tuple[float, int]:
+            one = situations[index]
+            count = self.situations[one.name] + self.misses[one.name] / 2
+            return (count + self.rng.child(index).uniform(0, 1, int(count))) / weights[one], index
+
+        ahead = sorted(map(due, range(len(situations))))
+        while ahead:
+            situation = situations[index := ahead[0][1]]
+            yield self._write(situation, self._kind_for(situation))
+            heapq.heapreplace(ahead, due(index))
+
+    def _kind_for(self, situation: Situation) -> FaultKind:
+        """Return half the time the plainest kind with the effect, and otherwise the rarest."""
+        kinds = [kind for kind in self.kinds if self._fits(kind, situation)]
+        if self.rng.child("kind").integer(2, self._written):
+            return kinds[0]
+        return min(kinds, key=lambda kind: self.had[kind.name])
+
+    def _fits(self, kind: FaultKind, situation: Situation) -> bool:
+        if (kind.effect, kind.role) != (situation.effect, situation.role):
+            return False
+        if situation.operation is not None:
+            return kind.is_trap
+        if (kind.is_trap or kind.runs_alone) and situation.state != SERVING:
+            return False
+        return situation.who in kind.victims and not (kind.is_trap and self.operations)
+
+    def _write(self, situation: Situation, kind: FaultKind) -> Scenario:
+        writer, name = self._writer(kind), situation.name
+        if situation.operation is None:
+            scenario = writer.write(situation, kind)
+        else:
+            operation = next(one for one in self.operations if one.name == situation.operation)
+            scenario = writer.crash_point(situation, kind, operation, self.misses[name])
+        self.situations[name] += 1
+        self.had.update(step.kind for step in scenario.injects)
+        return scenario
+
+    def _writer(self, kind: FaultKind) -> ScenarioWriter:
+        self._written += 1
+        kinds = [other for other in self.kinds if other.role == kind.role]
+        return ScenarioWriter(
+            kinds, self.times, self.rng.child("scenario", self._written), self._numbers
+        )
+
+    def _slow(self) -> Sequence[Scenario]:
+        """Return slow links or disks: without them most races last only a millisecond."""
+        rng = self.rng.child("slow")
+        mild = [(kind, kind.nemesis.mild) for kind in self.kinds if hasattr(kind.nemesis, "mild")]
+        if not mild or rng.uniform(0, 1) > SLOW_SHARE or any(one.runs_alone for one in self.kinds):
+            return ()
+        kind, parameters = rng.choice(mild, 1)
+        fault = Inject(
+            f"{kind.name}-0", kind.name, in_role(kind.role, "all"), parameters(rng.child(2))
+        )
+        name = Situation(kind.effect, ALL, "throughout", kind.role).name
+        return [Scenario(name, (fault, AwaitFault(fault.id, INJECT_S)), "throughout")]
+
+    def _last(self) -> Sequence[Scenario]:
+        """Return a crash of all nodes, so that the final reads show what is on their disks."""
+        for kind in plainest(self.kinds, POWER_CUT, CRASH):
+            who = next((who for who in (ALL, SINGLE) if who in kind.victims), None)
+            if who is not None and self.rng.child("last").uniform(0, 1) < LAST_CRASH_SHARE:
+                role = kind.role if kind.name in kind.context.aims else None
+                situation = Situation(kind.effect, who, role=kind.role)
+                return [self._writer(kind).last(situation, kind, in_role(role, "all"))]
+            if who is not None:
+                break
+        return ()

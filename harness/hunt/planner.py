@@ -1,0 +1,312 @@
+"""Chooses the runs of a hunt on real nodes, by what the earlier ones have shown and covered.
+
+Nothing here may know about a particular bug, system or version.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, deque
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from statistics import fmean, median
+
+from splitbrain import catalog
+from splitbrain.core.episode import FAILOVER
+from splitbrain.core.errors import UsageError
+from splitbrain.core.operation import TXN
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.run import Plan
+from splitbrain.core.scenario import Scenario
+from splitbrain.core.system import recovery_bound_s
+from splitbrain.core.value import Value
+from splitbrain.core.verdict import Status
+from splitbrain.coverage.summary import Tested
+from splitbrain.hunt.dealer import Dealer
+from splitbrain.hunt.experience import Experience, file_of
+from splitbrain.hunt.fault_kinds import (
+    ADMIN,
+    CLOCK,
+    CORRUPTION,
+    CRASH,
+    DISK,
+    PAUSE,
+    POWER_CUT,
+    REQUESTS,
+    SINGLE,
+    STRESS,
+    FaultKind,
+    experiment_of,
+    kinds_of,
+)
+from splitbrain.hunt.repeats import Repeats
+from splitbrain.hunt.scenario_writer import Times
+from splitbrain.hunt.seeded_plan import plan_of_seed
+from splitbrain.hunt.tested import tested
+from splitbrain.hunt.trial import TrialResult
+from splitbrain.runs.prepare import failover_of
+
+LOAD_PER_OVERHEAD, LOAD_FAILOVERS = 4.0, 5.0
+"""A load lasts at least so many times what else a run takes, and so many failovers."""
+LONGEST_SHARE, SHORTEST_S = 0.25, 4.0
+"""A load lasts at most this share of the hunt, and at least so long."""
+HEAVY_EVERY, LIGHT_RATE = 3, 0.15
+"""One in so many runs has the cluster's full rate. The others leave room for more clusters."""
+FEW_CLIENTS = 12
+"""Enough for a light load, and for one key: with more, the search for an order takes minutes."""
+SINGLE_EVERY, GENTLE_EVERY = 5, 9
+"""One in so many runs has a single node, whose losses no other repairs, or no fault that stops
+clients: races between them need many operations."""
+DAMAGING_SHARES: Mapping[str, float] = {POWER_CUT: 0.65, CLOCK: 0.65, CORRUPTION: 0.15}
+DAMAGING_SHARE = 0.35
+"""The shares of runs with effects that may leave damage, which would hide what others do."""
+ATTEMPTS = 2
+"""After so many runs in vain, a kind that has never taken hold no longer comes first."""
+_ON_SINGLE, _GENTLE = (CRASH, POWER_CUT, DISK, ADMIN), (REQUESTS, ADMIN, STRESS)
+_ACCUMULATING = ("set", "list-append", "log")
+"""Workloads that show every lost write; in a register a later write hides it."""
+_TXN_OPERATIONS = 3
+"""As how many operations a transaction counts: it reads, writes and commits."""
+_MOST_SCENARIOS = 2000
+
+
+class Planner:
+    """The `Chooser` for real nodes. plans: one for each workload. fixed: as for `plan_of_seed`."""
+
+    def __init__(
+        self,
+        plans: Sequence[Plan],
+        store: Path,
+        fixed: Collection[str] = (),
+        limit_s: float | None = None,
+    ) -> None:
+        first = plans[0]
+        self._plans = {plan.workload: plan for plan in plans}
+        self._cluster = catalog.cluster_kind(first.cluster)
+        self._fixed = {*fixed, "drawing", "interval_s"}
+        self._fixed |= set() if self._cluster.keeps_hosts else {"node_count"}
+        self._limit_s = limit_s or math.inf
+        ready = {plan.workload: experiment_of(plan) for plan in plans}
+        self._usual = ready[first.workload]
+        self._kinds = kinds_of(self._usual, failover_of(self._usual.system))
+        self._weights = _by_operations(
+            {name: one.vocabulary.functions for name, one in ready.items()}
+        )
+        self._file = file_of(store, first)
+        self.experience = Experience.read(self._file)
+        self._earlier = sum(self.experience.situations.values())
+        self._repeats = Repeats()
+        self._turns: Counter[str] = Counter()
+        self._judged: set[str] = set()
+        """The workloads that have had a verdict."""
+        self._misses: Counter[str] = Counter()
+        """By situation, and by kind."""
+        self._left_out: dict[str, str] = {}
+        self._under_way: dict[int, Plan] = {}
+        self._overheads_s: deque[float] = deque(maxlen=7)
+        self._scenarios_s: deque[float] = deque(maxlen=40)
+        has_choice = first.node_count > 1 and "node_count" not in self._fixed
+        has_crashes = any(kind.effect == CRASH for kind in self._kinds)
+        self._tries_single = has_choice and has_crashes and not self._usual.roles
+        self._single_works = False
+
+    def plan_of(self, seed: int, left_s: float | None = None) -> Plan:
+        if seed not in self._under_way:
+            self._under_way[seed] = self._planned(seed, self._limit_s if left_s is None else left_s)
+        return self._under_way[seed]
+
+    def counts(self, result: TrialResult) -> bool:
+        """A system may need several nodes, and is not accused of that."""
+        is_own = self._under_way.pop(result.plan.seed, None) is not None
+        if not (is_own and self._is_single(result.plan)) or self._single_works:
+            return True
+        has_anomalies = any(failure.checker for failure in result.failures)
+        self._single_works = result.status is Status.VALID or (has_anomalies and result.has_served)
+        self._tries_single &= self._single_works or result.has_served
+        return self._single_works or result.has_served
+
+    def learn(self, result: TrialResult, new: int) -> None:
+        plan, played = result.plan, result.played
+        self.experience.add(result)
+        self.experience.write(self._file)
+        self._overheads_s.append(result.real_s - result.load_s)
+        self._scenarios_s.extend(played.took_s.values())
+        if not self._is_single(plan):
+            self._left_out |= played.left_out
+        is_judged = result.status is not Status.UNKNOWN
+        self._judged |= {plan.workload} if is_judged else set()
+        missed = [
+            plan.scenarios[at] for at, has in played.took_hold.items() if not (has and is_judged)
+        ]
+        self._misses.update(one.situation for one in missed)
+        self._misses.update({step.kind for one in missed for step in one.injects})
+        traits = {plan.workload, *(one.effect for one in self._kinds if one.name in result.faults)}
+        failures = [result.findings.get(failure, failure) for failure in result.failures]
+        self._repeats.add(
+            traits | ({SINGLE} if self._is_single(plan) else set()), dict.fromkeys(failures)
+        )
+
+    def tested(self) -> Tested:
+        waiting = [name for name in self._plans if name not in self._judged]
+        return tested(
+            self._usual,
+            self._kinds,
+            self.experience,
+            self._left_out,
+            waiting,
+            earlier=self._earlier,
+        )
+
+    def _is_single(self, plan: Plan) -> bool:
+        return plan.node_count == 1 < self._usual.plan.node_count
+
+    def _planned(self, seed: int, left_s: float) -> Plan:
+        rng, number = Keyed.of(seed, "planner"), self._turns.total() + 1
+        avoided, is_heavy = self._repeats.avoided(rng.child("avoided")), number % HEAVY_EVERY == 0
+        is_single = self._tries_single and number % SINGLE_EVERY == 0 and SINGLE not in avoided
+        only = _ON_SINGLE if is_single else _GENTLE if number % GENTLE_EVERY == 0 else ()
+        base = self._plans[self._workload(rng, avoided, _ACCUMULATING if only else ())]
+        # Some bugs need several options together.
+        plan = plan_of_seed(base, seed, self._fixed, all_options=number % 2 == 1)
+        if is_single or not self._overheads_s:
+            plan = replace(plan, node_count=1 if is_single else base.node_count)
+        times = self._times(is_heavy=is_heavy)
+        plan = self._with_load(plan, times, left_s, is_heavy=is_heavy or not self._kinds)
+        try:
+            kinds = kinds_of(experiment_of(plan), times.failover_s)
+        except UsageError:
+            return plan  # its run says why it cannot start
+        kinds = [kind for kind in kinds if self._may_work(kind)] or kinds
+        kinds = [kind for kind in kinds if kind.effect in only] or kinds
+        kinds = [kind for kind in kinds if kind.effect not in avoided] or kinds
+        return self._with_faults(plan, kinds, times, rng, may_slow=not is_heavy) if kinds else plan
+
+    def _workload(self, rng: Keyed, avoided: Collection[str], preferred: Collection[str]) -> str:
+        """Return the workload that is furthest behind its share, and count its turn."""
+        names = [name for name in self._plans if name not in avoided] or [*self._plans]
+        names = [name for name in names if name in preferred] or names
+        name = min(
+            names,
+            key=lambda name: (
+                (self._turns[name] + rng.child(name).uniform(0.2, 0.5)) / self._weights[name]
+            ),
+        )
+        self._turns[name] += 1
+        return name
+
+    def _times(self, *, is_heavy: bool) -> Times:
+        system, known = self._usual.system, self.experience
+        usual_s, bound_s = failover_of(system), recovery_bound_s(system.facts)
+        limit_s = 2 * usual_s + 2 if FAILOVER in system.facts else bound_s
+        if known.failovers_s and FAILOVER not in system.facts:
+            usual_s = max(0.3, median(known.failovers_s))
+            limit_s = min(limit_s, 1.5 * max(known.failovers_s) + 3)
+        elif known.no_failovers >= ATTEMPTS and not known.failovers_s:
+            usual_s, limit_s = min(usual_s, 1.0), min(usual_s, 2.0)
+        return Times(
+            failover_s=round(usual_s, 3),
+            failover_limit_s=round(limit_s, 3),
+            restart_s=round(max(0.1, median(known.restarts_s or [usual_s])), 3),
+            lag_s=(2.0, 10.0) if is_heavy else (0.7, 3.5),
+        )
+
+    def _with_load(self, plan: Plan, times: Times, left_s: float, *, is_heavy: bool) -> Plan:
+        load_s, rate_hz = plan.time_limit_s, plan.rate_hz
+        if "time_limit_s" not in self._fixed:
+            overhead_s = median(self._overheads_s or [0.0])
+            worth_s = max(LOAD_PER_OVERHEAD * overhead_s, LOAD_FAILOVERS * times.failover_s)
+            load_s = max(load_s, min(worth_s, LONGEST_SHARE * self._limit_s))
+            load_s = max(SHORTEST_S, min(load_s, left_s - overhead_s - 2 * self._scenario_s(times)))
+        if rate_hz and self._cluster.hunt_rate_hz and not (is_heavy or "rate_hz" in self._fixed):
+            rate_hz = round(rate_hz * LIGHT_RATE, 1)
+        has_one_key = plan.parameters.get("concurrent_keys") == 1
+        clients = (
+            plan.concurrency if is_heavy and not has_one_key else min(plan.concurrency, FEW_CLIENTS)
+        )
+        # Writers that hang at the old leader must come back soon, or nobody notices the new one.
+        timeout_s = plan.operation_timeout_s
+        if self.experience.failovers_s and not is_heavy and self._usual.own_clients is None:
+            timeout_s = min(timeout_s, max(1.0, times.failover_s / 2))
+        return replace(
+            plan,
+            time_limit_s=round(load_s, 1),
+            rate_hz=rate_hz,
+            concurrency=max(clients, 3 * plan.node_count),
+            operation_timeout_s=timeout_s,
+            reader_timeout_s=timeout_s / 2,
+            patient_timeout_s=round(timeout_s + 4 * times.failover_s + 2, 1),
+            observes=True,
+            data_dirs=self.experience.observed.data_dirs,
+        )
+
+    def _scenario_s(self, times: Times) -> float:
+        """Return how long a scenario takes on average."""
+        return max(0.3, fmean(self._scenarios_s or [1 + times.failover_s / 2]))
+
+    def _may_work(self, kind: FaultKind) -> bool:
+        is_left_out = kind.name in self._left_out and not self.experience.kinds.get(kind.name)
+        return not (is_left_out or kind.lacks_files(self.experience.observed))
+
+    def _with_faults(
+        self, plan: Plan, kinds: Sequence[FaultKind], times: Times, rng: Keyed, *, may_slow: bool
+    ) -> Plan:
+        each_s = self._scenario_s(times)
+        expected = [
+            scenario
+            for other in self._under_way.values()
+            for scenario in other.scenarios[: math.ceil(other.time_limit_s / each_s)]
+        ]
+        had = Counter(self.experience.kinds) + Counter(_kinds_in(expected))
+        had.update(kind.name for kind in kinds if self._misses[kind.name] >= ATTEMPTS)
+        kinds = _for_one_run(kinds, had, rng.child("kinds"))
+        dealer = Dealer(
+            kinds=kinds,
+            operations=self.experience.observed.file_operations,
+            times=times,
+            rng=rng.child("dealer"),
+            situations=Counter(self.experience.situations)
+            + Counter(one.situation for one in expected),
+            misses=self._misses,
+            had=had,
+        )
+        count = min(_MOST_SCENARIOS, 8 + round(2 * plan.time_limit_s / min(each_s, 2.0)))
+        scenarios = dealer.deal(count, may_slow=may_slow)
+        used, options = {*_kinds_in(scenarios)}, dict[str, Value]()
+        for name in used:
+            options |= self._cluster.options_for(name)
+        return replace(
+            plan,
+            scenarios=scenarios,
+            nemeses=(*dict.fromkeys(kind.requested for kind in kinds if kind.name in used),),
+            cluster_options={**options, **plan.cluster_options},
+        )
+
+
+def _kinds_in(scenarios: Sequence[Scenario]) -> list[str]:
+    return [step.kind for scenario in scenarios for step in scenario.injects]
+
+
+def _for_one_run(kinds: Sequence[FaultKind], had: Counter[str], rng: Keyed) -> Sequence[FaultKind]:
+    """Return the kinds that leave no damage, those that have not come yet, and some others."""
+
+    def is_drawn(kind: FaultKind) -> bool:
+        share = DAMAGING_SHARES.get(kind.effect, DAMAGING_SHARE) if kind.may_damage else 1.0
+        return not had[kind.name] or rng.child(kind.effect).uniform(0, 1) < share
+
+    drawn = [*filter(is_drawn, kinds)] or kinds
+    others = [kind for kind in drawn if kind.effect != CORRUPTION]
+    if len(others) == len(drawn) or not all(had[kind.name] for kind in others):
+        return others
+    # With damaged files on one node the others must lose nothing, but the leader is to change.
+    return [kind for kind in kinds if kind.effect in (CORRUPTION, PAUSE) or kind.is_clean_stop]
+
+
+def _by_operations(functions: Mapping[str, Collection[str]]) -> Mapping[str, float]:
+    """Return weights of workloads such that each operation of the system gets the same time.
+
+    Five workloads that only read and write test much the same code; one with watches does not.
+    """
+    users = Counter(name for names in functions.values() for name in names)
+    shares = {name: (_TXN_OPERATIONS if name == TXN.name else 1) / users[name] for name in users}
+    return {workload: sum(map(shares.__getitem__, names)) for workload, names in functions.items()}

@@ -1,0 +1,36 @@
+"""Steers a hunt away from failures that it has seen, which take time and may hide others."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, field
+
+from splitbrain.core.randomness import Keyed
+
+AVOIDED_SHARE = 0.8
+"""The other runs may still have the cause, and show another failure that needs it too."""
+
+
+@dataclass(slots=True)
+class Repeats:
+    """Finds what the runs with a failure have in common: a workload, an effect, a single node."""
+
+    _runs: Counter[str] = field(default_factory=Counter)
+    _common: dict[Hashable, set[str]] = field(default_factory=dict)
+    _failed: Counter[Hashable] = field(default_factory=Counter)
+
+    def add(self, traits: set[str], failures: Iterable[Hashable]) -> None:
+        """Take note of a run."""
+        self._runs.update(traits)
+        for failure in failures:
+            self._common[failure] = self._common.get(failure, traits) & traits
+            self._failed[failure] += 1
+
+    def avoided(self, rng: Keyed) -> set[str]:
+        """Return for most repeated failures the common trait that other runs have had least."""
+        return {
+            min(rng.shuffled(sorted(traits)), key=self._runs.__getitem__)
+            for number, (failure, traits) in enumerate(self._common.items())
+            if traits and self._failed[failure] > 1 and rng.uniform(0, 1, number) < AVOIDED_SHARE
+        }

@@ -1,0 +1,258 @@
+"""Test which runs a hunt on real nodes chooses; no hosts are started."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+import msgspec
+import pytest
+from empty_releases import use_empty_releases
+
+import splitbrain.hunt
+from splitbrain.cluster.embedded import disk
+from splitbrain.core.fault import Schedule
+from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.run import Plan
+from splitbrain.core.scenario import AwaitFailover, Played
+from splitbrain.core.verdict import Failure, Status
+from splitbrain.hunt.planner import Planner
+from splitbrain.hunt.plans import plans_of
+from splitbrain.hunt.trial import SEARCH_S, TrialResult, prepare_for_hosts
+from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.prepare import prepare
+from splitbrain.store.run_directory import plan_from_value, plan_to_value
+
+TEMPLATES = Path(splitbrain.hunt.__file__).parents[1] / "templates"
+PLAYED = 8
+"""So many scenarios of each run have time."""
+LOST = Failure("set", "lost-element")
+
+
+@pytest.fixture(autouse=True)
+def with_disks(monkeypatch):
+    monkeypatch.setattr(disk, "disk_reason", lambda: None)
+
+
+@cache
+def planned(system="redis", workloads=("register", "set"), cluster="embedded", **given):
+    return [*plans_of(PlanOptions(cluster=cluster, system=system, seed=0, **given), workloads)]
+
+
+def faults_of(scenarios):
+    return [step for scenario in scenarios for step in scenario.injects]
+
+
+def result_of(plan: Plan, never: str = "", **given) -> TrialResult:
+    """Return a valid run in which everything took hold but the kind `never`."""
+    began = dict(enumerate(plan.scenarios[:PLAYED]))
+    held = {at: all(one.kind != never for one in began[at].injects) for at in began}
+    files = (
+        FileOperation(plan.system, "rename", "*.tmp"),
+        FileOperation(plan.system, "write", "log"),
+    )
+    result = TrialResult(
+        plan=plan,
+        status=Status.VALID,
+        faults=Counter(one.kind for one in faults_of(began.values()) if one.kind != never),
+        played=Played(took_hold=held, took_s=dict.fromkeys(held, 2.0), failovers_s=[0.7]),
+        observed=Observed(file_operations=files),
+        real_s=2 + plan.time_limit_s,
+        load_s=plan.time_limit_s,
+    )
+    return replace(result, **given)
+
+
+def hunted(planner: Planner, runs: int, result=result_of) -> list[Plan]:
+    plans = []
+    for seed in range(runs):
+        plans.append(plan := planner.plan_of(seed))
+        assert planner.counts(result(plan))
+        planner.learn(result(plan), 0)
+    return plans
+
+
+@pytest.mark.parametrize("cluster", ["embedded", "vagrant"])
+def test_the_first_run_has_failovers_and_every_kind_once_before_any_again(tmp_path, cluster):
+    plan = Planner(planned("raft", cluster=cluster, node_count=3), tmp_path).plan_of(0)
+    kinds = [fault.kind for fault in faults_of(plan.scenarios)]
+    assert {"partition", "kill", "pause", "clock", "power"} < {*kinds}
+    assert {*kinds[: len({*kinds})]} == {*kinds}
+    assert any(isinstance(step, AwaitFailover) for step in plan.scenarios[0].steps)
+
+
+def test_three_runs_have_every_kind_and_sixty_nearly_every_situation(tmp_path):
+    planner = Planner(planned(), tmp_path, ("node_count",))
+    plans = hunted(planner, 60)
+    first = {fault.kind for plan in plans[:3] for fault in faults_of(plan.scenarios[:PLAYED])}
+    assert first == planner.experience.kinds.keys() > {"disk", "file-power", "clock"}
+    tested = planner.tested()
+    assert sum(one.count == 0 for one in tested.situations) < len(tested.situations) / 10
+    assert {"at rename *.tmp", "just elected", "throughout"} < {
+        one.state for one in tested.situations if one.count
+    }
+    assert 30 < sum(plan.scenarios[-1].when == "last" for plan in plans) < 55
+
+
+@pytest.mark.parametrize("system", ["redis", "etcd", "nats", "patroni"])
+def test_every_fault_is_one_that_a_schedule_could_have(tmp_path, system):
+    def result(plan):
+        return result_of(plan, observed=Observed(reason="no agent"))
+
+    for plan in hunted(Planner(planned(system), tmp_path), 6, result):
+        schedule = Schedule(tuple(step.fault() for step in faults_of(plan.scenarios)))
+        assert {*schedule.kinds} == prepare(plan).experiment.nemeses.keys()
+        prepare(replace(plan, schedule=schedule))
+        assert (
+            plan_from_value(msgspec.json.decode(msgspec.json.encode(plan_to_value(plan)))) == plan
+        )
+
+
+def test_only_what_took_hold_in_a_run_with_a_verdict_counts(tmp_path):
+    planner = Planner(planned(), tmp_path, ("node_count",))
+    hunted(planner, 2, lambda plan: result_of(plan, status=Status.UNKNOWN))
+    assert not any(one.count for one in planner.tested().situations)
+    plans = hunted(planner, 12, lambda plan: result_of(plan, never="pause"))
+    assert not any(one.count for one in planner.tested().situations if one.effect == "pause")
+    assert any("pause" in names for names in planner.tested().untested)
+    kinds = [fault.kind for plan in plans for fault in faults_of(plan.scenarios[:PLAYED])]
+    assert 0 < kinds.count("pause") < len(kinds) / 3
+
+
+def test_a_later_hunt_goes_on_with_what_was_covered_and_observed(tmp_path):
+    (first,) = hunted(Planner(planned(), tmp_path), 1)
+    later = Planner(planned(), tmp_path)
+    assert later.tested().observed["failover"] == "0.7 s"
+    assert later.plan_of(0).scenarios[0].injects[0].kind not in result_of(first).faults
+    (file,) = tmp_path.glob("*/situations-*.json")
+    file.write_text('{"kinds": 3')
+    assert Planner(planned(), tmp_path).plan_of(0) == first
+
+
+def test_runs_side_by_side_get_different_situations(tmp_path):
+    planner = Planner(planned(), tmp_path)
+    one, other = (
+        {s.injects[0].kind for s in planner.plan_of(seed).scenarios[:2]} for seed in (0, 1)
+    )
+    assert one.isdisjoint(other)
+
+
+def test_a_declared_failover_wins_over_the_observed_one(tmp_path):
+    def usual_s(system):
+        plan = hunted(Planner(planned(system), tmp_path), 2)[1]
+        steps = [step for scenario in plan.scenarios for step in scenario.steps]
+        return {step.usual_s for step in steps if isinstance(step, AwaitFailover)}
+
+    assert (usual_s("redis"), usual_s("nats")) == ({0.7}, {9.0})
+
+
+def test_a_users_nemesis_is_aimed_at_single_nodes_beside_the_others(tmp_path):
+    own = f"{TEMPLATES / 'nemesis.py'}:Example"
+    plans = hunted(Planner(planned(nemeses=(own, "kill")), tmp_path), 4)
+    assert {one.kind for one in faults_of(plans[0].scenarios[:2])} == {"example", "kill"}
+    assert {*plans[0].nemeses} == {own, "kill"}
+    targets = [
+        one.target for plan in plans for one in faults_of(plan.scenarios) if one.kind == "example"
+    ]
+    assert "leader" in targets
+    assert "all" not in targets
+
+
+def test_a_newcomer_is_told_what_to_add(tmp_path):
+    planner = Planner(planned(f"{TEMPLATES / 'system.py'}:Example", ("register",)), tmp_path)
+    hunted(planner, 3, lambda plan: result_of(plan, observed=Observed(guesses={"turn": 5})))
+    advice = " ".join(planner.tested().untested.values())
+    assert all(name in advice for name in ("def primaries(", "data_dirs=", "def read_replica("))
+
+
+def test_a_single_node_crashes_while_writes_accumulate(tmp_path):
+    plans = hunted(Planner(planned(), tmp_path), 20)
+    assert {plan.node_count for plan in plans} == {1, 3, 5}
+    singles = [plan for plan in plans if plan.node_count == 1]
+    assert {plan.workload for plan in singles} == {"set"}
+    assert all("kill?" in plan.nemeses and "partition?" not in plan.nemeses for plan in singles)
+    assert {plan.cluster_options["disk"] for plan in plans if "power?" in plan.nemeses} == {"ext4"}
+    assert {str(plan.options) for plan in plans} == {"{}", "{'waitaof': True}"}
+
+
+def test_corruption_is_drawn_only_for_a_system_that_survives_it_and_only_on_one_node(tmp_path):
+    assert not any(
+        "corruption?" in plan.nemeses for plan in hunted(Planner(planned(), tmp_path), 8)
+    )
+    plans = hunted(Planner(planned("nats"), tmp_path), 12)
+    damaged = [plan for plan in plans if "corruption?" in plan.nemeses]
+    assert damaged
+    for plan in damaged:
+        faults = faults_of(plan.scenarios)
+        assert len({str(one.target) for one in faults if one.kind == "corruption"}) == 1
+        assert {one.kind for one in faults} <= {"corruption", "stop", "pause"}
+        assert all(one.target != "all" for one in faults)
+
+
+def test_little_time_goes_to_a_failure_that_was_seen(tmp_path):
+    def result(plan):
+        valid = result_of(plan)
+        has_cut = {"power", "file-power"} & valid.faults.keys()
+        return (
+            replace(valid, status=Status.INVALID, failures=(LOST,), has_served=True)
+            if has_cut
+            else valid
+        )
+
+    def cuts(name, result):
+        plans = hunted(Planner(planned(), tmp_path / name), 40, result)
+        return sum("power?" in plan.nemeses for plan in plans[10:])
+
+    assert cuts("fails", result) < cuts("holds", result_of) / 2
+
+
+def test_a_driver_that_may_crash_is_kept_out_of_the_hunts_process(monkeypatch, tmp_path):
+    use_empty_releases(monkeypatch.setattr, tmp_path)
+    options = PlanOptions(cluster="embedded", system="kafka", seed=0)
+    found = {plan.workload: plan.client_processes for plan in plans_of(options, ("log", "queue"))}
+    assert found == {"log": 2, "queue": 1}  # clients of queues share memory
+    assert plans_of(replace(options, client_processes=1), ("log",))[0].client_processes == 1
+    assert {plan.client_processes for plan in planned()} == {1}
+
+
+def test_no_disks_are_asked_for_where_the_machine_has_none(monkeypatch, tmp_path):
+    monkeypatch.setattr(disk, "disk_reason", lambda: "no root")
+    assert not any(plan.cluster_options for plan in hunted(Planner(planned(), tmp_path), 5))
+
+
+@pytest.mark.parametrize("nemeses", [("pause",), ("disk",), ("corruption",), ()])
+def test_what_the_user_set_stays(tmp_path, nemeses):
+    named = planned(nemeses=nemeses, time_limit_s=7.0, rate_hz=90.0)
+    plans = hunted(Planner(named, tmp_path, ("node_count", "time_limit_s", "rate_hz")), 10)
+    found = {(plan.nemeses, plan.node_count, plan.time_limit_s, plan.rate_hz) for plan in plans}
+    assert found == {(nemeses, 3, 7.0, 90.0)}
+
+
+def test_a_system_that_starts_slowly_gets_longer_loads_and_the_last_one_fits(tmp_path):
+    planner = Planner(planned(), tmp_path)
+    plans = hunted(planner, 2, lambda plan: result_of(plan, real_s=plan.time_limit_s + 30))
+    assert plans[0].time_limit_s < 30 < 60 < plans[1].time_limit_s
+    assert planner.plan_of(2, left_s=50).time_limit_s < 20
+
+
+def test_a_search_for_a_linearization_does_not_hold_the_hunt_up(tmp_path):
+    ready = prepare_for_hosts(Planner(planned("etcd", ("register",)), tmp_path).plan_of(0))
+    assert ready.checkers[0].parameters()["time_limit_s"] == SEARCH_S
+    assert ready.recipes[0]["parameters"]["time_limit_s"] > SEARCH_S
+    assert {one.name: one for one in ready.checkers}["faults"].enough == 3
+
+
+@pytest.mark.parametrize("failure", [Failure("", "not run: no peers"), Failure("logs", "crash")])
+def test_a_system_that_needs_several_nodes_is_not_accused_of_that(tmp_path, failure):
+    planner = Planner(planned(), tmp_path)
+    single = next(plan for plan in map(planner.plan_of, range(10)) if plan.node_count == 1)
+    assert not planner.counts(TrialResult(plan=single, status=Status.INVALID, failures=(failure,)))
+    assert all(planner.plan_of(seed).node_count > 1 for seed in range(10, 20))
+
+
+def test_nothing_in_a_hunt_reads_the_list_of_released_bugs():
+    sources = Path(splitbrain.hunt.__file__).parents[1].rglob("*.py")
+    readers = [path.name for path in sources if "released_bugs" in path.read_text("utf-8")]
+    assert readers == ["recall.py"]
