@@ -32,6 +32,9 @@ class Cancel(VariedFault[CancelParameters]):
     parameters = CancelParameters
     facet, lack = "cancels", "simulated clients cannot give up requests early"
 
+    def unavailable(self, testbed: Testbed) -> str | None:
+        return self.lack if testbed.cancels is None else testbed.cancels.cannot_cancel()
+
     def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
         """Hit the clients of all nodes: none of them is taken away from the others."""
         return structs.replace(fault, target="all", params={"every": round(rng.log_uniform(2, 5))})
@@ -41,5 +44,6 @@ class Cancel(VariedFault[CancelParameters]):
         nodes, every = pinned(testbed, resolved), self.read_parameters(resolved.fault).every
         given_up = required(testbed.cancels, self.lack).cancel(resolved.fault.id, nodes, every)
         if not given_up:
-            raise NotInjectedYetError(f"no client of {', '.join(nodes)} has given up a request")
+            clients = f"no client of {', '.join(nodes)}"
+            raise NotInjectedYetError(f'{clients} has given up a request with a "timeout" error')
         return Injection(resolved=resolved, proof={"given_up": given_up})

@@ -10,13 +10,16 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import structs
 
+from splitbrain.core.effects import OF_OLDER_RUNS
 from splitbrain.core.fault import After, DrawContext, Fault, Nemesis, Varies
 from splitbrain.core.randomness import Keyed
+from splitbrain.nemeses.varied_faults import only_ends_daemons
 
 CRASHES = ("restart", "file-crash", "file-power", "failpoint")
 """The kinds that crash often, or aim at rare code."""
 BLIND_CRASHES = ("kill", "power")
-"""Those that are used if a run has none of these."""
+"""Those that are used if a run has none of these. Both lists are fixed, so that a seed keeps its
+faults; further kinds join the second by their effects."""
 SHARE = 0.75
 LEAST_S = 3.0
 """The least length of a fault that a crash joins."""
@@ -28,7 +31,9 @@ def with_crashes(
 ) -> Iterator[Fault]:
     """Yield the faults, and after most that invite it a crash of the same nodes while they last."""
     kinds = [kind for kind in CRASHES if kind in nemeses]
-    kinds = kinds or [kind for kind in BLIND_CRASHES if kind in nemeses]
+    added = sorted(nemeses.keys() - OF_OLDER_RUNS.keys())
+    blind = [*BLIND_CRASHES, *(kind for kind in added if only_ends_daemons(nemeses[kind]))]
+    kinds = kinds or [kind for kind in blind if kind in nemeses]
     for fault in faults:
         rng = Keyed.of(seed, "coincidence", fault.id)
         invites = getattr(nemeses[fault.kind], "invites_crash", False)

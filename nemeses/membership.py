@@ -55,6 +55,7 @@ class Membership(NodeFault[MembershipParameters]):
     def __init__(self) -> None:
         self._out: dict[str, frozenset[str]] = {}
         self._before: dict[str, tuple[str, ...]] = {}
+        self._requested: set[str] = set()
         self._attempts = Attempts()
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
@@ -112,10 +113,15 @@ class Membership(NodeFault[MembershipParameters]):
             self._out[layer] = frozenset(nodes)
         before = self._before[layer] = self._before.get(layer) or known
         work = _Work(testbed, wish, lambda: nodes if layer in self._before else ())
-        if not work.advance():
+        is_done = work.advance()
+        if work.has_asked:
+            self._requested.add(layer)
+        if not is_done:
             raise NotInjectedYetError(f"the system did not take it up: {work.reason}")
         proof: dict[str, Value] = {"wish": wish}
         proof |= {"before": list(before), "after": list(members.current())}
+        if layer not in self._requested:
+            proof["unproved"] = "it was so already, and nothing was requested"
         return Injection(resolved=resolved, proof=proof)
 
     def heal(self, testbed: Testbed, injection: Injection) -> None:
@@ -167,6 +173,7 @@ class _Work:
     reason: str = "no node answers"
     """Why the work is not done."""
     steps: int = 0
+    has_asked: bool = False
 
     def advance(self) -> bool:
         """Take one step; return whether all is done or, in virtual time, whether it has started."""
@@ -202,6 +209,7 @@ class _Work:
         left = self._left(current, nodes)
         if not left:
             return _Found.DONE if current else _Found.REFUSED
+        self.has_asked = True
         refused = members.change(self.wish, left[0])
         self.reason = refused or f"{self.wish} {left[0]} is not through"
         return _Found.TAKEN if refused is None else _Found.REFUSED

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from msgspec import structs
 
+from splitbrain.core.effects import KILL, POWER_CUT, Effect, declared_effects
 from splitbrain.core.fault import (
     Condition,
     DrawContext,
@@ -23,8 +24,6 @@ from splitbrain.core.value import Value
 from splitbrain.nemeses.by_role import contexts_for
 from splitbrain.nemeses.even_schedule import checked, drawn_by
 
-ENDS_DAEMONS = frozenset({"kill", "stop", "restart", "reboot", "power"})
-"""Kinds with much the same effect: together they are drawn as often as any other kind."""
 _RELATED = 0.6
 _LED = ("leader", "leader", "one-follower")
 _SIZES = (1, 1, 2)
@@ -57,8 +56,8 @@ class VariedFaults:
         return cls(dict(sorted(by_kind(nemeses).items())), seed, context, events)
 
     def kinds(self, rng: Keyed, count: int = 1) -> Sequence[str]:
-        ends = [kind for kind in self.nemeses if kind in ENDS_DAEMONS]
-        groups = [[kind] for kind in self.nemeses if kind not in ENDS_DAEMONS] + [ends] * bool(ends)
+        ends = [kind for kind, nemesis in self.nemeses.items() if only_ends_daemons(nemesis)]
+        groups = [[kind] for kind in self.nemeses if kind not in ends] + [ends] * bool(ends)
         return [rng.choice(group) for group in rng.child("groups").sample(groups, count)]
 
     def add(
@@ -115,6 +114,15 @@ class VariedFaults:
             return draft
         chosen = rng.choice(usual)
         return structs.replace(draft, target=chosen.target, params=chosen.params)
+
+
+def only_ends_daemons(nemesis: Nemesis) -> bool:
+    """Return whether it does so at any moment. Such kinds together are drawn as often as another."""
+    is_aimed = getattr(nemesis, "facet", "daemons") not in ("daemons", "hosts")
+    return not is_aimed and {Effect.ENDS_PROCESS} <= declared_effects(nemesis) <= {
+        *KILL,
+        *POWER_CUT,
+    }
 
 
 def _within(earlier: Fault, role: str, context: DrawContext) -> Fault | None:

@@ -286,6 +286,9 @@ class Resets(_Layered, Protocol):
 class Cancels(_Layered, Protocol):
     """Requests that the run's clients give up before the reply."""
 
+    def cannot_cancel(self) -> str | None:
+        """Return why clients would ignore a short timeout, or None if that is not known."""
+
     def cancel(self, layer: str, nodes: Sequence[str], every: int) -> int:
         """Give one of `every` requests to these nodes a short timeout; may be called again.
 

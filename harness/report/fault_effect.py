@@ -4,51 +4,51 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.value import Value
 
 NAMES_SHOWN = 4
 
 _EFFECTS = {
-    "kill": "was killed",
-    "pause": "was paused",
+    Effect.LOSES_ALL_DATA: "got an empty disk",
+    Effect.DAMAGES_FILES: "had its data damaged{shape}",
+    Effect.LOSES_UNSYNCED: "lost power",
+    Effect.REBOOTS: "was rebooted",
+    Effect.UPGRADES: "was upgraded{shape}",
+    Effect.ENDS_PROCESS: "was killed",
+    Effect.PAUSES_PROCESS: "was paused",
+    Effect.CUTS_MESSAGES: "was hit by a partition",
+    Effect.CHANGES_CLOCKS: "had its clock changed{shape}",
+    Effect.DELAYS_MESSAGES: "had its packets disturbed{shape}",
+    **dict.fromkeys((Effect.DENIES_WRITES, Effect.SLOWS_DISK), "had a disk fault{shape}"),
+    Effect.BREAKS_DNS: "had a DNS fault{shape}",
+    Effect.SLOWS_PROCESS: "was under stress{shape}",
+    Effect.CHANGES_MEMBERS: "had a change of its membership",
+    Effect.ADMINISTERS: "was given a command{shape}",
+    Effect.BREAKS_REQUESTS: "had requests interrupted",
+}
+"""The gravest first."""
+_MORE_EXACTLY = {
     "stop": "was stopped",
     "restart": "was first killed",
-    "reboot": "was rebooted",
-    "power": "lost power",
-    "clock": "had its clock changed",
-    "packets": "had its packets disturbed",
-    "disk": "had a disk fault",
-    "corruption": "had its data damaged",
-    "dns": "had a DNS fault",
-    "stress": "was under stress",
-    "membership": "had a change of its membership",
-    "upgrade": "was upgraded",
-    "admin": "was given a command",
     "file-crash": "was killed at a file operation",
     "file-power": "lost power at a file operation",
-    "reset": "had connections reset",
-    "cancel": "had requests given up",
     "failpoint": "reached a failpoint",
-    "wipe": "got an empty disk",
 }
-"""By the kind of fault. Of the others only the name is known."""
-_SHAPED = frozenset({"clock", "packets", "disk", "corruption", "dns", "stress", "upgrade", "admin"})
-"""Kinds whose shape says what they do; that of the others says how their nodes were chosen."""
 
 
 def effect_on(fault: FaultLife, node: str) -> str:
     """Return what a fault did to a node that it hit, such as "was killed"."""
     detail = _field(fault.resolved, "detail")
-    if fault.kind == "partition":
-        return _cut_off(_field(detail, "grudge"), node) or "was hit by a partition"
+    if cut_off := _cut_off(_field(detail, "grudge"), node):
+        return cut_off
     daemon = _field(detail, "daemon")
     if isinstance(daemon, str):  # the other daemons of the node went on
         return f"had a {fault.kind} of its {daemon}"
-    effect = _EFFECTS.get(fault.kind)
-    if effect is None:
-        return f"was hit by {fault.kind}"
-    return f"{effect} ({fault.shape})" if fault.kind in _SHAPED and fault.shape else effect
+    shape = f" ({fault.shape})" if fault.shape else ""
+    texts = (text.format(shape=shape) for one, text in _EFFECTS.items() if node in fault.hit(one))
+    return _MORE_EXACTLY.get(fault.kind) or next(texts, f"was hit by {fault.kind}")
 
 
 def _cut_off(grudge: Value, node: str) -> str | None:

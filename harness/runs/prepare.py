@@ -112,7 +112,7 @@ def prepare(plan: Plan) -> Prepared:
         require_daemons(system, plan.system, is_attached=cluster.is_attached)
     if not cluster.cluster_kind.is_simulated:
         require_hosted(system)
-    require_allowed(nemeses.keys() - optional, cluster)
+    require_allowed(nemeses, optional, cluster)
     mount_files(plan, system, cluster, homes=with_upgrades(plan, system, cluster, nemeses))
     cluster.precheck()
     vocabulary = workload.vocabulary if own_clients else vocabulary_of(workload, system, cluster)

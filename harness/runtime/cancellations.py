@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from splitbrain.core.journal import Complete
 from splitbrain.core.randomness import Keyed
@@ -11,12 +12,16 @@ from splitbrain.runtime.event_interpreter import Worker
 
 SHORTEST_S = 0.001
 """Some drivers round a timeout to milliseconds, and take 0 for none."""
+LATE_S = 1.0
+"""A timeout that comes so much later is the client's usual one, under another fault."""
+_TIMEOUT = re.compile(r"(?i)time.?.?out|time limit|deadline|cancel|no (reply|answer|response)")
 
 
 class Cancellations:
     """The facet `cancels`. Faults call it from their threads, and the interpreter with its lock."""
 
-    def __init__(self) -> None:
+    def __init__(self, cannot_cancel: Callable[[], str | None] = lambda: None) -> None:
+        self.cannot_cancel = cannot_cancel
         self._layers: Mapping[str, tuple[Sequence[str], int]] = {}
         """Replaced, never changed, so that it needs no lock."""
         self._chosen: dict[int, tuple[str, float]] = {}
@@ -44,7 +49,7 @@ class Cancellations:
         return 0.0
 
     def completed(self, record: Complete, took_s: float) -> None:
-        """Count an operation that was chosen, if it has failed once its time was up."""
+        """Count an operation that was chosen, if its short timeout ended it, and no other fault."""
         layer, timeout_s = self._chosen.pop(record.invoke, (None, 0.0))
-        if layer is not None and record.outcome != "ok" and took_s >= timeout_s:
+        if layer and 0 <= took_s - timeout_s < LATE_S and _TIMEOUT.search(record.error or ""):
             self._given_up[layer] += 1

@@ -8,10 +8,10 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar, cast
 
 from msgspec import json
 
@@ -51,6 +51,7 @@ from splitbrain.core.system import (
 from splitbrain.core.value import Value
 from splitbrain.core.workload import BringsClients, Load, Workload, known_facts
 from splitbrain.coverage.traced_messages import traced_messages
+from splitbrain.runtime.cancellations import Cancellations
 from splitbrain.runtime.client_process import Assignment
 from splitbrain.runtime.client_processes import ClientProgram
 from splitbrain.runtime.collection import Collector, expected_evidence
@@ -635,8 +636,18 @@ class Lifecycle:
     def _testbed(self) -> Testbed:
         workers = self._interpreter
         cancels = workers.cancellations if isinstance(workers, RealTimeInterpreter) else None
+        cancels = cancels or Cancellations(self._cannot_cancel)
         found = make_testbed(self._system, self._cluster, self._timing.later, self._specs, cancels)
         return self._observer.aiming(found)
+
+    def _cannot_cancel(self) -> str | None:
+        if self._experiment.own_clients is None:
+            with suppress(Exception):  # most clients cannot tell, and some need the daemons
+                client: Any = self._system.client(
+                    self._experiment.vocabulary, self._cluster.topology
+                )()
+                return cast("str | None", client.cannot_cancel())
+        return None
 
     def _watch_for(self, start: When) -> Watch:
         journal = self._run.follow_journal()

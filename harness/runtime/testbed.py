@@ -9,6 +9,7 @@ from types import MappingProxyType
 
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, can_mount
+from splitbrain.core.effects import Effect, declared_effects
 from splitbrain.core.errors import UsageError
 from splitbrain.core.facets import CallLater, Cancels, Facets, Testbed
 from splitbrain.core.fault import Nemesis
@@ -69,7 +70,14 @@ def _run(command: AdminCommand, topology: Topology, node: str) -> object:
 
 def why_not(nemesis: Nemesis, testbed: Testbed, cluster: Cluster) -> str | None:
     """Return why a kind of fault does not work here, whoever knows the reason; None if it works."""
-    return cluster.forbidden(nemesis.kind) or nemesis.unavailable(testbed)
+    return _forbidden(nemesis.kind, nemesis, cluster) or nemesis.unavailable(testbed)
+
+
+def _forbidden(kind: str, nemesis: Nemesis, cluster: Cluster) -> str | None:
+    reason, effects = cluster.forbidden(kind), declared_effects(nemesis)
+    if reason is None and Effect.ENDS_PROCESS in effects and Effect.REBOOTS not in effects:
+        reason = getattr(cluster, "cannot_end_daemons", lambda: None)()
+    return reason
 
 
 def left_out(
@@ -93,14 +101,15 @@ def left_out(
     return reasons
 
 
-def require_allowed(kinds: Collection[str], cluster: Cluster) -> None:
+def require_allowed(
+    nemeses: Mapping[str, Nemesis], optional: Collection[str], cluster: Cluster
+) -> None:
     """Reject kinds of fault that the hosts' owner does not allow, before connecting to them.
 
     Raises: UsageError with what would allow the first of them.
     """
-    for kind in kinds:
-        reason = cluster.forbidden(kind)
-        if reason is not None:
+    for kind, nemesis in nemeses.items():
+        if kind not in optional and (reason := _forbidden(kind, nemesis, cluster)):
             raise UsageError(f"the fault {kind!r} may not hit these hosts: {reason}")
 
 

@@ -74,6 +74,17 @@ class ConnectedClient(ABC, Generic[C]):
     def limit(self, connection: C, timeout_s: float) -> None:
         """Set the time limit of the next operation, if the connection has such a setting."""
 
+    @classmethod
+    def cannot_cancel(cls) -> str | None:
+        """Return why the fault `cancel` cannot work with this client, or None."""
+        has_own_invoke = not cls.invoke.__module__.startswith(f"{__package__}.")
+        if has_own_invoke or cls.limit is not ConnectedClient.limit:
+            return None
+        return (
+            f"{cls.__name__} ignores the timeout of each operation: add a method such as "
+            "`def limit(self, connection, timeout_s): connection.settimeout(timeout_s)`"
+        )
+
     def meaning(self, error: Exception) -> Meaning:
         """Return what an error means; override it if the type is not enough."""
         known = (meaning for kind, meaning in self.errors.items() if isinstance(error, kind))

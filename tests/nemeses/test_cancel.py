@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,9 +14,12 @@ from splitbrain.core.errors import NotInjectedYetError
 from splitbrain.core.evidence import from_journal
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import At, Fault, ResolvedFault
+from splitbrain.core.journal import Complete
 from splitbrain.core.operation import REGISTER, Operation, Outcome
 from splitbrain.generators import limit, once, repeat
+from splitbrain.pytest_plugin import Runner
 from splitbrain.runs import client_process
+from splitbrain.runtime.cancellations import LATE_S, Cancellations
 from splitbrain.runtime.client_process import Assignment
 from splitbrain.runtime.client_processes import ClientProgram
 from splitbrain.runtime.interpreter import Interpreter
@@ -48,7 +52,7 @@ class Client:
             time.sleep(0.005)
             return Ok(timeout_s)
         time.sleep(timeout_s)
-        return Info("timed out")
+        return Info(argument or "timed out")
 
     def close(self): ...
 """
@@ -122,7 +126,7 @@ def test_clients_of_the_target_give_up_until_it_is_healed(clients: Clients) -> N
     given_up = [op for op in operations if op.outcome is Outcome.INFO]
     assert {op.node for op in given_up} == {"a"}
     injection = nemesis.inject(clients.testbed, RESOLVED)
-    assert injection.proof == {"given_up": len(given_up)}
+    assert 0 < injection.proof["given_up"] <= len(given_up)  # a busy machine makes some late
     first_of_process = {op.process: op for op in reversed(operations)}
     assert all(op.outcome is Outcome.OK for op in first_of_process.values())
     nemesis.heal(clients.testbed, injection)
@@ -136,3 +140,42 @@ def test_a_client_that_ignores_its_timeout_proves_nothing(clients: Clients) -> N
     assert min(op.result for op in clients.write("patient")) < 50
     with pytest.raises(NotInjectedYetError):
         nemesis.inject(clients.testbed, RESOLVED)
+
+
+def test_the_errors_of_another_fault_prove_nothing(clients: Clients) -> None:
+    cancels = clients.testbed.cancels
+    cancels.cancel("c", NODES, 2)
+    assert any(op.error for op in clients.write("ConnectionResetError: reset by peer"))
+    assert cancels.cancel("c", NODES, 2) == 0
+
+
+def test_the_usual_timeout_proves_nothing() -> None:
+    cancels, worker = Cancellations(), SimpleNamespace(node="a", succeeded_in_s=0.01)
+    cancels.cancel("c", NODES, 1)
+    for late_s, count in ((2 * LATE_S, 0), (0, 1)):
+        record = Complete(invoke=1, outcome="info", time_ns=0, error="TimeoutError")
+        cancels.completed(record, cancels.timeout_s(1, worker) + late_s)
+        assert cancels.cancel("c", NODES, 1) == count
+
+
+@pytest.mark.parametrize("name", sorted({one.system for one in catalog.findings()}))
+def test_clients_of_databases_keep_to_timeouts(name: str) -> None:
+    assert {client.cannot_cancel() for client in catalog.system(name, {}, seed=0).clients} == {None}
+
+
+WITHOUT_LIMIT = """
+from splitbrain import ConnectedClient
+
+
+class Client(ConnectedClient):
+    connect = disconnect = None
+"""
+
+
+@pytest.mark.embedded
+def test_a_client_without_limit_is_told_what_to_add(tmp_path: Path) -> None:
+    (tmp_path / "slow.py").write_text(SYSTEM + WITHOUT_LIMIT)
+    with pytest.raises(pytest.fail.Exception, match=r"cannot work here: Client .*`def limit\("):
+        Runner(cluster="embedded", store=tmp_path, seed=1).run(
+            system=f"{tmp_path}/slow.py:Slow", nemeses=["cancel"], nodes=1, time_limit_s=2
+        )

@@ -204,6 +204,12 @@ def test_a_node_that_the_system_began_without_is_added():
     assert members.known == set(NODES)
 
 
+def test_adding_a_member_that_is_there_proves_nothing():
+    nemesis = Membership()
+    added = injected(nemesis, a_testbed(Slow()), resolved(nemesis, ["n5"], wish="add"))
+    assert "nothing was requested" in added.proof["unproved"]
+
+
 def test_what_cannot_be_is_refused():
     nemesis = Membership()
     assert nemesis.unavailable(a_testbed(None)) == "this system cannot change its members"

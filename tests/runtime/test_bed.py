@@ -37,3 +37,11 @@ def test_an_unsupported_nemesis_is_refused_with_the_reason_of_the_cluster() -> N
 def test_one_of_them_must_work() -> None:
     with pytest.raises(UsageError, match="none of the nemeses can work here: no disks"):
         left_out(nemeses(disk="no disks"), {"disk"}, BED, CLUSTER)
+
+
+def test_any_nemesis_that_ends_daemons_needs_a_way_to_start_them() -> None:
+    cluster: Any = SimpleNamespace(forbidden=lambda _: None, cannot_end_daemons=lambda: "no start")
+    requested = nemeses(crash=None, boot=None)
+    requested["crash"].effects = ["ends-process"]
+    requested["boot"].effects = ["ends-process", "reboots"]
+    assert left_out(requested, {"crash"}, BED, cluster) == {"crash": "no start"}

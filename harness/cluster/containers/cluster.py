@@ -36,7 +36,6 @@ from splitbrain.cluster.containers.own_data import is_data_folder, mount_copies
 from splitbrain.cluster.containers.preflight import find_engine, require_nft
 from splitbrain.cluster.containers.readiness import await_service, require_sound
 from splitbrain.cluster.containers.run_folder import RunFolder, sweep
-from splitbrain.cluster.inventory.attached import NEEDS_START
 from splitbrain.cluster.lease import LEASE_S
 from splitbrain.cluster.network import AgentNetwork, Ipv6Addresses
 from splitbrain.cluster.parallel import on_nodes
@@ -97,11 +96,13 @@ class Compose(AgentCluster[ContainerHost]):
     def _reached(self) -> Mapping[str, ContainerHost]:
         return self._hosts
 
-    def forbidden(self, kind: str) -> str | None:
-        """Return why containers cannot have a kind of fault, as far as it is known by now."""
-        if kind in NEEDS_START and self._restarted:
+    def cannot_end_daemons(self) -> str | None:
+        if self._restarted:
             names = ", ".join(self._restarted)
             return f'the engine restarts {names} at once: say `restart: "no"` in the Compose file'
+        return None
+
+    def forbidden(self, kind: str) -> str | None:
         if kind in ("clock", "corruption") and self._attach:
             return "only containers that splitbrain starts can have it: leave out --attach"
         return super().forbidden(kind)

@@ -25,8 +25,6 @@ from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 
-NEEDS_START = ("kill", "stop", "restart", "wipe", "file-crash", "failpoint")
-"""The kinds of fault after which the system must be started again."""
 _CONNECT_LIMIT_S = 2.0
 _POLL_S = 0.1
 _ADVICE = "start it there, or leave out --attach, and it is installed and started"
@@ -60,15 +58,14 @@ class AttachedInventory(Inventory):
                 "`real_clock = true` allows that"
             )
 
-    def forbidden(self, kind: str) -> str | None:
-        reason = super().forbidden(kind)
+    def cannot_end_daemons(self) -> str | None:
         silent = [node for node, entry in self._entries.items() if entry.start is None]
-        if reason is None and kind in NEEDS_START and silent:
+        if silent:
             return (
                 f"{', '.join(silent)}: the inventory does not say how to start the system: "
                 'add `start = "systemctl start NAME"` to [defaults]'
             )
-        return reason
+        return None
 
     def require_packages(self, packages: Sequence[str]) -> None:
         """Install nothing: the system is there."""

@@ -1,0 +1,165 @@
+"""Faults are judged by what they do, whatever their name."""
+
+from __future__ import annotations
+
+import threading
+import time
+from dataclasses import fields, replace
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+from msgspec import structs
+
+from splitbrain import catalog
+from splitbrain.catalog.builtins import NEMESES
+from splitbrain.checkers.every_run.logs import Logs
+from splitbrain.checkers.protocols.members.outages import Outages
+from splitbrain.core.effects import OF_OLDER_RUNS, Effect, declared_effects
+from splitbrain.core.errors import ContractError
+from splitbrain.core.evidence import Evidence, Log
+from splitbrain.core.facets import Facets, Testbed
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.deprecated.testbed import with_former_testbed
+from splitbrain.nemeses.adapter import complete
+from splitbrain.nemeses.varied_faults import only_ends_daemons
+from splitbrain.pytest_plugin import Runner
+from splitbrain.runtime.fault_scheduler import ActiveSchedule
+from splitbrain.system_under_test.schedules import fault, schedule
+
+NODES = ("n1", "n2", "n3")
+PARAMS = {
+    "packets": {"shape": "delay", "delay_ms": 5},
+    "clock": {"shape": "jump", "offset_s": 5},
+    "upgrade": {"release": "2"},
+    "stress": {"shape": "cpu", "cpu_workers": 1},
+    "restart": {"down_s": 0.1},
+}
+FULL, DAMAGED = "panic: no space left on device", "panic: checksum mismatch"
+
+
+def willing_testbed() -> Testbed:
+    """Return a testbed on which every fault takes hold at once."""
+    facets = {item.name: Mock() for item in fields(Facets)}
+    facets["resets"].reset.return_value = {"n2": {"resets": 1}}
+    facets["data_files"].trap.return_value = {"n2": {"call": "write"}}
+    facets["pods"] = SimpleNamespace(
+        remove=lambda node, **_: {"pod": node}, is_ending=lambda _: False
+    )
+    daemons = Mock(spec=["kill", "terminate", "pause", "heal", "running"])
+    daemons.running.return_value = {"server": False}
+    members = {*NODES}
+    return Testbed(
+        nodes=NODES,
+        host=Mock(),
+        daemons=daemons,
+        members=SimpleNamespace(
+            current=lambda: tuple(members),
+            change=lambda wish, node: getattr(members, wish)(node),
+        ),
+        later=Mock(),
+        upgrade=Mock(),
+        admin={"compact": Mock()},
+        kept_by_wipe=(),
+        failpoints=dict.fromkeys(NODES, ("127.0.0.1", 0)),
+        cancels=Mock(),
+        pace=0.001,
+        **facets,
+    )
+
+
+def evidence_of(nemesis, **params) -> Evidence:
+    """Inject a fault on n2, and heal it."""
+    records = []
+    scheduler = ActiveSchedule(
+        testbed=willing_testbed(),
+        nemeses={nemesis.kind: nemesis},
+        schedule=schedule(fault("f", nemesis.kind, 0.0, None, ["n2"], **params)),
+        journal=SimpleNamespace(lock=threading.Lock(), append=records.append),
+        seed=1,
+        watch_for=None,
+    )
+    scheduler.begin()
+    while not scheduler.active():  # the scheduler has a deadline, after which it is missed
+        time.sleep(scheduler.advance())
+        assert records[-1].error is None
+    assert not scheduler.heal_all()
+    events = [(at, structs.replace(event, time_ns=at)) for at, event in enumerate(records)]
+    return Evidence(faults=tuple(events))
+
+
+def excused(evidence: Evidence) -> set[tuple[str, str]]:
+    """Return the panics that are no crash, each with its node."""
+    logs = [Log(node=node, daemon="d", text=text) for node in NODES for text in (FULL, DAMAGED)]
+    return {
+        (log.node, log.text) for log in logs if Logs().check(replace(evidence, logs=(log,))).valid
+    }
+
+
+def own(**members):
+    return with_former_testbed(complete(SimpleNamespace(**{"heal": Mock(), **members}), "own"))
+
+
+@pytest.mark.parametrize("kind", [kind for kind in NEMESES if kind != "branch"])
+def test_a_built_in_nemesis_is_judged_alike_under_another_name(kind, monkeypatch):
+    monkeypatch.setattr("splitbrain.nemeses.failpoint._Server.advance", lambda *_: {"point": 1})
+    built_in, other = catalog.nemesis(kind), catalog.nemesis(kind)
+    built_in.releases = other.releases = {"2": None}
+    renamed = own(resolve=other.resolve, inject=other.inject, heal=other.heal)
+    expected, found = (evidence_of(one, **PARAMS.get(kind, {})) for one in (built_in, renamed))
+    effects = fault_lives(found.faults)[0].effects
+    assert effects == fault_lives(expected.faults)[0].effects
+    assert effects.keys() <= declared_effects(built_in)
+    assert effects.keys() & {*OF_OLDER_RUNS.get(kind, effects)}
+    panics = {"disk": {("n2", FULL)}, "corruption": {("n2", DAMAGED)}}.get(kind, set())
+    assert excused(found) == excused(expected) == panics
+    assert Outages.of(found.faults, 100) == Outages.of(expected.faults, 100)
+
+
+@pytest.mark.parametrize("kind", ["kill", "pause", "restart", "power", "partition"])
+def test_a_run_keeps_its_verdicts_when_its_nemesis_is_renamed(kind, tmp_path):
+    (tmp_path / "own.py").write_text(
+        f"from splitbrain import catalog\nIT = catalog.nemesis({kind!r})\n"
+        "class Own:\n    resolve, inject, heal = IT.resolve, IT.inject, IT.heal\n"
+    )
+    target = ["n2"] if kind == "partition" else "all"
+    runs = [
+        Runner(cluster="sim", store=tmp_path, seed=1).run(
+            schedule=schedule(fault("f", name, 2.0, 2.0, target)), nodes=3, time_limit_s=6
+        )
+        for name in (kind, f"{tmp_path}/own.py:Own")
+    ]
+    assert [run.valid for run in runs] == [True, True], runs[1].explanation
+    assert runs[0].result.verdicts["stats"] == runs[1].result.verdicts["stats"]
+    (life,) = fault_lives(runs[1].result.evidence.faults)
+    assert (Effect.HOLDS_DOWN in life.effects) == (kind in ("kill", "pause"))
+
+
+def test_commands_count_for_what_their_nemesis_declares():
+    def inject(testbed, resolved):
+        testbed.host("n2").run(["fallocate"])
+
+    assert excused(evidence_of(own(inject=inject, effects=["denies-writes"]))) == {("n2", FULL)}
+    undeclared = evidence_of(own(inject=inject, kind="disk"))
+    assert fault_lives(undeclared.faults)[0].effects == {Effect.UNKNOWN: ["n2"]}
+    assert not excused(undeclared)
+
+
+def test_effects_are_those_of_the_calls_not_of_the_target():
+    def inject(testbed, resolved):
+        testbed.disks.corrupt(corruptions={"n3": None})
+
+    assert excused(evidence_of(own(inject=inject))) == {("n3", DAMAGED)}
+    assert not excused(evidence_of(catalog.nemesis("disk"), shape="slow", slow_ms=5))
+
+
+@pytest.mark.parametrize("effects", ["ends-process", ["kills"], 3])
+def test_wrong_effects_are_refused_with_the_right_ones(effects):
+    with pytest.raises(ContractError, match="`effects` must be a list of some of ends-process"):
+        own(inject=Mock(), effects=effects)
+
+
+def test_kinds_that_only_end_daemons_are_drawn_as_one():
+    found = {kind for kind in NEMESES if only_ends_daemons(catalog.nemesis(kind))}
+    assert found == {"kill", "stop", "restart", "reboot", "power"}  # as in every release
+    assert only_ends_daemons(own(inject=Mock(), effects=["ends-process"]))
