@@ -117,7 +117,7 @@ class VariedFaults:
 
 
 def only_ends_daemons(nemesis: Nemesis) -> bool:
-    """Return whether it does so at any moment. Such kinds together are drawn as often as another."""
+    """Return whether it does so at any moment. Such kinds are drawn as if they were one."""
     is_aimed = getattr(nemesis, "facet", "daemons") not in ("daemons", "hosts")
     return not is_aimed and {Effect.ENDS_PROCESS} <= declared_effects(nemesis) <= {
         *KILL,

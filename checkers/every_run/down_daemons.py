@@ -30,6 +30,9 @@ def with_down_daemons(verdict: Verdict, history: History, evidence: Evidence) ->
             gaps.append(gap)
     if accused:
         name = "daemon-down" if verdict.stats.get("recovery_s", 0) is not None else "no-recovery"
-        found = [Anomaly(name=name, explanation=gap.text) for gap in accused]
+        found = [
+            Anomaly(name=name, explanation=gap.text, evidence=({"node": gap.node},))
+            for gap in accused
+        ]
         verdict = invalid([*found, *verdict.anomalies], **verdict.stats)
     return verdict.with_gaps(gaps)

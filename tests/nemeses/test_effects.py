@@ -32,10 +32,11 @@ PARAMS = {
     "packets": {"shape": "delay", "delay_ms": 5},
     "clock": {"shape": "jump", "offset_s": 5},
     "upgrade": {"release": "2"},
-    "stress": {"shape": "cpu", "cpu_workers": 1},
+    "stress": {"cpu": 1},
     "restart": {"down_s": 0.1},
 }
-FULL, DAMAGED = "panic: no space left on device", "panic: checksum mismatch"
+FULL = "panic: no space left on device"
+DAMAGED = 'Traceback (most recent call last):\n  File "db.py", line 1\nOSError: bad checksum\n'
 
 
 def willing_testbed() -> Testbed:

@@ -222,7 +222,12 @@ def test_nothing_is_said_without_context():
 )
 def test_effects_of_faults(kind, detail, expected):
     life = FaultLife(
-        id="f", kind=kind, state=FaultState.ACTIVE, shape="odd", resolved={"detail": detail}
+        id="f",
+        kind=kind,
+        state=FaultState.ACTIVE,
+        shape="odd",
+        nodes=("n1",),
+        resolved={"detail": detail},
     )
     assert effect_on(life, "n1") == expected
 

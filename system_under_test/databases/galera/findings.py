@@ -76,7 +76,12 @@ FINDINGS = (
         "a node that was cut off overrules a majority that restarts, whose commits are lost",
         "set",
         "set: lost-element stale-read",
-        consequences=(*LOST_OR_STALE, "logs: crash-in-log", "convergence: diverged-replicas"),
+        consequences=(
+            *LOST_OR_STALE,
+            "logs: crash-in-log",
+            "recovery: daemon-down",
+            "convergence: diverged-replicas",
+        ),
         caused_by=(OUTAGE,),
         logged="Reversing history",
         is_certain=False,

@@ -51,7 +51,7 @@ LOST_OR_STALE = (
 nothing that was aborted, and splits no transaction."""
 UNSYNCED = (*LOST_OR_STALE, "recovery: total-loss", "convergence: diverged-replicas")
 """The same if that state is what each node had synced."""
-STAYS_DOWN = ("logs: crash-in-log", "recovery: no-recovery")
+STAYS_DOWN = ("logs: crash-in-log", "recovery: no-recovery", "recovery: daemon-down")
 
 UNREACHABLE = (Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS, Effect.CUTS_MESSAGES, Effect.UPGRADES)
 OUTAGE = Cause((*UNREACHABLE, Effect.DELAYS_MESSAGES, Effect.DENIES_WRITES, Effect.SLOWS_DISK))

@@ -16,6 +16,7 @@ from splitbrain.cluster.vagrant.box import cached_box
 from splitbrain.cluster.vagrant.fleet import Fleet
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
 from splitbrain.cluster.vagrant.vagrant_command import Vagrant
+from splitbrain.core.effects import Effect
 from splitbrain.core.fault import After
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.pytest_plugin import Runner
@@ -24,9 +25,11 @@ from splitbrain.system_under_test.schedules import fault, schedule
 pytestmark = [pytest.mark.vagrant, pytest.mark.timeout(1800)]
 
 OVF = "{http://schemas.dmtf.org/ovf/envelope/1}"
-# Neither fault touches the majority or the leader, so the verdict needs no election in time.
+USERS_FILE = Path(__file__).with_name("users_file.py")
+# No fault touches the majority or the leader, so the verdict needs no election in time.
 FAULTS = schedule(
     fault("cut", "partition", 3.0, 15.0, "one-follower"),
+    fault("own", f"{USERS_FILE}:Freeze", After("cut", 1.0), 3.0, {"same": "cut"}),
     fault("future", "clock", After("cut", 1.0, healed=True), 8.0, "one", shape="jump", offset_s=60),
 )
 
@@ -39,11 +42,17 @@ def virtualbox_box(fleet: Fleet) -> Path:
 def test_raft_is_valid_under_faults(fleet: Fleet, tmp_path: Path) -> None:
     nodes = len(fleet.settings.nodes)
     run = Runner(cluster="vagrant", store=tmp_path, seed=1).run(
-        system="raft", schedule=FAULTS, nodes=nodes, time_limit_s=45
+        system="raft",
+        schedule=FAULTS,
+        nodes=nodes,
+        time_limit_s=45,
+        checker=[f"{USERS_FILE}:Answered"],
     )
     assert run.valid, run.explanation
     lives = fault_lives(run.result.evidence.faults)
-    assert {life.id for life in lives if life.took_hold} == {"cut", "future"}
+    assert {life.id for life in lives if life.took_hold} == {"cut", "own", "future"}
+    assert lives[1].hit(Effect.PAUSES_PROCESS) == {*lives[0].nodes}
+    assert run.result.verdicts["answered"].stats["count"] > 0
 
 
 def test_vagrant_accepts_the_box_for_virtualbox(virtualbox_box: Path, tmp_path: Path) -> None:
