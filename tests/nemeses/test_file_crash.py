@@ -11,6 +11,7 @@ from one_daemon import output, running, under
 
 from splitbrain.cluster.agent.faults.file_trap import Choice
 from splitbrain.cluster.embedded.disk import disk_reason
+from splitbrain.core.errors import HarnessError
 from splitbrain.core.facets import FileTrap
 
 HASTY = """
@@ -98,6 +99,9 @@ def test_a_trap_that_nothing_springs_says_so_and_leaves_no_tracer() -> None:
         assert set(output(cluster, "grep -sh TracerPid /proc/*/status; true").split()[1::2]) == {
             "0"
         }
+        waiting = under(cluster, "file-crash", files="acknowledged", wait_s=0.1)
+        with pytest.raises(HarnessError, match=r"has come, for 0\.1 s now"), waiting:
+            pass
 
 
 @pytest.mark.embedded

@@ -204,6 +204,24 @@ def replies(*given: Any) -> Callable[..., Any]:
 # Outcomes
 
 
+def test_a_patient_client_outwaits_others_but_not_its_phase(bench: Bench):
+    over, timeouts = threading.Event(), {}
+
+    class Hanging(FakeClient):
+        def invoke(self, f: str, key: Any, argument: Any, timeout_s: float) -> Reply:
+            timeouts[self.node] = timeout_s
+            over.wait(DEADLINE_S)
+            return Ok()
+
+    bench.client = Hanging
+    interpreter = bench.interpreter(concurrency=2, operation_timeout_s=0.05, grace_s=0.05)
+    interpreter.own_timeouts = {0: 600.0}
+    interpreter.run(writes(5))
+    over.set()
+    assert [item.outcome for item in bench.operations() if item.node == "a"] == [Outcome.INFO]
+    assert timeouts.items() <= {("a", 600.0), ("b", 0.05)}
+
+
 def test_replies_become_outcomes_with_all_their_fields(bench: Bench):
     bench.answer = replies(
         Ok([1, "x", 2**70, 1.0, True, None], 7, False, {"c": 1}, "b"), Fail("no"), Info("dunno")
