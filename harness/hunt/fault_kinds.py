@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -111,7 +111,7 @@ class FaultKind:
     def aimed(self, who: str, rng: Keyed) -> Inject | None:
         """Return a fault with random parameters, and no id yet; None if there is none for them."""
         target = self.target(who)
-        for fault in self._drawn(target, rng):
+        for fault in (one for n in range(_DRAWS) for one in self._draw(target, rng.child(n))):
             if (fault.target == target or who in (ANY, SINGLE)) and not self._is_refused(fault):
                 return Inject("", self.name, in_role(self.role, fault.target), fault.params)
         return None
@@ -129,10 +129,6 @@ class FaultKind:
     def _is_refused(self, fault: Fault) -> bool:
         nemesis = self.nemesis
         return hasattr(nemesis, "refused") and nemesis.refused(fault, self.testbed) is not None
-
-    def _drawn(self, target: str, rng: Keyed) -> Iterator[Fault]:
-        for number in range(_DRAWS):
-            yield from self._draw(target, rng.child(number))
 
     def _draw(self, target: str, rng: Keyed) -> Sequence[Fault]:
         def fault(target: Value, params: Mapping[str, Value]) -> Fault:
@@ -171,7 +167,7 @@ def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
     context = draw_context(replace(plan, observes=True), system, cluster)
     context, testbed = replace(context, failover_s=failover_s), make_testbed(system, cluster)
     names, optional = catalog.expanded(plan.nemeses)
-    requested = {catalog.nemesis(name).kind: name + "?" * (name in optional) for name in names}
+    requested = {catalog.nemesis(name).kind: name for name in names if name not in optional}
     nemeses = [
         nemesis
         for kind, nemesis in experiment.nemeses.items()
@@ -183,7 +179,8 @@ def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
         )
     ]
     survives = abilities_of(system).survives_corruption
-    if plan.nemeses == ("all",) and survives and survives(cluster.topology) and not context.roles:
+    wants_more = "all" in plan.nemeses and Corruption.kind not in requested and not context.roles
+    if wants_more and survives and survives(cluster.topology):
         nemeses.append(Corruption())
     found = []
     for nemesis in nemeses:

@@ -20,7 +20,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Scenario
 from splitbrain.core.system import recovery_bound_s
-from splitbrain.core.value import Value
+from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.summary import Tested
 from splitbrain.hunt.dealer import Dealer
@@ -90,6 +90,7 @@ class Planner:
         ready = {plan.workload: experiment_of(plan) for plan in plans}
         self._usual = ready[first.workload]
         self._kinds = kinds_of(self._usual, failover_of(self._usual.system))
+        self._kinds_by_set_up: dict[str, Sequence[FaultKind]] = {}
         self._weights = _by_operations(
             {name: one.vocabulary.functions for name, one in ready.items()}
         )
@@ -174,13 +175,20 @@ class Planner:
         times = self._times(is_heavy=is_heavy)
         plan = self._with_load(plan, times, left_s, is_heavy=is_heavy or not self._kinds)
         try:
-            kinds = kinds_of(experiment_of(plan), times.failover_s)
+            kinds = self._kinds_for(plan, times)
         except UsageError:
             return plan  # its run says why it cannot start
         kinds = [kind for kind in kinds if self._may_work(kind)] or kinds
         kinds = [kind for kind in kinds if kind.effect in only] or kinds
         kinds = [kind for kind in kinds if kind.effect not in avoided] or kinds
         return self._with_faults(plan, kinds, times, rng, may_slow=not is_heavy) if kinds else plan
+
+    def _kinds_for(self, plan: Plan, times: Times) -> Sequence[FaultKind]:
+        """What a system survives depends on its options and nodes; finding that out is slow."""
+        key = canonical([plan.node_count, {**plan.options}, round(2 * math.log2(times.failover_s))])
+        if key not in self._kinds_by_set_up:
+            self._kinds_by_set_up[key] = kinds_of(experiment_of(plan), times.failover_s)
+        return self._kinds_by_set_up[key]
 
     def _workload(self, rng: Keyed, avoided: Collection[str], preferred: Collection[str]) -> str:
         """Return the workload that is furthest behind its share, and count its turn."""
@@ -200,12 +208,12 @@ class Planner:
         usual_s, bound_s = failover_of(system), recovery_bound_s(system.facts)
         limit_s = 2 * usual_s + 2 if FAILOVER in system.facts else bound_s
         if known.failovers_s and FAILOVER not in system.facts:
-            usual_s = max(0.3, median(known.failovers_s))
+            usual_s = median(known.failovers_s)
             limit_s = min(limit_s, 1.5 * max(known.failovers_s) + 3)
         elif known.no_failovers >= ATTEMPTS and not known.failovers_s:
             usual_s, limit_s = min(usual_s, 1.0), min(usual_s, 2.0)
         return Times(
-            failover_s=round(usual_s, 3),
+            failover_s=round(max(0.3, usual_s), 3),
             failover_limit_s=round(limit_s, 3),
             restart_s=round(max(0.1, median(known.restarts_s or [usual_s])), 3),
             lag_s=(2.0, 10.0) if is_heavy else (0.7, 3.5),
