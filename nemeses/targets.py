@@ -28,9 +28,6 @@ from splitbrain.core.errors import HarnessError, NobodyToHitError, UsageError
 from splitbrain.core.fault import ClusterView, Others, Same, reference_of
 from splitbrain.core.value import Value
 
-NEED_PRIMARIES = ("primaries", "leader", "one-follower")
-"""The names that need a system with the power "primaries"."""
-
 
 def resolve(target: Value, view: ClusterView) -> tuple[str, ...]:
     """Return the nodes of a target, in the order of the view.

@@ -8,7 +8,6 @@ read. What remains to observe is the value that each successful compare-and-set 
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Literal
@@ -17,6 +16,7 @@ from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checkers.registers.sequential import Sequential
 from splitbrain.checkers.registers.staleness import Staleness
 from splitbrain.core.evidence import Evidence, Need
+from splitbrain.core.guarantee import ANY_VERSION
 from splitbrain.core.history import OK_CODE
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Verdict, figures, unknown, worst
@@ -49,7 +49,7 @@ class LinearizableWrites:
         of_writes = self._check_writes(evidence)
         if self._reads is None:
             return of_writes
-        checker = Sequential() if self._reads == "sequential" else Staleness(k=sys.maxsize)
+        checker = Sequential() if self._reads == "sequential" else Staleness(k=ANY_VERSION)
         both = (of_writes, checker.check(evidence))
         return Verdict(
             status=worst(both),

@@ -14,9 +14,9 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from splitbrain.cluster.agent.paths import read_text
 from splitbrain.cluster.agent.tool import errors_as, wait_until
 from splitbrain.core.errors import InterruptedRunError, SetupError
+from splitbrain.signals import children_of
 
 _TAIL = 12
 _SHOWN = 300
@@ -204,9 +204,7 @@ def _end(process: subprocess.Popen[bytes], *, own_group: bool) -> None:
 
 def _family(pid: int) -> list[int]:
     """Return a process and its descendants."""
-    files = Path(f"/proc/{pid}/task").glob("*/children")
-    children = [int(child) for file in files for child in read_text(file).split()]
-    return [pid, *(found for child in children for found in _family(child))]
+    return [pid, *(found for child in children_of(pid) for found in _family(child))]
 
 
 def _have_ended(process: subprocess.Popen[bytes], family: Sequence[int]) -> bool:

@@ -13,6 +13,7 @@ import msgspec
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.gate.outcome import Outcome, hunt, run_once, run_until_conclusive, seed_of_run
+from splitbrain.report.commands import command_line
 from splitbrain.store.run_directory import plan_to_value
 
 ENOUGH = 5
@@ -114,21 +115,21 @@ class Task:
 
     def command(self, seed: int, outcome: Outcome) -> str:
         plan = self.plan
-        options = [f"--option '{name}={json.dumps(it)}'" for name, it in plan.options.items()]
+        values = [f"{name}={json.dumps(it)}" for name, it in plan.options.items()]
+        options = [word for value in values for word in ("--option", value)]
         if self.limit_s is not None:
-            last = seed_of_run(seed, outcome.runs - 1)
-            words = ["splitbrain hunt --system", plan.system, *options, "--fail-fast --seed"]
-            return " ".join([*words, str(last)])
+            last = ("--seed", seed_of_run(seed, outcome.runs - 1))
+            return command_line("hunt", "--system", plan.system, *options, "--fail-fast", *last)
+        where = ("--cluster", plan.cluster, "--seed", seed)
         if self.kind is not Kind.CORRECT:
-            return f"splitbrain run --bug {self.name} --cluster {plan.cluster} --seed {seed}"
-        words = [
-            f"splitbrain run --system {plan.system} --workload {plan.workload}",
-            f"--nemesis {','.join(plan.nemeses) or 'none'} --nodes {plan.node_count}",
-            f"--time-limit {outcome.time_limit_s or plan.time_limit_s:g}",
-            f"--concurrency {plan.concurrency}",
-            *([] if plan.interval_s is None else [f"--interval {plan.interval_s:g}"]),
-            *([] if plan.rate_hz is None else [f"--rate {plan.rate_hz:g}"]),
+            return command_line("run", "--bug", self.name, *where)
+        return command_line(
+            *("run", "--system", plan.system, "--workload", plan.workload),
+            *("--nemesis", ",".join(plan.nemeses) or "none", "--nodes", plan.node_count),
+            *("--time-limit", f"{outcome.time_limit_s or plan.time_limit_s:g}"),
+            *("--concurrency", plan.concurrency),
+            *(() if plan.interval_s is None else ("--interval", f"{plan.interval_s:g}")),
+            *(() if plan.rate_hz is None else ("--rate", f"{plan.rate_hz:g}")),
             *options,
-            f"--cluster {plan.cluster} --seed {seed}",
-        ]
-        return " ".join(words)
+            *where,
+        )

@@ -15,7 +15,6 @@ import threading
 from collections import deque
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from pathlib import Path
 from socket import socket
 from typing import Any, NoReturn
 
@@ -29,6 +28,7 @@ from splitbrain.core.operation import Vocabulary
 from splitbrain.core.roles import Role
 from splitbrain.processors import keep_to_one_processor
 from splitbrain.runtime.client_thread import ClientThreads
+from splitbrain.signals import children_of
 
 RECEIVE_BYTES = 64 * 1024
 
@@ -184,7 +184,7 @@ def ignore_signals() -> None:
 
 def end_process() -> NoReturn:
     """Exit at once, even if clients are busy, and kill the programs that they started."""
-    for child in _children():
+    for child in children_of("self"):
         with suppress(OSError):
             if os.getpgid(child) == child:  # its descendants share the group and would survive
                 os.killpg(child, signal.SIGKILL)
@@ -194,12 +194,3 @@ def end_process() -> NoReturn:
         with suppress(OSError, ValueError):
             stream.flush()
     os._exit(0)
-
-
-def _children() -> list[int]:
-    """Return the pids of this process's children; none where the system does not list them."""
-    found: list[int] = []
-    for file in Path("/proc/self/task").glob("*/children"):
-        with suppress(OSError):  # that thread has just ended
-            found += map(int, file.read_text().split())
-    return found

@@ -82,7 +82,7 @@ def test_correct_systems_must_be_valid_and_unknown_is_not() -> None:
         assert "is not clean with the seed 4" in line
         assert line.endswith(
             "splitbrain run --system raft --workload register --nemesis kill --nodes 5 "
-            "--time-limit 30 --concurrency 10 --rate 50 --option 'heartbeat_ms=20' "
+            "--time-limit 30 --concurrency 10 --rate 50 --option heartbeat_ms=20 "
             "--cluster sim --seed 4"
         )
 

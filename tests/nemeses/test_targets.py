@@ -38,7 +38,7 @@ def test_targets_that_are_leaders():
     assert followers == {("n1",), ("n3",), ("n5",)}
 
 
-@pytest.mark.parametrize("target", targets.NEED_PRIMARIES)
+@pytest.mark.parametrize("target", ["primaries", "leader", "one-follower"])
 def test_without_a_leader_such_targets_match_no_node(target):
     with pytest.raises(NobodyToHitError, match="no node considers itself leader"):
         targets.resolve(target, view())

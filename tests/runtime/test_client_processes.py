@@ -28,11 +28,12 @@ from splitbrain.generators import from_function, limit, once, repeat, sequence
 from splitbrain.runs import client_process
 from splitbrain.runtime import event_interpreter
 from splitbrain.runtime import multiprocess_interpreter as spread_module
-from splitbrain.runtime.client_process import TASK, Assignment, Opened, Ready, _children
+from splitbrain.runtime.client_process import TASK, Assignment, Opened, Ready
 from splitbrain.runtime.client_processes import ClientProcess, ClientProgram, close_all, readable
 from splitbrain.runtime.completion import completion, observation
 from splitbrain.runtime.interpreter import Interpreter
 from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
+from splitbrain.signals import children_of
 from splitbrain.store.journal_file import JournalWriter, MemoryJournal, read_journal
 
 DEADLINE_S = 60.0
@@ -193,7 +194,7 @@ def test_programs_are_found_though_a_thread_has_just_ended(monkeypatch: pytest.M
         there = [*Path("/proc/self/task").glob("*/children")]
         gone = Path("/proc/self/task/0/children")
         monkeypatch.setattr(Path, "glob", lambda _, __: [gone, *there])
-        found = _children()
+        found = children_of("self")
         child.kill()
     assert child.pid in found
 

@@ -16,7 +16,12 @@ from typing import Any
 from msgspec import structs
 
 from splitbrain.cluster.containers.engine import RestartPolicy
-from splitbrain.cluster.containers.services import add_alias, split_replicas, usual_nodes
+from splitbrain.cluster.containers.services import (
+    add_alias,
+    container_name,
+    split_replicas,
+    usual_nodes,
+)
 from splitbrain.cluster.programs import run_program, run_tool, try_tool
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.names import did_you_mean
@@ -233,7 +238,8 @@ def _detach(services: Mapping[str, dict[str, Any]], project: str) -> None:
     """Take from services what only the user's own containers can have, and what hinders a run."""
     by_container = {f"container:{s.get('container_name')}": name for name, s in services.items()}
     for name, service in services.items():
-        add_alias(service, service.pop("container_name", f"{project}-{name}-1"))
+        add_alias(service, container_name(name, service, project))
+        service.pop("container_name", None)
         if shared := by_container.get(service.get("network_mode", "")):
             service["network_mode"] = f"service:{shared}"
         service.pop("ports", None)

@@ -126,7 +126,6 @@ class Mount(msgspec.Struct, rename="pascal"):
 
 class _HostConfiguration(msgspec.Struct, rename="pascal"):
     network_mode: str = ""
-    pid_mode: str = ""
     restart_policy: RestartPolicy = msgspec.field(default_factory=RestartPolicy)
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from splitbrain.cluster.containers.services import container_name
 from splitbrain.cluster.programs import run_tool
 
 HOSTS = Path("/etc/hosts")
@@ -50,8 +51,7 @@ def names_of(name: str, service: Mapping[str, Any], project: str) -> set[str]:
     """Return the names by which other containers find that of a service."""
     networks = (service.get("networks") or {}).values()
     aliases = (alias for own in networks for alias in (own or {}).get("aliases", ()))
-    container = service.get("container_name", f"{project}-{name}-1")
-    return {name, service.get("hostname", name), container, *aliases}
+    return {name, service.get("hostname", name), container_name(name, service, project), *aliases}
 
 
 def _mount(*arguments: str) -> bool:

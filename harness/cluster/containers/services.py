@@ -75,6 +75,11 @@ def split_replicas(name: str, project: str, services: dict[str, Any]) -> Sequenc
     return names
 
 
+def container_name(name: str, service: Mapping[str, Any], project: str) -> str:
+    """Return the name that Compose gives the container of a service."""
+    return str(service.get("container_name", f"{project}-{name}-1"))
+
+
 def add_alias(service: dict[str, Any], alias: str) -> None:
     """Let others find a service by a further name, in all its networks."""
     networks = {name: own or {} for name, own in (service.get("networks") or {}).items()}
