@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -36,12 +36,14 @@ class Programs:
         address: str = json.loads(self.file.read_text())["address"]
         return address
 
-    def begin(self, *words: str, modules: Path = TESTS) -> subprocess.Popen[bytes]:
+    def begin(
+        self, *words: str, modules: Path = TESTS, prefix: Sequence[str] = ()
+    ) -> subprocess.Popen[bytes]:
         """Start `dask WORDS` with its output in a file. modules: its import path."""
         name = f"{len(self.programs)}-{words[0]}.log"
         with (self.folder / name).open("wb") as log:
             program = subprocess.Popen(
-                [DASK, *words, *QUIET],
+                [*prefix, DASK, *words, *QUIET],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=subprocess.STDOUT,
@@ -59,12 +61,16 @@ class Programs:
             assert time.monotonic() < deadline, self.output()
             time.sleep(0.02)
 
-    def begin_worker(self, *words: str, modules: Path = TESTS) -> subprocess.Popen[bytes]:
+    def begin_worker(
+        self, *words: str, modules: Path = TESTS, prefix: Sequence[str] = ()
+    ) -> subprocess.Popen[bytes]:
         """Start a worker with one thread, and wait until the scheduler knows it."""
         index = ("--scheduler-file", str(self.file), "--local-directory", str(self.folder))
         with Client(self.address, set_as_default=False) as client:
             before = len(client.nthreads())
-            worker = self.begin("worker", *index, "--nthreads", "1", *words, modules=modules)
+            worker = self.begin(
+                "worker", *index, "--nthreads", "1", *words, modules=modules, prefix=prefix
+            )
             client.wait_for_workers(before + 1, timeout=60)
         return worker
 

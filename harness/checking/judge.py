@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from splitbrain.checkers.shared.compose import judging
 from splitbrain.checking.lost_evidence import affecting, limited, with_missing_evidence
+from splitbrain.checking.overload import unless_overloaded
 from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.resource_limits import no_collection
@@ -55,7 +56,7 @@ def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, V
         except KeyboardInterrupt:
             is_over = True
             verdicts[name] = unknown("interrupted before it was judged")
-    return verdicts
+    return {name: unless_overloaded(verdict, evidence) for name, verdict in verdicts.items()}
 
 
 def _as_promised(name: str, verdict: Verdict, evidence: Evidence) -> Verdict:

@@ -165,7 +165,8 @@ def hunt(
 
     cluster = cluster or usual_cluster(system)
     kind = kind_of(cluster)
-    workers, dask = usable_workers(kind, workers or (1 if branches else None), dask)
+    in_turn_only = bool(branches or planned["commands"])
+    workers, dask = usable_workers(kind, workers, dask, prefers_one=in_turn_only)
     if branches and not kind.emulated:
         message = "--branches continues runs in emulated machines: it needs --cluster replay"
         raise UsageError(message)

@@ -87,11 +87,14 @@ def fetch_releases(plan: Plan) -> None:
 
 
 def usable_workers(
-    kind: ClusterKind, workers: int | None, dask: str | None
+    kind: ClusterKind, workers: int | None, dask: str | None, *, prefers_one: bool
 ) -> tuple[int | None, str | None]:
-    """Return `--workers` and `--dask` as a cluster can use them, and say if it cannot."""
+    """Return `--workers` and `--dask` as a cluster can use them, and say if it cannot.
+
+    prefers_one: runs may depend on each other, as when the user's commands write to the same files.
+    """
     if not kind.exists_once:
-        return workers, dask
+        return workers or (1 if prefers_one else None), dask
     if dask or (workers or 1) > 1:
         _say("splitbrain: this cluster exists once, so its runs use one worker, on this machine")
     return 1, None

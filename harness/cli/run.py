@@ -249,7 +249,7 @@ def run(
     kind = kind_of(cluster)
     if (workers or dask) and test_count == 1:
         raise UsageError("--workers and --dask distribute several runs: add --test-count")
-    workers, dask = usable_workers(kind, workers, dask)
+    workers, dask = usable_workers(kind, workers, dask, prefers_one=bool(planned["commands"]))
     hold_s = keep_for or (_HELD_S if keep else None)
     is_own = click.get_current_context().obj is OWN_PROCESS
     # Other processes lack what a caller in Python has set up, so it has to ask for them.

@@ -77,12 +77,14 @@ class AgentStress(HostFacet[StressLoad]):
     """The `stress` facet over SSH: one process for each layer on each node."""
 
     kind = "stress"
+    confined = False
+    """Whether a loaded host keeps to one processor, since it shares the machine with others."""
 
     stress = HostFacet.apply_layer
 
     def _apply(self, node: str, layer: str) -> Value:
         load: dict[str, Value] = asdict(self._layers.on(node)[layer])
-        return ask(self._host(node), "stress", {"layer": layer, **load})
+        return ask(self._host(node), "stress", {"layer": layer, "confined": self.confined, **load})
 
 
 _DISK_MARGIN_S = 30.0

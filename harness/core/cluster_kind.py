@@ -82,8 +82,8 @@ class ClusterKind:
 
     @property
     def exists_once(self) -> bool:
-        """Whether runs at the same time would share their nodes."""
-        return self.network == "machine" and not self.emulated
+        """Whether runs at the same time might share their nodes."""
+        return not (self.is_simulated or self.emulated or self.keeps_hosts)
 
     def matches(self, source: str) -> bool:
         return any(fnmatchcase(source, pattern) for pattern in self.patterns)

@@ -1,12 +1,15 @@
-"""Pauses of the controller: SIGSTOP, a suspended machine, or no processor time for seconds."""
+"""Time that a run lost: to a paused controller, as by SIGSTOP, or to an overloaded machine."""
 
 from __future__ import annotations
+
+import math
 
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.journal import Note
 
 NS = 1_000_000_000
 _FROM, _UNTIL = "paused_from_ns", "paused_until_ns"
+_OVERLOADED_FROM = "overloaded_from_ns"
 
 
 def pause_note(from_ns: int, until_ns: int) -> Note:
@@ -17,6 +20,27 @@ def pause_note(from_ns: int, until_ns: int) -> Note:
         level="warning",
         data={_FROM: from_ns, _UNTIL: until_ns},
     )
+
+
+def overload_note(from_ns: int, until_ns: int) -> Note:
+    """Return the journal record of a time in which this machine starved its processes."""
+    text = f"this machine was overloaded for {(until_ns - from_ns) / NS:.1f} s"
+    return Note(text=text, time_ns=until_ns, level="info", data={_OVERLOADED_FROM: from_ns})
+
+
+def starved_s(evidence: Evidence, begin_ns: float = 0, end_ns: float = math.inf) -> float:
+    """Return for how much of a time the machine was overloaded or the controller paused."""
+    spans = sorted(
+        (from_ns, min(note.time_ns, end_ns))
+        for _, note in evidence.notes
+        if isinstance(note.data, dict)
+        and isinstance(from_ns := note.data.get(_OVERLOADED_FROM, note.data.get(_FROM)), int)
+    )
+    lost_ns = 0.0
+    for since_ns, until_ns in spans:
+        lost_ns += max(0, until_ns - max(since_ns, begin_ns))
+        begin_ns = max(begin_ns, until_ns)
+    return lost_ns / NS
 
 
 def paused_load_s(evidence: Evidence) -> tuple[float, float]:

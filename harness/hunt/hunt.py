@@ -268,6 +268,11 @@ class Hunt(Search):
         is_cut = result.interrupted and self.stops_runs() and not result.failures
         if is_cut or not self.chooser.counts(result):
             return ()
+        error = result.run and result.run.failure
+        if error and result.overloaded and self.operations:  # other runs show that it can work
+            reason = UnknownReason("", f"on an overloaded machine: {error}")
+            if result.status is Status.UNKNOWN:
+                result = replace(result, failures=(), unknown_reason=reason)
         self.count(result)
         known = next((known for known in self.known if known.plan == result.plan), None)
         if known is not None and known.failure not in result.failures:

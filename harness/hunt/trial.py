@@ -14,6 +14,7 @@ import msgspec
 
 from splitbrain import catalog
 from splitbrain.checking.warnings import settling_warning
+from splitbrain.core.controller_pause import starved_s
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.fault import BRANCH
@@ -79,6 +80,8 @@ class TrialResult:
     path: Path | None = None
     """Of the stored run, if any."""
     interrupted: bool = False
+    overloaded: bool = False
+    """Whether its machine was, at some time."""
     branched: bool = False
     """Whether the run continued from a branch, or saved one."""
     endings: frozenset[Ending] = frozenset()
@@ -201,6 +204,7 @@ def _hunted(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> TrialResult
         faults=faults,
         path=None if kind.is_simulated else result.path,
         interrupted=result.interrupted,
+        overloaded=starved_s(result.evidence) > 0,
         branched=BRANCH in faults,
         endings=_endings(result.evidence.history or ()) if kind.emulated else frozenset(),
     )

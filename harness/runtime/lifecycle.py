@@ -216,7 +216,9 @@ class Lifecycle:
         is_watched = not isinstance(self._run, MemoryRun)
         reporting = self._progress.reporting() if is_watched else nullcontext()
         try:
-            pauses = self._timing.detecting_pauses(self._records.controller_paused)
+            pauses = self._timing.detecting_pauses(
+                self._records.controller_paused, self._records.append
+            )
             with self._surviving(), reporting, pauses, self._hosts.entered(self._cluster):
                 try:
                     interrupted = self._live()

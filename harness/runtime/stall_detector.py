@@ -1,4 +1,4 @@
-"""Detects that time stands still: a paused controller, or a call that blocks the simulator."""
+"""Detects that time stands still: a paused controller, overload, or a blocked simulator."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from types import FrameType
 
-from splitbrain.core.controller_pause import NS
+from splitbrain.core.controller_pause import NS, overload_note
+from splitbrain.core.journal import Note
 from splitbrain.core.simulated import SimulatedCluster
+from splitbrain.machine_load import Load, Sample, sample
 from splitbrain.runtime.background import repeating
 
 TICK_S = 0.25
@@ -38,6 +40,22 @@ def detecting_pauses(
         before_ns = at_ns
 
     return repeating(tick, TICK_S, name="pauses")
+
+
+def detecting_overload(
+    report: Callable[[Note], None], *, read: Callable[[], Sample] = sample
+) -> AbstractContextManager[None]:
+    """Report every few seconds in which the machine starves its processes, from a thread."""
+    samples = [read()]
+
+    def tick() -> None:
+        samples.append(read())
+        if samples[-1].at_s - samples[0].at_s >= PAUSE_S:
+            if Load.of(samples).is_starving:
+                report(overload_note(int(samples[0].at_s * NS), int(samples[-1].at_s * NS)))
+            del samples[:-1]
+
+    return repeating(tick, 2 * TICK_S, name="overload")
 
 
 class StallDetector:

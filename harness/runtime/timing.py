@@ -7,9 +7,9 @@ is the same.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
 from typing import TypeAlias
 
@@ -18,7 +18,7 @@ from splitbrain.core.cluster import Cluster, daemons_of
 from splitbrain.core.evidence import Message
 from splitbrain.core.facets import CallLater
 from splitbrain.core.host import Topology
-from splitbrain.core.journal import Header
+from splitbrain.core.journal import Header, Note
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.simulated import WALL_NS, SimulatedCluster, require_simulated
 from splitbrain.core.system import DaemonSpec, System
@@ -28,7 +28,7 @@ from splitbrain.runtime.control import Control
 from splitbrain.runtime.interpreter import Interpreter
 from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.runtime.scheduler import LeaderQueries, Scheduler, VirtualScheduler
-from splitbrain.runtime.stall_detector import detecting_pauses
+from splitbrain.runtime.stall_detector import detecting_overload, detecting_pauses
 from splitbrain.runtime.virtual_interpreter import VirtualInterpreter
 from splitbrain.store.journal_file import Journal
 
@@ -57,9 +57,13 @@ class Timing:
         """Return how often the clocks are measured: a node a second at most, since it takes SSH."""
         return max(CLOCK_SAMPLE_S, nodes)
 
-    def detecting_pauses(self, report: Callable[[int, int], None]) -> AbstractContextManager[None]:
-        """Report when the controller was paused, while the context is open."""
-        return detecting_pauses(report)
+    @contextmanager
+    def detecting_pauses(
+        self, report: Callable[[int, int], None], overloaded: Callable[[Note], None]
+    ) -> Iterator[None]:
+        """Report pauses of the controller and overload, while the context is open."""
+        with detecting_pauses(report), detecting_overload(overloaded):
+            yield
 
     def deploy(
         self,
@@ -137,6 +141,7 @@ class VirtualTiming(Timing):
     def detecting_pauses(
         self,
         report: Callable[[int, int], None],
+        overloaded: Callable[[Note], None],
     ) -> AbstractContextManager[None]:
         """Do nothing: virtual time does not pass while the controller is paused."""
         return nullcontext()

@@ -50,3 +50,5 @@ class Capacity:
             each = max(1e-3, min(load.busy / clusters, 2 / now.processors))
             most = min(3 * clusters, PER_PROCESSOR * now.processors) - clusters
             self.width += max(0, int(min((BUSY - load.busy) / each + 0.5, fitting, most)))
+        if self.width != clusters:
+            self._samples.clear()

@@ -15,6 +15,7 @@ import tarfile
 from pathlib import Path
 
 from splitbrain.cluster.agent.tool import require_success
+from splitbrain.cluster.embedded.root_files import MERGED
 
 _CLONE_NEWNS, _BIND, _MOVE, _RECURSIVE, _PRIVATE = 0x20000, 0x1000, 0x2000, 0x4000, 0x40000
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -58,7 +59,8 @@ def _merge(received: Path, target: Path, stage: Path, whole: set[Path]) -> None:
 
 def _replace(target: Path, entries: dict[str, Path], stage: Path) -> None:
     """Mount a directory in memory over the machine's, in which no mount point may be made."""
-    _mount("tmpfs", stage, 0)
+    _mount(MERGED, stage, 0)
+    stage.chmod(target.stat().st_mode | 0o700)
     for name, entry in entries.items():
         if entry.is_symlink():
             (stage / name).symlink_to(entry.readlink())

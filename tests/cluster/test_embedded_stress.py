@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 
 import pytest
 
@@ -51,6 +52,16 @@ def test_load_uses_the_requested_resources_and_ends(one, wait_until):
     assert len(records(one)) == 1
     one.stress.heal("more")
     nothing_left(one)
+
+
+def test_a_loaded_host_leaves_the_other_processors_to_its_neighbours(one):
+    one.stress.stress("busy", {"n1": StressLoad(cpu_workers=1)})
+    (worker,) = children(one, "busy")[1]
+    status = one.host("n1").run(["cat", f"/proc/{int(worker)}/status"]).stdout.decode()
+    assert f"Cpus_allowed_list:\t{max(os.sched_getaffinity(0))}\n" in status
+    assert int(one.host("n1").run(["nproc"]).stdout) == 1
+    one.stress.heal("busy")
+    assert int(one.host("n1").run(["nproc"]).stdout) == len(os.sched_getaffinity(0))
 
 
 def test_load_is_bounded(one, wait_until):

@@ -256,8 +256,7 @@ def test_stop_on_violation_is_refused_without_a_suitable_checker(tmp_path: Path)
     ("words", "lacks"),
     [
         (["--cluster", "sim"], "--test-count"),
-        (["--cluster", "embedded", "--test-count", "2"], "--cluster sim"),
-        (["--cluster", "embedded"], "--cluster sim and --test-count"),
+        (["--cluster", "embedded"], "--test-count"),
     ],
 )
 def test_workers_without_several_runs_are_refused_with_advice(

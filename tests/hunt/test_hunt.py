@@ -13,7 +13,7 @@ import pytest
 from rich.console import Console
 
 from splitbrain.cli.main import run_command
-from splitbrain.core.errors import UsageError
+from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status
@@ -23,7 +23,7 @@ from splitbrain.hunt.earlier_failures import KnownFailure, folder_of, known_fail
 from splitbrain.hunt.hunt import SHRINK_SHARE, Hunt
 from splitbrain.hunt.runner import in_this_process
 from splitbrain.hunt.search import search
-from splitbrain.hunt.trial import StoredFailure, TrialResult, shrink_stored
+from splitbrain.hunt.trial import StoredFailure, TrialResult, died, shrink_stored
 from splitbrain.report.many_runs import show_many_runs
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.failures import UnknownReason
@@ -65,6 +65,34 @@ def test_the_failures_of_a_checker_are_grouped_by_their_worst_anomaly(tmp_path):
     assert [item.failure for item in found.failures] == [LOST, DIVERGED, STALE]
     assert (first.seeds, second.seeds, third.seeds) == ([2, 3, 4], [4], [5])
     assert first.also == {STALE, DIVERGED}
+
+
+def test_beyond_a_size_only_summaries_of_valid_runs_are_kept(tmp_path):
+    found = begun(tmp_path, valid_mb=0.15)
+    kinds = [{}, {}, {"status": Status.UNKNOWN}, {"status": Status.INVALID, "failures": (LOST,)}]
+    for seed, kind in enumerate(kinds):
+        (path := tmp_path / str(seed)).mkdir()
+        (path / "journal").write_bytes(bytes(100_000))
+        (path / "result.json").touch()
+        found.handle(replace(tried(seed, path=path), **kind), None)
+    assert {file.parent.name for file in tmp_path.glob("*/journal")} == {"0", "2", "3"}
+    assert (tmp_path / "1" / "result.json").exists()
+
+
+def test_a_run_that_breaks_under_overload_is_unknown_once_others_worked(tmp_path):
+    broken = replace(died(PLAN, HarnessError("n1 was not ready")), overloaded=True)
+    assert begun(tmp_path).take(broken)
+    found = begun(tmp_path, operations=1)
+    assert not found.take(broken)
+    assert found.take(replace(broken, overloaded=False))
+
+
+def test_runs_that_fail_fast_stops_do_not_count(tmp_path):
+    found = begun(tmp_path, fail_fast=True)
+    assert not found.stops_runs()
+    found.take(tried(1, LOST))
+    found.take(tried(2, status=Status.UNKNOWN, interrupted=True))
+    assert (found.stops_runs(), found.runs, found.interrupted) == (True, 1, False)
 
 
 def test_what_clients_saw_ranks_above_a_pattern_in_a_log():

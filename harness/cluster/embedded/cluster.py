@@ -346,6 +346,10 @@ class Embedded(SshCluster[_Running]):
             "link set br0 up",
         )
 
+    def _create_facets(self, topology: Topology, *, real_clock: bool) -> None:
+        super()._create_facets(topology, real_clock=real_clock)
+        self.stress.confined = True
+
     def _drop_unsupported_facets(self) -> None:
         self.network_reason = nft_reason()
         if self.network_reason is not None:

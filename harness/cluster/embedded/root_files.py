@@ -28,6 +28,8 @@ _FRESH = ("dev", "home", "media", "mnt", "proc", "root", "run", "sys", "tmp")
 _LEFT_OUT = ("boot", "lost+found")
 _WRITTEN_TO = ("/etc", "/var", "/opt", "/srv", "/usr/local")
 _WRITTEN_DEPTH = 2
+MERGED = "splitbrain-merged"
+"""The source of a mount in which each entry is a mount too, as on a worker that received files."""
 _NOT_ROOTS = frozenset(" \t\n\\:,")
 _SINGLE_USER_SSHD = "sshd:x:0:0::/run/sshd:/usr/sbin/nologin"
 
@@ -53,7 +55,11 @@ class Branch:
 def whole_root() -> Sequence[Branch]:
     """Return the branches of a host whose controller is the machine's root."""
     parts = [part for part in _PARTS if os.path.ismount(part) and Path(part).is_dir()]
-    numbered = enumerate(parts, start=1)
+    rows = map(str.split, Path("/proc/self/mounts").read_text(encoding="utf-8").splitlines())
+    merged = [Path(row[1]) for row in rows if row[0] == MERGED and row[1].startswith(_PARTS)]
+    for folder in filter(Path.is_dir, merged):
+        parts += [str(path) for path in (folder, *_entries(folder)) if not path.is_symlink()]
+    numbered = enumerate(sorted({*parts}), start=1)
     return (
         Branch("overlay", "/", "0", "/"),
         *(Branch("part", part, str(number), part) for number, part in numbered),

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import functools
+import glob
 import itertools
 import os
 import shutil
@@ -26,6 +27,7 @@ INTENT = "stress"
 FILES = paths.LASTING / "stress"
 WORKER_LIMIT = 64
 _PREFIX = "stress-"
+_CONFINED = paths.VOLATILE / "confined"
 _FELT_LIMIT_S = 10.0
 _MEMORY_SHARE = 0.8
 _TICKS = os.sysconf("SC_CLK_TCK")
@@ -37,7 +39,8 @@ _PR_SET_PDEATHSIG = 1
 def stress(request: dict[str, Any]) -> dict[str, Any]:
     """Start a layer's load, and wait until it takes effect; return what it has used by then.
 
-    request: "layer", "cpu_workers", "memory_mb", "io_workers", "io_mb", "limit_s".
+    request: "layer", "cpu_workers", "memory_mb", "io_workers", "io_mb", "limit_s"; "confined": the
+    whole node shares one processor with its load, and leaves the others to its neighbours.
     """
     workers = request["cpu_workers"] + request["io_workers"]
     if workers > WORKER_LIMIT:
@@ -49,6 +52,9 @@ def stress(request: dict[str, Any]) -> dict[str, Any]:
     request = {**request, "layer": short_name(request["layer"])}
     record = _record(request["layer"])
     background.stop(record)
+    if request.get("confined") and workers:
+        paths.write_whole(_CONFINED, "")
+        _move_node({max(os.sched_getaffinity(1))})
     pid = background.start(record, lambda: _work(request))
     return _await_effect(pid, request)
 
@@ -63,8 +69,20 @@ def heal(layer: str | None) -> list[str]:
         background.stop(_record(name))
         shutil.rmtree(FILES / name, ignore_errors=True)
     if not _layers():
+        if _CONFINED.exists():
+            _move_node(os.sched_getaffinity(1))
+            _CONFINED.unlink(missing_ok=True)
         paths.forget(INTENT)
     return [INTENT] if held else []
+
+
+def _move_node(processors: set[int]) -> None:
+    """Move all threads but the first process, twice, since some may start others meanwhile."""
+    for _ in range(2):
+        for thread in glob.glob("/proc/[0-9]*/task/*"):  # noqa: PTH207 - it skips what has ended
+            with contextlib.suppress(OSError):
+                if (number := int(Path(thread).name)) != 1:
+                    os.sched_setaffinity(number, processors)
 
 
 def _layers() -> list[str]:
