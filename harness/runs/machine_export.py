@@ -109,6 +109,8 @@ def _unpacked(file: Path, path: Path) -> Image:
         why = None
     except OSError as error:
         own, why = None, error.strerror
+    except UsageError:
+        own = why = None
     if own is None or not (path / own.steps[0].state / "memory").is_file():
         shutil.rmtree(path)
         raise UsageError(f"{file} cannot be replayed: {why or 'it is damaged or incomplete'}")

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import shutil
+import tarfile
 from pathlib import Path
 
 import msgspec
+import pyarrow as pa
 import pytest
 
 from splitbrain.cli.main import run_command
@@ -106,3 +108,13 @@ def test_files_are_refused_without_trust_or_if_they_are_cut(tmp_path, capsys):
         assert run_command(["run", "--replay", str(file), *flags]) == 254
         assert why in capsys.readouterr().err
     assert not [*tmp_path.glob("cache/splitbrain/replay/imported-*")]
+
+
+def test_a_file_with_a_damaged_record_does_not_stay_in_the_cache(tmp_path):
+    (tmp_path / "record").write_text("{}")
+    file = tmp_path / "failure.tar"
+    with pa.CompressedOutputStream(str(file), "zstd") as out, tarfile.open(None, "w|", out) as tar:
+        tar.add(tmp_path / "record", "run/machine.json")
+    with pytest.raises(UsageError, match="damaged or incomplete"):
+        import_machine(file)
+    assert not [*tmp_path.glob("cache/**/machine.json")]
