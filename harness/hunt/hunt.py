@@ -17,13 +17,13 @@ from pathlib import Path
 from statistics import median
 from typing import Protocol
 
+from splitbrain.claims.claim_page import document
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.coverage import Coverage
 from splitbrain.coverage.summary import Tested
-from splitbrain.hunt.claim_page import document
 from splitbrain.hunt.earlier_failures import KnownFailure, file_of, remember
 from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.search import Search

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -9,6 +10,7 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checking.check import show_path
+from splitbrain.claims.passwords import passwords_in
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault import Schedule
@@ -21,6 +23,7 @@ from splitbrain.runs.failures import unknown_reason_of
 from splitbrain.store.run_directory import resolved_of
 
 REPETITIONS = 3
+_OF_ACCESS = ("port", "user", "database", "tls", "emulated")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,9 +136,16 @@ def _control_of(plan: Plan) -> tuple[str, Plan] | None:
     if plan.schedule:
         calm = replace(plan, schedule=Schedule(()), resolved=None, nemeses=())
         return "the same load without faults", calm
-    if plan.options:
-        names = ", ".join(plan.options)
-        return f"the same run with the default of {names}", replace(plan, options={})
+    kept = {**plan.options}
+    for name, value in plan.options.items():
+        # Paths, URLs and logins say which system is tested, not how it is configured.
+        if "/" not in str(value) and name not in _OF_ACCESS and not any(passwords_in(value, name)):
+            with contextlib.suppress(HarnessError):  # it has no default
+                fewer = {other: item for other, item in kept.items() if other != name}
+                catalog.system(plan.system, fewer, seed=plan.seed)
+                kept = fewer
+    if names := ", ".join(name for name in plan.options if name not in kept):
+        return f"the same run with the default of {names}", replace(plan, options=kept)
     return None
 
 

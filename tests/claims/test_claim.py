@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from splitbrain import catalog
+from splitbrain.checking.check import CheckOptions, check_path
+from splitbrain.claims.claim import REPETITIONS, Claim, _control_of, examine
+from splitbrain.claims.claim_page import _promise, document, write_claim
+from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure
-from splitbrain.hunt.claim import REPETITIONS, Claim, examine
-from splitbrain.hunt.claim_page import _promise, document, write_claim
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
@@ -67,3 +70,48 @@ def test_claim_names_the_promise_of_its_own_checker(stale, checker, promise):
     plan = replace(run.plan, system="rabbitmq", workload="queue", options={})
     claim = Claim(failure=Failure(checker, "any"), run=replace(run, plan=plan), seed=1)
     assert promise in _promise(claim)
+
+
+TALKATIVE = """
+class Talkative(MemorySystem):
+    def __init__(self, *, size, login=None, password=None, fast=False):
+        super().__init__(forgetful=True)
+        said = iter([f"cannot log in with {login}, password={password}"])
+
+        def complain():
+            for text in said:
+                raise OSError(text)
+
+        CONTROL.at["invoke"] = complain
+"""
+
+
+@pytest.fixture
+def talkative(tmp_path):
+    memory, file = Path(__file__).parents[1] / "testdata/plugins/memory.py", tmp_path / "talk.py"
+    file.write_text(memory.read_text() + TALKATIVE)
+    names = {"system": f"{file}:Talkative", "cluster": f"{file}:MemoryCluster"}
+    return Plan(**names, workload="register", nemeses=(), time_limit_s=1, rate_hz=300)
+
+
+@pytest.mark.parametrize("password", ['a_"marlin\\é', "register", 4711, "ok"])
+def test_claim_has_no_password_and_can_be_checked(talkative, password, tmp_path):
+    login = ["redis://:marlin%21@db", "host=db password=marlin2", "--token", "marlin3"]
+    plan = replace(talkative, options={"size": 1, "login": login, "password": password})
+    run, folder = execute(plan, store=tmp_path, monitor=NullMonitor()), tmp_path / "claim"
+    assert b"marlin" in (run.path / "journal").read_bytes()
+    failure = Failure("linearizable", run.verdicts["linearizable"].anomalies[0].name)
+    write_claim(Claim(failure=failure, run=run, seed=1), folder)
+    assert not [p.name for p in folder.rglob("*") if p.is_file() and b"marlin" in p.read_bytes()]
+    again = check_path(folder / "run", CheckOptions())
+    assert {*str(again.plan.options["password"])} <= {"x", "9"}
+    assert again.plan.workload == "register"
+    assert len(again.evidence.history) == len(run.evidence.history)
+    assert failure.found(again.verdicts)
+
+
+def test_the_control_keeps_the_options_that_the_system_needs(talkative):
+    needed = {"size": 1, "login": "./node.py", "password": "p"}
+    assert _control_of(replace(talkative, options=needed)) is None
+    difference, control = _control_of(replace(talkative, options={**needed, "fast": True}))
+    assert (difference, control.options) == ("the same run with the default of fast", needed)

@@ -11,13 +11,16 @@ from pathlib import Path
 import msgspec
 
 from splitbrain import catalog
+from splitbrain.checking.check import show_path
+from splitbrain.claims.claim import Claim, examine
+from splitbrain.claims.passwords import mask_passwords
 from splitbrain.core.evidence import MACHINE, VERSION, Evidence
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.guarantee import CheckedLevel, level_name
 from splitbrain.core.node_time import NodeTime, dated_lines
 from splitbrain.core.operation import Operation
 from splitbrain.core.verdict import Failure
-from splitbrain.hunt.claim import Claim, examine
+from splitbrain.report.page import PAGE
 from splitbrain.report.safe_text import escape_markdown, safe
 from splitbrain.store.run_directory import RunDirectory
 from splitbrain.version import __version__
@@ -56,6 +59,10 @@ _EXACT = (
     "```",
     "",
 )
+_MASKED = (
+    b"- Passwords are overwritten with x, or 9 in numbers, and the nodes' data is left out. To"
+    b" repeat the run, write yours into `run/plan.json`.\n"
+)
 _OF_EVERY_RUN = ("logs", "recovery")
 """Checkers whose guarantee is the same for every workload."""
 
@@ -83,6 +90,11 @@ def write_claim(claim: Claim, folder: Path) -> None:
     for name, text in _logs(evidence, operations, begin_ns):
         directory.write(f"logs/{name}", text.encode(errors="surrogateescape"))
     directory.write("README.md", _readme(claim).encode())
+    if mask_passwords(folder, run := folder / "run"):
+        from splitbrain.report.page.document import write_page  # noqa: PLC0415 - slow to import
+
+        write_page(show_path(run), run / PAGE)  # its data are compressed
+        directory.write("README.md", (folder / "README.md").read_bytes() + _MASKED)
 
 
 def _transcript(evidence: Evidence, operations: Sequence[Operation], begin_ns: int) -> str:

@@ -1,0 +1,1 @@
+"""Reports about failures, for the maintainers of a database."""

@@ -1,0 +1,91 @@
+"""Masks the passwords of a plan in a copy of its run, which is to be sent to others."""
+
+from __future__ import annotations
+
+import json
+import mmap
+import os
+import re
+import shutil
+import zlib
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from urllib.parse import quote, unquote
+
+from splitbrain.core.journal import FRAME, MAGIC, MARK
+from splitbrain.core.value import Value
+from splitbrain.store import history_cache
+
+_NAME = r"(?:(?<!by)pass(?:word|wd|phrase)?|pwd|secret|token|(?:api|access|secret|private)[-_]?key)"
+_SECRET_NAME = re.compile(rf"(?i){_NAME}$")
+_IN_TEXT = re.compile(
+    rf"""(?i)://[^/\s:]*:([^/\s]+)@|{_NAME}(?:\s*[=:]\s*| )(?:'([^']+)'|"([^"]+)"|([^\s&;]+))"""
+)
+_BEFORE = rf"""(?:://[^/\s:]{{0,99}}:|(?i:{_NAME})[\\"'\s=:,]{{1,40}})"""
+DISTINCT = 6
+"""A shorter password may be any word of a log, so it is masked only after its name or in a URL."""
+
+
+def passwords_in(value: Value, name: str = "") -> Iterator[str]:
+    """Yield the values that are named like passwords, and those in URLs and connection strings."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from passwords_in(item, key)
+    elif isinstance(value, (list, tuple)):
+        for before, item in zip([name, *value], value, strict=False):  # as in --password WORD
+            yield from passwords_in(item, str(before))
+    elif _SECRET_NAME.search(name) and type(value) in (str, int) and value:
+        yield str(value)
+    elif isinstance(value, str):
+        yield from ("".join(groups) for groups in _IN_TEXT.findall(value))
+
+
+def mask_passwords(folder: Path, run: Path) -> bool:
+    """Mask them in all files of a folder with a run; return whether there are any.
+
+    The nodes' data, the compressed history and the coverage cannot be searched, and are removed.
+    """
+    plan = json.loads((run / "plan.json").read_bytes())
+    passwords = {*passwords_in([plan, {"password": os.environ.get("SPLITBRAIN_PASSWORD")}])}
+    if not passwords:
+        return False
+    shutil.rmtree(run / "data", ignore_errors=True)
+    for name in (history_cache.NAME, "coverage.json"):
+        (run / name).unlink(missing_ok=True)
+    # A password such as "postgres" is also a word that the run needs.
+    words = _pattern(passwords, ()).sub(b" password ", json.dumps(plan).encode()).decode()
+    distinct = [p for p in passwords if len(p) >= DISTINCT and not p.isdigit() and p not in words]
+    pattern = _pattern(passwords, distinct)
+    for path in folder.rglob("*"):
+        if path.is_file() and path.stat().st_size:
+            with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as data:
+                _mask(data, pattern)
+    return True
+
+
+def _pattern(passwords: Collection[str], distinct: Collection[str]) -> re.Pattern[bytes]:
+    def spellings(words: Collection[str]) -> str:
+        plain = {form for word in words for form in (word, unquote(word), quote(word, safe=""))}
+        forms = plain | {json.dumps(w, ensure_ascii=a)[1:-1] for w in plain for a in (True, False)}
+        # Markdown, and JSON within JSON, put backslashes before punctuation.
+        escaped = (
+            "".join(c if c.isalnum() else r"\\{0,3}" + re.escape(c) for c in form)
+            for form in sorted(forms, key=len, reverse=True)
+        )
+        return "|".join(escaped) or "(?!)"
+
+    return re.compile(
+        os.fsencode(rf"{_BEFORE}({spellings(passwords)})(?!\w)|({spellings(distinct)})")
+    )
+
+
+def _mask(data: mmap.mmap, pattern: re.Pattern[bytes]) -> None:
+    """Overwrite passwords. Sizes stay as the run recorded them, and numbers stay numbers."""
+    spans = [match.span(match.lastindex or 0) for match in pattern.finditer(data)]
+    for start, end in spans:
+        data[start:end] = (b"9" if data[start:end].isdigit() else b"x") * (end - start)
+    offset = len(MAGIC)
+    while spans and data[: len(MAGIC)] == MAGIC and data[offset : offset + len(MARK)] == MARK:
+        begin, length = offset + FRAME.size, FRAME.unpack_from(data, offset)[1]
+        FRAME.pack_into(data, offset, MARK, length, zlib.crc32(data[begin : begin + length]))
+        offset = begin + length
