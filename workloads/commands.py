@@ -135,9 +135,7 @@ class Commands(KeyedWorkload[CommandsParameters]):
         return at_rate(Drivers(commands, rng), load, rng, worker_rate_hz=1.0)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
-        last = self._chosen(load, "eventually")
-        if not (last and self._runner and self._runner.killed):
-            last = [*self._chosen(load, "finally"), *last]
+        last = [*self._chosen(load, "finally"), *self._chosen(load, "eventually")]
         return phases(*(once(item.kind, None, item.name) for item in last), once("assertions"))
 
     def _chosen(self, load: Load, *kinds: str) -> Sequence[Command]:

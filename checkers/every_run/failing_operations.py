@@ -37,7 +37,7 @@ def failing_operations(
         if not (ok & every).any():
             yield GapKind.FAILING_OPERATION, f"no {f} ever succeeded", every
         elif is_rare(rows):
-            text = f"only {int((rows & ok).sum())} {f} operations succeeded during the load"
+            text = f"{int((rows & ok).sum())} {f} operations succeeded during the load"
             if is_rare(rows & _calm(history, evidence)):
                 yield GapKind.FAILING_OPERATION, f"{text}, which no fault explains", rows
             else:

@@ -10,6 +10,7 @@ from typing import Any, ClassVar
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.fault_history import FaultLife, fault_lives
+from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import Observe
 from splitbrain.core.operation import Operation, Outcome
@@ -18,6 +19,7 @@ from splitbrain.core.verdict import GOALS, Anomaly, Status, Verdict
 
 ANOMALY_LIMIT = 20
 OUTPUT_SHOWN = 500
+_OF_GOALS = ("reached", "missed")
 _DURING_FAULTS = ("_driver", "anytime")
 
 
@@ -45,35 +47,44 @@ class Assertions(HistoryChecker):
             text = f"{item.argument} ended {how}{_circumstances(item, faults)}"
             anomalies.append(Anomaly(name="failed-command", explanation=text, operations=(item,)))
         goals: dict[str, Value] = {}
-        for value in (item.value for _, item in seen if item.value["result"] != "failed"):
+        for value in (item.value for _, item in seen if item.value["result"] in _OF_GOALS):
             goals[value["message"]] = goals.get(value["message"]) or value["result"] == "reached"
-        doubts = [] if anomalies else [*_doubts(operations, faults)]
+        gaps = [*_gaps(operations, faults)]
+        for item in (item for _, item in seen if item.value["result"] == "unreadable"):
+            text = f"an assertion cannot be read: {item.value['details']}"
+            gaps.append(Gap(GapKind.LOST_OBSERVATION, text, item.key))
+        if goals and not any(goals.values()) and not anomalies:
+            text = "no goal was reached: see in their output whether the commands reach the system"
+            gaps.append(Gap(GapKind.NO_GOAL_REACHED, text))
         missed = ", ".join(repr(name) for name, is_reached in goals.items() if not is_reached)
         return Verdict(
-            status=Status.INVALID if anomalies else Status.UNKNOWN if doubts else Status.VALID,
+            status=Status.INVALID if anomalies else Status.VALID,
             anomalies=tuple(anomalies[:ANOMALY_LIMIT]),
-            reasons=(*doubts, *([f"not reached in this run: {missed}"] if missed else [])),
+            reasons=(f"not reached in this run: {missed}",) if missed else (),
             stats={
                 "commands": len(ended),
                 "assertions": len({item.value["message"] for _, item in seen}),
                 GOALS: goals,
             },
-        )
+        ).with_gaps(gaps)
 
 
-def _doubts(operations: Sequence[Operation], faults: Sequence[FaultLife]) -> Iterator[str]:
+def _gaps(operations: Sequence[Operation], faults: Sequence[FaultLife]) -> Iterator[Gap]:
     """Yield why a run without a failure proves nothing."""
     load = [item for item in operations if item.f.endswith(_DURING_FAULTS)]
     ended = {item.argument or item.f for item in operations if item.outcome is Outcome.OK}
-    for name, error in {item.argument or item.f: item.error for item in operations}.items():
+    for name, last in {item.argument or item.f: item for item in operations}.items():
         if name not in ended:
-            yield f"{name} never ended by itself: {error}"
+            is_skipped = last.argument and last.outcome is Outcome.FAIL
+            how = "was skipped" if is_skipped else "never ended by itself"
+            yield Gap(GapKind.SKIPPED_COMMAND, f"{name} {how}: {last.error}")
     if not load:
-        yield "no driver and no anytime command ran"
+        yield Gap(GapKind.TOO_LITTLE_LOAD, "no driver and no anytime command ran")
     elif faults and not any(_active(faults, item.start_ns, item.end_ns) for item in load):
-        yield "no command ran during a fault"
+        yield Gap(GapKind.TOO_LITTLE_LOAD, "no command ran during a fault")
     if not any(item.f == "assertions" for item in operations):
-        yield "the run ended before its last commands, and the last assertions of daemons"
+        text = "the run ended before its last commands, and the last assertions of daemons"
+        yield Gap(GapKind.SKIPPED_COMMAND, text)
 
 
 def _failed_assertion(

@@ -12,6 +12,8 @@ from splitbrain.core.value import Value
 FILE = "sdk.jsonl"
 OF_DAEMONS = f"{SHARED}/{FILE}"
 DETAILS_LIMIT = 1000
+_LINE_SHOWN = 200
+_KINDS = ("always", "sometimes", "reachability")
 _OVERLAP = 4096
 _NO_DEFECT = "Go application under test compiled with CGO enabled"
 """Go's SDK lets this fail in every program that was built without cgo."""
@@ -25,14 +27,20 @@ def variables(folder: str) -> Mapping[str, str]:
 
 
 def assertions_in(data: bytes) -> Iterator[Assertion]:
-    """Yield each assertion, with the result "failed", "reached" or "missed"; skip other lines."""
-    for line in data.splitlines():
+    """Yield each assertion, with the result "failed", "reached", "missed" or "unreadable"."""
+    for line in data.split(b"\n"):
+        if b"antithesis_assert" not in line:
+            continue
         try:
-            record = json.loads(line.decode(errors="replace"))["antithesis_assert"]
-            kind, message = record["assert_type"], str(record.get("message") or record["id"])
+            record = json.loads(line.decode(errors="replace"), strict=False)["antithesis_assert"]
+            kind, message = record["assert_type"], _text(record.get("message") or record["id"])
             place = record.get("location") or {}
-            where = f"{place['file']}:{place.get('begin_line')}" if place.get("file") else ""
+            where = _text(f"{place['file']}:{place.get('begin_line')}" if place.get("file") else "")
+            is_read = kind in _KINDS and record.get("condition") in (True, False, None)
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+            is_read = False
+        if not is_read:
+            yield unreadable(line[:_LINE_SHOWN].decode(errors="replace"))
             continue
         is_hit, is_true = record.get("hit", True), record.get("condition")
         must_hit = record.get("must_hit", kind != "reachability" or is_true)
@@ -46,6 +54,15 @@ def assertions_in(data: bytes) -> Iterator[Assertion]:
             yield {"message": message, "result": "reached" if is_reached else "missed"}
 
 
+def unreadable(why: object) -> Assertion:
+    """Return what stands for assertions that could not be read."""
+    return {"message": "", "result": "unreadable", "details": _text(why)}
+
+
+def _text(value: object) -> str:
+    return str(value)[:DETAILS_LIMIT].encode(errors="backslashreplace").decode()
+
+
 class DaemonOutput:
     """Follows the file to which the daemons of a host write their assertions."""
 
@@ -56,13 +73,13 @@ class DaemonOutput:
         self._seen, self._offset = b"", 0
         self._read_s = time.monotonic()
 
-    def news(self) -> list[Assertion]:
+    def news(self, *, is_last: bool = False) -> list[Assertion]:
         """Return new assertions, each with its greatest possible age. Raises: HarnessError."""
         began_s, data = time.monotonic(), self.host.get(OF_DAEMONS, offset=self._offset)
         if not data.startswith(self._seen):  # some SDKs empty the file whenever they start
             self._seen, self._offset = b"", 0
-            return self.news()
-        whole = data[: max(data.rfind(b"\n") + 1, len(self._seen))]
+            return self.news(is_last=is_last)
+        whole = data if is_last else data[: max(data.rfind(b"\n") + 1, len(self._seen))]
         new, self._seen = whole[len(self._seen) :], whole[-_OVERLAP:]
         self._offset += len(whole) - len(self._seen)
         age_s, self._read_s = round(time.monotonic() - self._read_s, 3), began_s

@@ -4,15 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import re
 import secrets
-import signal
-import subprocess
-import tempfile
 import threading
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
 
 from splitbrain.core.client import Fail, Info, Ok, Reply, Sink
 from splitbrain.core.cluster import Cluster
@@ -25,11 +20,13 @@ from splitbrain.system_under_test.commands.assertions import (
     Assertion,
     DaemonOutput,
     assertions_in,
+    unreadable,
     variables,
 )
+from splitbrain.system_under_test.commands.keeper import OUTPUT_LIMIT
+from splitbrain.system_under_test.commands.local_commands import LocalCommands
 from splitbrain.system_under_test.commands.templates import Command
 
-OUTPUT_LIMIT = 2000
 WATCH_S = 0.5
 _GREETING = re.compile(rb"Assertion output will be sent to: .*\n")
 """What the SDK for Python prints in every program."""
@@ -44,8 +41,7 @@ class Runner:
         self.commands = {item.name: item for item in commands}
         self.cluster = cluster
         self.outputs = [DaemonOutput(host) for host in daemons]
-        self.folder = tempfile.TemporaryDirectory(prefix="splitbrain-", ignore_cleanup_errors=True)
-        self.running: set[int] = set()
+        self.local = LocalCommands()
         self.killed: str | None = None
         """A command that did not end by itself."""
         self._known: set[tuple[Value, Value]] = set()
@@ -65,9 +61,9 @@ class Runner:
             while output := self._unwatched.pop():
                 threading.Thread(target=follow, args=(output,), daemon=True).start()
 
-    def read(self, output: DaemonOutput, sink: Sink) -> None:
+    def read(self, output: DaemonOutput, sink: Sink, *, is_last: bool = False) -> None:
         with self._locks[output]:
-            self.record(output.news(), output.host.node, sink)
+            self.record(output.news(is_last=is_last), output.host.node, sink)
 
     def record(self, assertions: Iterable[Assertion], node: str | None, sink: Sink) -> None:
         """Add to the history each result of an assertion once. node: None for a command."""
@@ -78,9 +74,7 @@ class Runner:
 
     def close(self) -> None:
         self._closed.set()
-        for group in [*self.running]:
-            _kill(group)
-        self.folder.cleanup()
+        self.local.close()
 
 
 class CommandClient:
@@ -105,7 +99,7 @@ class CommandClient:
         runner = self._runner
         if f == "assertions":
             for output in runner.outputs:
-                runner.read(output, self._sink)
+                runner.read(output, self._sink, is_last=True)
             return Ok()
         if f == "setup_complete":
             is_set_up = any(o.is_set_up for _ in tries(timeout_s) for o in runner.outputs)
@@ -113,7 +107,7 @@ class CommandClient:
         if (command := runner.commands.get(str(argument))) is None:
             return Fail(f"there is no command {argument}")
         if f == "finally" and runner.killed:
-            return Fail(f"not run, since {runner.killed} was killed")
+            return Fail(f"{runner.killed} had been killed; raise --operation-timeout")
         return self._run(command, timeout_s)
 
     def _run(self, command: Command, timeout_s: float) -> Reply:
@@ -124,54 +118,33 @@ class CommandClient:
             "SPLITBRAIN_ADDRESS": addresses[self._node],
             "SPLITBRAIN_ADDRESSES": json.dumps(dict(addresses)),
         }
-        run = self._run_here if command.container is None else self._run_inside
         try:
-            status, written, assertions = run(command, environment, timeout_s)
+            if command.container is None:
+                path = str(command.path)
+                status, written = runner.local.run(path, environment, timeout_s, self._record)
+            else:
+                status, written = self._run_inside(command, environment, timeout_s)
         except (OSError, HarnessError) as error:
             return Fail(f"it cannot be started: {error}")
-        runner.record(assertions_in(assertions), None, self._sink)
         text = _GREETING.sub(b"", written)[-OUTPUT_LIMIT:].decode(errors="replace").strip()
         if status is None:
             runner.killed = command.name
             return Info(f"killed, at --operation-timeout or with its container: {text[-800:]}")
         return Ok({"status": status, "output": text}, served_by=command.container)
 
-    def _run_here(
-        self, command: Command, environment: Mapping[str, str], limit_s: float
-    ) -> tuple[int | None, bytes, bytes]:
-        """Return a command's exit status or None if it was killed, its output, its assertions."""
-        shared = self._runner.folder.name
-        with tempfile.TemporaryDirectory(dir=shared) as own, tempfile.TemporaryFile() as output:
-            Path(own, FILE).touch()
-            process = subprocess.Popen(
-                (command.path,),
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=subprocess.STDOUT,
-                env={**os.environ, **environment, **variables(own), "TMPDIR": shared},
-                start_new_session=True,
-            )
-            self._runner.running.add(process.pid)
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(limit_s)
-            status = process.returncode
-            _kill(process.pid)
-            self._runner.running.discard(process.pid)
-            process.wait()
-            output.seek(max(0, output.seek(0, os.SEEK_END) - OUTPUT_LIMIT))
-            return status, output.read(), Path(own, FILE).read_bytes()
+    def _record(self, assertions: Iterable[Assertion]) -> None:
+        self._runner.record(assertions, None, self._sink)
 
     def _run_inside(
         self, command: Command, environment: Mapping[str, str], limit_s: float
-    ) -> tuple[int | None, bytes, bytes]:
+    ) -> tuple[int | None, bytes]:
         container = self._runner.cluster.containers()[str(command.container)]
         folder = f"{SHARED}/{secrets.token_hex(6)}"
         container.put(b"", f"{folder}/{FILE}", mode=0o666)
         environment = {**environment, **variables(folder)}
         status, output = container.execute(str(command.path), environment, limit_s)
-        return status, output, container.get(f"{folder}/{FILE}")
-
-
-def _kill(group: int) -> None:
-    with contextlib.suppress(OSError):
-        os.killpg(group, signal.SIGKILL)
+        try:
+            self._record(assertions_in(container.get(f"{folder}/{FILE}")))
+        except HarnessError as error:
+            self._record([unreadable(error)])
+        return status, output

@@ -78,7 +78,7 @@ def test_random_runs_are_judged_as_by_the_definition():
             commands.append((name, status, result))
         names, statuses_of, results = (*zip(*commands, strict=True),) or ((), (), ())
         ended = {name for name, status, _ in commands if status == 0}
-        expected = Status.VALID if ended and ended == {*names} else Status.UNKNOWN
+        expected = Status.VALID if "reached" in results and ended == {*names} else Status.UNKNOWN
         verdict = run.verdict()
         is_broken = 1 in statuses_of or "failed" in results
         assert verdict.status is (Status.INVALID if is_broken else expected), seed

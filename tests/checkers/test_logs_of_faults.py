@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from splitbrain.checkers.every_run.logs import Logs
-from splitbrain.core.evidence import Evidence, Log
+from splitbrain.checking.warnings import warnings_of
+from splitbrain.core.evidence import Evidence, ExpectedEvidence, Log
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
@@ -87,3 +88,29 @@ def test_a_daemon_that_never_served_did_not_crash(phases, outcome, expected):
     reached = tuple(enumerate(Phase(name=name, time_ns=0) for name in phases))
     text = PYTHON.format("ModuleNotFoundError: No module named 'raft'")
     assert status(text, phases=reached, history=History.of(rows)) is expected
+
+
+READ = Operation(
+    process=0, session=0, f="read", outcome=Outcome.OK, invoke_index=0, complete_index=1
+)
+SERVED = {"history": History.of([READ]), "expected": ExpectedEvidence(marks_exits=True)}
+INTERLEAVED = "".join(line * 2 for line in PYTHON.splitlines(keepends=True)).replace("{}", "{0}")
+
+
+@pytest.mark.parametrize("trace", [*TRACES.values(), INTERLEAVED], ids=[*TRACES, "interleaved"])
+def test_a_trace_is_a_warning_unless_the_daemon_ends_or_an_assertion_failed(trace):
+    text = trace.format("KeyError: 7")
+    evidence = Evidence(logs=(Log(node="n1", daemon="kv", text=text),), **SERVED)
+    verdict = Logs().check(evidence)
+    assert verdict.valid
+    assert "kv on n1 wrote in line 1" in warnings_of(evidence, [verdict])[0]
+    exited = "splitbrain: it ended by itself with status 1\n" + "serving\n" * 9
+    assert status(text + exited, **SERVED) is Status.INVALID
+    assert status(text, notes=((1, DIED),), **SERVED) is Status.INVALID
+    assert status(trace.format("AssertionError: 7"), **SERVED) is Status.INVALID
+
+
+def test_the_main_thread_counts_as_ended_where_others_restart_daemons():
+    text = PYTHON.format("KeyError: 7").replace("in f", "in <module>")
+    assert status(text, **SERVED) is Status.VALID
+    assert status(text, history=SERVED["history"]) is Status.INVALID

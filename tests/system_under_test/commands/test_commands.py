@@ -25,6 +25,7 @@ from splitbrain.core.exit_code import BAD_USAGE, INVALID, VALID
 from splitbrain.core.generator import Context, Event, Invocation
 from splitbrain.core.host import Topology
 from splitbrain.core.operation import Outcome
+from splitbrain.core.polling import tries
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.workload import Load
@@ -159,6 +160,74 @@ def test_a_command_is_killed_with_its_children_and_finally_does_not_run():
         assert time.monotonic() < deadline_s
 
 
+SDK = '"$ANTITHESIS_SDK_LOCAL_OUTPUT"'
+MEMORY = Path(__file__).parents[2] / "testdata/plugins/memory.py"
+IN_MEMORY = ["run", "--system", f"{MEMORY}:MemorySystem", "--cluster", f"{MEMORY}:MemoryCluster"]
+IN_MEMORY += ["--commands", "tests", "--nemesis", "none", "--time-limit", "1"]
+
+
+@pytest.mark.parametrize(
+    ("line", "then", "results"),
+    [
+        (record("m", False), 'rm -r "$TMPDIR"', ["failed"]),
+        (record("m", False), 'rm -r "$ANTITHESIS_OUTPUT_DIR"', ["failed", "unreadable"]),
+        (record("m", False), f"echo '{record('m', True)}' > {SDK}", ["failed", "reached"]),
+        (record("x y", False).replace("x y", "x\ty"), "", ["failed"]),
+        (record("\udcff" * 9999, False), "", ["failed"]),
+        (record("m", False)[:-9], "", ["unreadable"]),
+        (record("m", "false"), "", ["unreadable"]),
+        (record("m", False, "Always"), "", ["unreadable"]),
+    ],
+    ids=["tmpdir", "removed", "emptied", "tab", "long-bytes", "cut", "quoted", "misspelt"],
+)
+def test_neither_an_assertion_nor_the_status_is_lost(line, then, results):
+    Path("line").write_text(line)
+    with opened(write(anytime_a=f"cat line > {SDK}\n{then}\nexit 4")) as (_, _, client, seen):
+        assert client.invoke("anytime", None, "anytime_a", 60).value["status"] == 4
+    assert [item["result"] for item in seen] == results
+    assert len(seen[0]["message"].encode()) < 9999
+
+
+def test_output_goes_to_no_file_and_other_sessions_end_too():
+    script = "setsid sh -c 'sleep 999 & echo $! > pid'; seq 200000; test -p /dev/stdout"
+    with opened(write(anytime_a=script)) as (_, _, client, _):
+        result = client.invoke("anytime", None, "anytime_a", 60).value
+        assert not Path("/proc", Path("pid").read_text().strip()).exists()
+    assert result["status"] == 0
+    assert result["output"].endswith("199999\n200000")
+
+
+@pytest.mark.thorough
+def test_a_command_and_its_files_end_with_a_killed_controller():
+    write(singleton_driver_a='echo "/proc/$$ $TMPDIR" > new; mv new paths; sleep 999')
+    with subprocess.Popen([sys.executable, "-m", "splitbrain", *IN_MEMORY]) as controller:
+        assert any(Path("paths").exists() for _ in tries(120))
+        controller.kill()
+    for path in Path("paths").read_text().split():
+        assert any(not Path(path).exists() for _ in tries(30)), path
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("driver", "kind", "text"),
+    [
+        ("mkdir slow && sleep 999; true", "skipped-command", "finally_a was skipped"),
+        (f"echo antithesis_assert >> {SDK}", "lost-observation", "an assertion cannot be read"),
+        (f"echo '{record('m', False, 'sometimes')}' >> {SDK}", "no-goal-reached", "no goal was"),
+    ],
+    ids=["skipped", "unreadable", "no-goal"],
+)
+def test_every_output_names_what_a_run_could_not_do(driver, kind, text, capsys):
+    write(parallel_driver_a=driver, finally_a="", eventually_a="")
+    run_command([*IN_MEMORY, "--operation-timeout", "4", "--json"])
+    found = last_object(capsys)
+    assert found["verdict"] == "unknown"
+    assert any(gap["kind"] == kind and text in gap["text"] for gap in found["gaps"])
+    assert text in Path("store/latest/report.html").read_text()
+    run_command(["show", "store/latest"])
+    assert text in capsys.readouterr().out
+
+
 def test_assertions_of_the_python_sdk():
     with opened(write(anytime_a=WITH_SDK)) as (_, _, client, seen):
         assert client.invoke("anytime", None, "anytime_a", 60) == Ok({"status": 0, "output": ""})
@@ -196,6 +265,8 @@ def test_the_file_of_daemons_may_grow_by_halves_and_be_emptied():
         (f"{record('b', False)}\n".encode() + filler * 2, ["b"]),
     ):
         assert [item["message"] for item in output.news()] == messages
+    file.data += line[:40]  # the rest is still in the daemon's buffer
+    assert [item["result"] for item in output.news(is_last=True)] == ["unreadable"]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,121 @@
+"""The parent of one command, and of all that it leaves behind: keeper.py COMMAND SECONDS FOLDER.
+
+It kills them when the command ends, when time is up, or when its standard input becomes readable,
+as it does if the controller dies. Then it prints a line with the command's exit status, empty if
+it had to be killed, and the end of its output. It imports little, to start quickly.
+"""
+# ruff: noqa: PTH104, PTH123, PTH208
+
+import contextlib
+import ctypes
+import fcntl
+import os
+import select
+import signal
+import sys
+import time
+
+OUTPUT_LIMIT = 2000
+CANNOT_START = 3
+_PR_SET_CHILD_SUBREAPER = 36
+_PIPE_BYTES = 1 << 20
+
+
+class AssertionFiles:
+    """Gives each program that opens the file of assertions a new one, and keeps all in a folder.
+
+    Some SDKs empty the file, which would erase the failures of a script's earlier programs. A pipe
+    does not help: Go's SDK writes nothing to what it cannot empty. A lease holds up whoever opens
+    the file, until its name leads to the next one.
+    """
+
+    def __init__(self, path: str, folder: str) -> None:
+        self._path, self._folder, self._count = path, folder, 0
+        self._leased: int | None = None
+
+    def renew(self) -> None:
+        self._count += 1
+        kept, opened = f"{self._folder}/{self._count:09}", self._leased
+        self._leased = os.open(kept, os.O_RDONLY | os.O_CREAT, 0o666)
+        with contextlib.suppress(OSError):  # without leases or links the programs share one file
+            os.link(kept, f"{kept}.next")
+            fcntl.fcntl(self._leased, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+            os.rename(f"{kept}.next", self._path)
+        if opened is not None:
+            os.close(opened)
+
+
+def _main(command: str, limit_s: str, folder: str) -> int:
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    (signals, wake), (output, written) = os.pipe(), os.pipe()
+    os.set_blocking(wake, False)
+    signal.set_wakeup_fd(wake)
+    for number in (signal.SIGCHLD, signal.SIGIO, signal.SIGTERM):
+        signal.signal(number, lambda *_: None)
+    files = AssertionFiles(os.environ["ANTITHESIS_SDK_LOCAL_OUTPUT"], folder)
+    if sys.platform == "linux":
+        files.renew()
+    try:
+        pid = _start(command, written)
+    except OSError as error:
+        sys.stdout.write(str(error))
+        return CANNOT_START
+    deadline_s, status, tail = time.monotonic() + float(limit_s), "", b""
+    try:
+        while not status and (left_s := deadline_s - time.monotonic()) > 0:
+            ready = select.select([0, signals, output], [], [], left_s)[0]
+            received = os.read(signals, _PIPE_BYTES) if signals in ready else b""
+            if signal.SIGIO in received:
+                files.renew()
+            if output in ready:
+                tail = (tail + os.read(output, _PIPE_BYTES))[-OUTPUT_LIMIT:]
+            status = _reap(pid)
+            if 0 in ready or signal.SIGTERM in received:
+                break
+    finally:
+        _kill_all(pid)
+    if select.select([output], [], [], 0)[0]:
+        tail += os.read(output, _PIPE_BYTES)
+    os.write(1, f"{status}\n".encode() + tail[-OUTPUT_LIMIT:])
+    return 0
+
+
+def _start(command: str, output: int) -> int:
+    streams = (os.open(os.devnull, os.O_RDONLY), output, output)
+    actions = [(os.POSIX_SPAWN_DUP2, own, number) for number, own in enumerate(streams)]
+    ignored = (signal.SIGPIPE, signal.SIGXFSZ)  # by Python
+    return os.posix_spawn(
+        command, [command], os.environ, file_actions=actions, setpgroup=0, setsigdef=ignored
+    )
+
+
+def _reap(command: int) -> str:
+    """Reap the children that have ended; return the command's status if it is one of them."""
+    while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+        if ended[0] == command:
+            return str(os.waitstatus_to_exitcode(ended[1]))
+    return ""
+
+
+def _kill_all(group: int) -> None:
+    """Kill our children, whose children then become ours, until none is left."""
+    with contextlib.suppress(OSError):
+        os.killpg(group, signal.SIGKILL)
+    with contextlib.suppress(OSError):
+        _reap(0)  # raises if there is none, as usual
+        while killed := [int(name) for name in os.listdir("/proc") if _kill_if_child(name)]:
+            for pid in killed:
+                os.waitpid(pid, 0)
+
+
+def _kill_if_child(pid: str) -> bool:
+    with contextlib.suppress(OSError, IndexError, ValueError), open(f"/proc/{pid}/stat", "rb") as f:
+        if int(f.read().rpartition(b")")[2].split()[1]) == os.getpid():
+            os.kill(int(pid), signal.SIGKILL)
+            return True
+    return False
+
+
+if __name__ == "__main__":
+    sys.exit(_main(*sys.argv[1:]))

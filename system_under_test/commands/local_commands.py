@@ -1,0 +1,89 @@
+"""Runs commands on this machine; neither their processes nor their files outlive the controller."""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+
+from splitbrain.system_under_test.commands import keeper
+from splitbrain.system_under_test.commands.assertions import (
+    FILE,
+    Assertion,
+    assertions_in,
+    unreadable,
+    variables,
+)
+
+_CLEANER = 'read -r line; sleep 1; rm -rf "$0"'
+"""Removes the folder if the controller dies, once the keepers have killed the commands."""
+
+
+class LocalCommands:
+    """The commands of one run."""
+
+    def __init__(self) -> None:
+        self._folder = tempfile.TemporaryDirectory(prefix="splitbrain-", ignore_cleanup_errors=True)
+        self._ours, self._theirs = socket.socketpair()
+        self._keepers: set[subprocess.Popen[bytes]] = set()
+        self._cleaner = self._start("/bin/sh", "-c", _CLEANER, self._folder.name)
+
+    def run(
+        self,
+        path: str,
+        environment: Mapping[str, str],
+        limit_s: float,
+        record: Callable[[Iterator[Assertion]], None],
+    ) -> tuple[int | None, bytes]:
+        """Return a command's exit status or None if it was killed, and the end of its output.
+
+        Raises: OSError if it cannot be started.
+        """
+        shared = Path(self._folder.name, "tmp")
+        shared.mkdir(exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=shared.parent, ignore_cleanup_errors=True) as own:
+            file = Path(own, "output", FILE)
+            file.parent.mkdir()
+            file.touch()
+            more = {**environment, **variables(str(file.parent)), "TMPDIR": str(shared)}
+            argv = (sys.executable, "-IS", keeper.__file__, path, str(limit_s), own)
+            self._keepers.add(process := self._start(*argv, **more))
+            answer = process.communicate()[0]
+            self._keepers.discard(process)
+            if process.returncode == keeper.CANNOT_START:
+                raise OSError(answer.decode(errors="replace"))
+            record(_assertions(*sorted(Path(own).glob("[0-9]*")), file))
+        status, _, output = answer.partition(b"\n")
+        return (int(status) if status and not process.returncode else None), output
+
+    def close(self) -> None:
+        with self._cleaner, self._ours, self._theirs:
+            self._cleaner.kill()
+            self._ours.shutdown(socket.SHUT_WR)
+        for process in [*self._keepers]:
+            process.wait()
+        self._folder.cleanup()
+
+    def _start(self, *argv: str, **environment: str) -> subprocess.Popen[bytes]:
+        return subprocess.Popen(
+            argv,
+            stdin=self._theirs.fileno(),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            env={**os.environ, **environment},
+            start_new_session=True,
+        )
+
+
+def _assertions(*files: Path) -> Iterator[Assertion]:
+    for file in files:
+        try:
+            with file.open("rb") as lines:
+                for line in lines:
+                    yield from assertions_in(line)
+        except OSError as error:
+            yield unreadable(f"{FILE}: {error.strerror}")
