@@ -283,6 +283,8 @@ class Planner:
         used, options = {*_kinds_in(scenarios)}, dict[str, Value]()
         for name in used:
             options |= self._cluster.options_for(name)
+        if any(kind.effect == POWER_CUT and kind.name in used for kind in kinds):
+            options |= self._cluster.options_for("power")
         return replace(
             plan,
             scenarios=scenarios,

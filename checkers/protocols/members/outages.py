@@ -161,7 +161,8 @@ class Outages:
         healed_ns = end_ns if life.healed_ns is None else life.healed_ns
         cuts = _cuts(life.resolved)
         others = life.effects.keys() - TOLERATED - ({Effect.CUTS_MESSAGES} if cuts else set())
-        for subject in (*cuts, *sorted(life.hit(*others))):
+        subjects: list[str | tuple[str, str]] = [*cuts, *sorted(life.hit(*others))]
+        for subject in subjects:
             span = (life.begun_ns, healed_ns + AFTERMATH_NS)
             self.troubled.setdefault(subject, []).append(span)
 
