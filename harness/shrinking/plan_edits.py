@@ -1,6 +1,6 @@
 """Transformations of plans for shrinking: fewer faults, simpler times, more time between events.
 
-All are pure. Times are seconds since the main phase began.
+Times are seconds since the main phase began.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
+from splitbrain import catalog
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import At, Fault, Schedule, reference_of
 from splitbrain.core.fault_history import fault_lives
@@ -33,7 +34,15 @@ def with_faults(plan: Plan, faults: Iterable[Fault]) -> Plan:
             for item in pinned
             if item.fault.id in kept
         )
-    return replace(plan, schedule=Schedule(tuple(kept.values())), resolved=pinned)
+    schedule = Schedule(tuple(kept.values()))
+    nemeses = tuple(name for name in plan.nemeses if _required_kinds(name) <= {*schedule.kinds})
+    return replace(plan, schedule=schedule, resolved=pinned, nemeses=nemeses)
+
+
+def _required_kinds(nemesis: str) -> set[str]:
+    """Return the kinds without which a run that names this nemesis is unknown."""
+    names, optional = catalog.expanded([nemesis])
+    return {catalog.nemesis(name).kind for name in names if name not in optional}
 
 
 def with_fixed_targets(faults: Iterable[Fault], evidence: Evidence) -> tuple[Fault, ...]:

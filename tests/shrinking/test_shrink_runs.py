@@ -21,6 +21,7 @@ from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.report.shrunk import show_shrunk, shrunk_as_json
 from splitbrain.runs.execute import execute
 from splitbrain.runs.simulate import simulate
+from splitbrain.shrinking.plan_edits import at_recorded_times, with_faults, with_fixed_targets
 from splitbrain.shrinking.stored_run import shrink
 from splitbrain.store.run_directory import create_run, load_run
 
@@ -62,6 +63,17 @@ def test_a_bug_shrinks_and_its_case_repeats_exactly(tmp_path, capsys):
     }
     assert len(hashes) == 1
     assert bug.anomaly in [item["name"] for item in repeated["checkers"][bug.checker]["anomalies"]]
+
+
+@pytest.mark.parametrize("kept", [(), ("partition",)])
+def test_a_correct_system_is_valid_without_the_kinds_that_were_removed(tmp_path, kept):
+    words = "run --cluster sim --nemesis partition,kill --nodes 3 --rate 20 --seed 1"
+    assert run_command([*words.split(), "--store", str(tmp_path)]) == 0
+    plan = load_run(tmp_path / "latest").plan
+    result = simulate(plan)
+    faults = at_recorded_times(result.schedule, result.evidence)
+    left = with_fixed_targets([it for it in faults if it.kind in kept], result.evidence)
+    assert simulate(with_faults(plan, left)).status == "valid"
 
 
 def pressing(call):
