@@ -8,13 +8,14 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
+from pathlib import Path
 
 import click
 
 from splitbrain import catalog
 from splitbrain.checkers.registers.porcupine.helper import ensure_helper, helper_status
 from splitbrain.cli import completion
-from splitbrain.cli.options import Names, cluster_values
+from splitbrain.cli.options import STORE, Names, cluster_values
 from splitbrain.cli.output import console, ignoring_closed_pipe
 from splitbrain.cluster.embedded import cluster as embedded
 from splitbrain.cluster.embedded.network_namespace import leave_program_network
@@ -23,7 +24,7 @@ from splitbrain.cluster.embedded.user_namespace import ensure_root
 from splitbrain.cluster.packages import install_here, missing_here, run_script
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster_kind import ClusterKind
-from splitbrain.core.errors import HarnessError, SetupError
+from splitbrain.core.errors import HarnessError, SetupError, UsageError
 from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.names import listed_names
 from splitbrain.core.value import Value
@@ -181,8 +182,19 @@ def doctor(*, fix: bool, systems: tuple[str, ...], cluster: str | None, as_json:
     shell_complete=completion.files,
     help=f"Clean up this cluster instead: {cluster_values()}.",
 )
-def cleanup(*, cluster: str | None) -> int:
+@click.option(
+    "--run", metavar="RUN", shell_complete=completion.runs, help="Only end this run's held hosts."
+)
+@STORE
+def cleanup(*, cluster: str | None, run: str | None, store: Path) -> int:
     """End held hosts, and remove what killed runs left behind; active runs are not touched."""
+    if run is not None:
+        from splitbrain.store.run_directory import find_run  # noqa: PLC0415 - slow to import
+
+        if not (ended := [*end_held(cluster, find_run(store, run))]):
+            raise UsageError(f"the hosts of {run} are not held")
+        click.echo(ended[0])
+        return VALID
     if cluster is not None:
         leave_program_network()
         # One by one: an error comes after the lines about the other hosts.

@@ -123,9 +123,9 @@ def holders(run: Path | None = None) -> Iterator[tuple[Connection, Held]]:
         yield line, held
 
 
-def end_held(cluster: str | None) -> Iterator[str]:
-    """End held hosts, and yield a line for each run. cluster: only those of this one."""
-    for line, held in holders():
+def end_held(cluster: str | None, run: Path | None = None) -> Iterator[str]:
+    """End held hosts, and yield a line for each run. cluster, run: only those of this one."""
+    for line, held in holders(run):
         with line, contextlib.suppress(OSError, EOFError):
             if cluster is None or source_of(cluster) == held.cluster:
                 line.send_bytes(_END)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import gzip
 import io
 import math
+import os
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -68,5 +70,7 @@ def keep_data(
         return size
 
     total = sum(on_nodes(cluster.topology.nodes, copy).values())
+    with contextlib.suppress(KeyError, ValueError, OSError):  # whoever called sudo may read it
+        os.lchown(folder, int(os.environ["SUDO_UID"]), -1)
     kept = [f"the data of the nodes is in {folder} ({decimal(total)})"] * (total > 0)
     return [*kept, *(remarks[node] for node in sorted(remarks))]

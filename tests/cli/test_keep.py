@@ -62,6 +62,9 @@ def test_held_hosts_are_entered_until_cleanup():
         status, screen = on_terminal(b"tty; echo $((6 * 7)); exit 3\n", "shell", "n1")
         assert (status, "/dev/pts/" in screen, "42" in screen) == (3, True, True)
         assert "there are n1 and clients" in splitbrain("shell", "n9").stderr
+        assert splitbrain(*INVALID, "--keep").returncode == 1
+        assert splitbrain("cleanup", "--run", "store/latest").stdout.count("ended the held") == 1
+        assert "are not held" in splitbrain("cleanup", "--run", "store/latest").stderr
     finally:
         ended = splitbrain("cleanup").stdout
     assert "ended the held hosts of" in ended

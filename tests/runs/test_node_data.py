@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.cluster.embedded.cluster import Embedded
+from splitbrain.cluster.embedded.user_namespace import has_one_id
 from splitbrain.core.system import DaemonSpec
 from splitbrain.runs.node_data import keep_data
 
@@ -17,7 +18,9 @@ echo entry > 'a log' && head -c 3000000 /dev/urandom > large && ln -s /etc/passw
 """
 
 
-def test_small_files_and_core_dumps_are_kept(tmp_path):
+def test_small_files_and_core_dumps_are_kept(tmp_path, monkeypatch):
+    caller = 0 if has_one_id() else 1234
+    monkeypatch.setenv("SUDO_UID", str(caller))
     cluster = Embedded(2)
     specs = {"n1": [DaemonSpec(name="db", argv=("true",), data_dirs=("/var/lib/db",))]}
     with cluster.entered():
@@ -29,6 +32,7 @@ def test_small_files_and_core_dumps_are_kept(tmp_path):
         finally:
             cluster.down()
     assert [path.name for path in (tmp_path / "data/n1/var/lib/db").iterdir()] == ["a log"]
+    assert (tmp_path / "data").stat().st_uid == caller
     assert notes[1:] == ["n1 has more than 2 MB of data: raise --keep-data for its largest files"]
     if Path("/proc/sys/kernel/core_pattern").read_text().startswith("core"):
         [core] = (tmp_path / "data/n2").iterdir()
