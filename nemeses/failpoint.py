@@ -59,10 +59,13 @@ class _Server:
     def advance(self, wanted: FailpointParameters, rng: Keyed) -> Value:
         """Return the failpoints that have fired; if there are none, activate one more."""
         counts = {name: self.ask("GET", f"{name}/count")[1] for name in self.active}
-        self.active = [name for name in counts if counts[name].isdecimal()]  # after a restart
-        if fired := {name: int(counts[name]) for name in self.active if int(counts[name])}:
+        counted = {name: int(text) for name, text in counts.items() if text.isdecimal()}
+        if fired := {name: count for name, count in counted.items() if count}:
             return {**fired}
         known = dict(line.partition("=")[::2] for line in self.ask("GET", "")[1].splitlines())
+        self.active = [name for name in self.active if known.get(name)]  # after a restart
+        if not counted.keys() >= {*self.active}:
+            raise HarnessError("this gofail does not count failpoints: build with 0.2.0 or later")
         if not (matching := fnmatch.filter(known, wanted.name)):
             names = ", ".join(known) or "none"
             raise HarnessError(f"there is no failpoint {wanted.name!r}; there are {names}")

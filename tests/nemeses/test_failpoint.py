@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from one_daemon import FAILPOINT_PORT, output, running, under
 
 from splitbrain import catalog
-from splitbrain.core.errors import HarnessError, UsageError
-from splitbrain.core.fault import At, Fault
+from splitbrain.core.errors import HarnessError, NotInjectedYetError, UsageError
+from splitbrain.core.fault import At, Fault, Injection, ResolvedFault
+from splitbrain.core.polling import tries
+from splitbrain.runtime.testbed import make_testbed
 
 GOFAIL = f"""
 import http.server
@@ -56,6 +60,25 @@ def test_failpoints_are_activated_until_one_fires_and_are_deactivated_again() ->
         unknown = pytest.raises(HarnessError, match="no failpoint 'oftn'; there are neverA")
         with unknown, under(cluster, "failpoint", name="oftn"):
             pass
+
+
+@pytest.mark.embedded
+def test_a_gofail_that_does_not_count_is_refused_and_left_without_failpoints() -> None:
+    with running(GOFAIL.replace("elif terms[name]:", "elif False:")) as cluster:
+        system: Any = SimpleNamespace(facts={}, failpoint_port=FAILPOINT_PORT)
+        nemesis, testbed = catalog.nemesis("failpoint"), make_testbed(system, cluster)
+        fault = Fault(id="f", kind="failpoint", start=At(0))
+        resolved = ResolvedFault(fault=fault, nodes=("n1",), detail={"seed": 1})
+
+        def inject() -> None:
+            for _ in tries(20):
+                with contextlib.suppress(NotInjectedYetError):
+                    nemesis.inject(testbed, resolved)
+
+        with pytest.raises(HarnessError, match=r"0\.2\.0 or later"):
+            inject()
+        nemesis.heal(testbed, Injection(resolved=resolved))
+        assert output(cluster, "cat /var/lib/own/active") == ""
 
 
 @pytest.mark.parametrize("terms", ["panic", "2*off->1*panic", "break"])
