@@ -13,9 +13,10 @@ import msgspec
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import NotInjectedYetError, StillInjectingError
 from splitbrain.core.facets import Testbed
-from splitbrain.core.fault import Injection, ResolvedFault
+from splitbrain.core.fault import DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import NodeFault, pinned, require_ready, required
+from splitbrain.nemeses.node_fault import VariedFault, pinned, require_ready, required
 
 
 class RemovalParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -24,7 +25,7 @@ class RemovalParameters(msgspec.Struct, frozen=True, kw_only=True):
     grace_s: Annotated[int, msgspec.Meta(ge=1)] | None = None
 
 
-class PodDelete(NodeFault[RemovalParameters]):
+class PodDelete(VariedFault[RemovalParameters]):
     """Deletes pods, like `kubectl delete pod`."""
 
     kind, effects = "pod-delete", (Effect.ENDS_PROCESS,)
@@ -34,6 +35,10 @@ class PodDelete(NodeFault[RemovalParameters]):
 
     def __init__(self) -> None:
         self._removed: dict[str, dict[str, Value]] = {}
+
+    def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
+        """Choose a short grace period: a pod's own may be longer than the run."""
+        return msgspec.structs.replace(fault, params={"grace_s": 1 + rng.integer(5)})
 
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
         """Remove the pods; the proof names each, or says why it stays.

@@ -38,6 +38,11 @@ def processes_of(uid: str) -> list[processes.Process]:
     return sorted(found, key=lambda process: (process.start_ticks, process.pid))
 
 
+def count_processes(request: dict[str, Any]) -> dict[str, Any]:
+    """Return the "count" of the processes of a "pod"."""
+    return {"count": len(processes_of(request["pod"]))}
+
+
 def join(pid: int, namespace: str) -> None:
     """Move this process into the namespace "net" or "mnt" of another."""
     require_success(libc.setns(os.open(f"/proc/{pid}/ns/{namespace}", os.O_RDONLY), 0))

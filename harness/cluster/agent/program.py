@@ -61,6 +61,7 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "renew": fault_pod.renew,
     "redirect": tunnel.redirect,
     "share": pods.share,
+    "pod-processes": pods.count_processes,
     "heal-left": pods.heal_left,
     "resolv-conf": lambda _: {"text": paths.read_text(Path("/etc/resolv.conf"))},
     **{

@@ -50,7 +50,7 @@ class ClientNetwork:
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
         """Move the calling thread inside, for good: root of a user namespace cannot return."""
-        advice = "allow user namespaces, or use `sudo -E`"
+        advice = "use `sudo -E`, or allow user namespaces: `splitbrain doctor` says how"
         with _failing("clients cannot get a network of their own", advice=advice):
             require_success(pods.libc.unshare(pods.NETWORK | pods.MOUNTS))
             run_tool("mount", "--make-rslave", "/")

@@ -106,7 +106,7 @@ class Kubernetes(AgentCluster[PodHost]):
         self._undo.callback(on_nodes, self._hosts, lambda node: self._hosts[node].leave())
         pods, is_old = self._await_pods(target.kubectl), not target.manifests
         self._nodes = {node: [*pods[node].containers] for node in self._nodes}
-        on_nodes(pods, lambda node: self._enter(node, pods[node]))
+        on_nodes(pods, lambda node: self._await_entry(node, pods[node]))
         on_nodes(pods, lambda node: self._hosts[node].adopt(pods[node], is_old=is_old))
         self._redirect()
         settings = ask(self.host(next(iter(self._nodes))), "resolv-conf", {})["text"]
@@ -198,18 +198,30 @@ class Kubernetes(AgentCluster[PodHost]):
             self.network.vacate(node)
             host.pod = None
             self._redirect()
-        if pod is not None and pod.address and not pod.is_leaving:
-            self._enter(node, pod)
+        if pod is not None and pod.address and not pod.is_leaving and self._enter(node, pod):
             self.network.occupy(node)
             self._inject_again(node)
             host.adopt(pod)
             self._redirect()
             progress.info("%s: the new pod %s is at %s", node, pod.name, pod.address)
 
-    def _enter(self, node: str, pod: Pod) -> None:
+    def _await_entry(self, node: str, pod: Pod) -> None:
+        for _ in tries(START_LIMIT_S):
+            if self._enter(node, pod):
+                return
+            if self._down.is_set():
+                break
+        raise DaemonStartError(f"the pod {pod.name} has no process that its machine can see")
+
+    def _enter(self, node: str, pod: Pod) -> bool:
+        """Start an agent in a pod's network, if a process is there: CRI-O's sandboxes have none."""
         pod.require_own_network()
-        self._hosts[node].enter(pod, self._fault_pods.on(pod.machine))
+        fault_pod = self._fault_pods.on(pod.machine)
+        if not ask(fault_pod, "pod-processes", {"pod": pod.uid})["count"]:
+            return False
+        self._hosts[node].enter(pod, fault_pod)
         self._addresses[node], self._former[pod.address] = pod.address, node
+        return True
 
     def _relay(self) -> FaultPod:
         return next(iter(self._fault_pods.by_machine.values()))

@@ -46,6 +46,8 @@ class PodNetwork(AgentNetwork):
         for node, found in proof.items():
             assert isinstance(found, dict)
             found["tagged_packets"] = counts[node]["packets"]
+            if found.get("packets") == 0 and "unproved" in found:
+                found["unproved"] = f"{found['unproved']} (network policies must allow UDP port 9)"
             if not found["tagged_packets"]:
                 found.setdefault("unproved", "the network clears DSCP: Services may not be cut")
         return proof

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Iterator, Sequence
 
 from splitbrain.cluster.agent_client import NodeRefusedError, ask
+from splitbrain.cluster.embedded.preflight import refusal, signs
 from splitbrain.cluster.kubernetes import namespaces
 from splitbrain.cluster.kubernetes.fault_pods import FaultPods
 from splitbrain.cluster.kubernetes.kubectl import Kubectl
-from splitbrain.cluster.kubernetes.target import find_target
+from splitbrain.cluster.kubernetes.target import REACH, find_target
 from splitbrain.core.cluster_kind import Examined
 from splitbrain.core.errors import SetupError
 
@@ -26,7 +28,9 @@ _ROLE = "apply the Role that `splitbrain new kubernetes` writes"
 def examine(source: str) -> Iterator[Examined]:
     """Check the rights, and start a fault pod for a moment. Raises: UsageError for a bad source."""
     target = find_target(source)
-    yield f"{len(target.nodes)} pods in {target.kubectl.context}", "OK", ()
+    yield f"{len(target.nodes)} pods in {target.kubectl.context}", "OK", [(REACH, "")]
+    if os.geteuid() != 0 and (lack := refusal(signs())):
+        yield "network of clients", "MISSING", [lack]
     if target.manifests:  # nothing else can be asked about a namespace that does not exist yet
         lacks = _refused(target.kubectl, ("create namespaces", "delete namespaces"))
         yield (

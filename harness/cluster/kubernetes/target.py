@@ -21,6 +21,7 @@ from splitbrain.core.roles import Role, Roles
 
 YES = "SPLITBRAIN_YES"
 """The environment variable that `--yes` sets."""
+REACH = "partitions leave the API server and operators reachable: they may cause no failover"
 _FORMS = "NAMESPACE/statefulset/NAME, NAMESPACE/LABEL=VALUE or FILE.yaml"
 _STATEFULSET = re.compile(r"(?:statefulsets?|sts)(?:\.apps)?/([\w.][\w.-]*)")
 _NEW = "splitbrain-new"
@@ -88,6 +89,7 @@ def require_consent(source: str, target: Target) -> None:
     namespace = "a new one" if target.manifests else target.kubectl.namespace
     lines = f"context:   {target.kubectl.context}\nnamespace: {namespace}\npods:      "
     click.echo(lines + (", ".join(target.nodes) or "all that appear"), err=True)
+    click.echo(REACH, err=True)
     question = "Inject faults into these pods, and write to their database?"
     can_ask = sys.stdin.isatty() and sys.stderr.isatty()
     if os.environ.get(YES) != "1" and not (can_ask and click.confirm(question, err=True)):

@@ -5,13 +5,21 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from splitbrain import catalog
 from splitbrain.cli.main import run_command
+from splitbrain.cluster.agent import program
+from splitbrain.cluster.kubernetes import cluster, preflight
 from splitbrain.cluster.kubernetes.pods import Pod, assigned, pods_in
+from splitbrain.cluster.kubernetes.target import Node, Target
 from splitbrain.core.errors import UsageError
+from splitbrain.core.fault import DrawContext
+from splitbrain.core.randomness import Keyed
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="it creates namespaces")
 
@@ -90,6 +98,39 @@ def test_a_pod_knows_the_ports_of_its_probes_and_the_volumes_with_data():
 def test_a_source_that_names_no_pods_is_explained(source, capsys):
     assert run_command(["doctor", "--cluster", f"kubernetes:{source}"]) == 254
     assert "NAMESPACE/statefulset/NAME" in capsys.readouterr().err
+
+
+def target(_source: str) -> Target:
+    kubectl = Mock(**{"attempt.return_value": (0, b"", b"")})
+    return Target(kubectl=kubectl, nodes={"db-0": Node("db", ["db"])}, manifests=[{}])
+
+
+def test_doctor_names_the_setting_that_forbids_user_namespaces(monkeypatch):
+    signs = Mock(works=False, chrooted=False, container=None, release="6.8", apparmor_restricts=1)
+    monkeypatch.setattr(preflight, "find_target", target)
+    monkeypatch.setattr(preflight, "signs", lambda: signs)
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    (lacks,) = (lacks for _, status, lacks in preflight.examine("") if status == "MISSING")
+    assert "apparmor_restrict_unprivileged_userns=0" in lacks[0][1]
+
+
+def test_a_pod_is_entered_only_once_it_has_a_process(monkeypatch):
+    processes = [[], [], ["sandbox"]]
+    monkeypatch.setattr(program.pods, "processes_of", lambda _: processes.pop(0))
+    monkeypatch.setattr(cluster, "find_target", target)
+    monkeypatch.setattr(cluster, "ask", lambda _, name, request: program._COMMANDS[name](request))
+    pods, host, new = cluster.Kubernetes("", 1), Mock(pod=None), replace(pod("db-0"), address="a")
+    pods._hosts, pods._fault_pods, pods._watch = {"db-0": host}, Mock(), Mock(pods={"db-0": new})
+    pods._catch_up("db-0")
+    assert not host.enter.called
+    pods._await_entry("db-0", new)
+    assert (host.enter.call_count, processes, pods.topology.addresses["db-0"]) == (1, [], "a")
+
+
+@pytest.mark.parametrize("kind", ["pod-delete", "pod-evict"])
+def test_random_faults_do_not_wait_for_a_pod_s_own_grace_period(kind):
+    faults = catalog.nemesis(kind).draw(Keyed.of(1), DrawContext(nodes=("a", "b"), time_limit_s=60))
+    assert 1 <= max(fault.params["grace_s"] for fault in faults) <= 5
 
 
 def test_new_writes_the_role_and_the_image(tmp_path, monkeypatch):
