@@ -54,7 +54,12 @@ class PostgresProtocol(KnownProtocol):
     def start_session(self, connection: Connections) -> bool:
         self._on_schema(connection, "set search_path to {}")
         with suppress(errors.ProgrammingError, errors.NotSupportedError):
-            return connection.writer.execute("show transaction_read_only").fetchone() != ("on",)
+            if connection.writer.execute("show transaction_read_only").fetchone() == ("on",):
+                return False
+        # For single statements, since psycopg names the level only in `begin`.
+        statement = f"set session characteristics as transaction isolation level {self.isolation}"
+        with suppress(errors.ProgrammingError, errors.NotSupportedError):
+            connection.writer.execute(statement.encode())
         return True
 
     def _on_schema(self, connection: Connections, statement: str) -> None:

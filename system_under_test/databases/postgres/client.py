@@ -187,10 +187,10 @@ class Queues(PostgresClient):
 
 
 class Messages(PostgresClient):
-    """Logs, whose messages are rows numbered by a sequence; each client remembers its position.
+    """Logs, whose messages are numbered rows; each client remembers its position.
 
-    A sequence assigns numbers before a transaction commits, so a later number may become visible
-    first. Therefore a sender locks the log from before it gets its number until it commits.
+    A log's counter stays locked until the sender commits, so numbers become visible in order. Those
+    of a sequence would not: some servers give each connection a range of its own.
     """
 
     def open(self, node: str, session: int) -> None:
@@ -198,17 +198,17 @@ class Messages(PostgresClient):
         self._next: dict[str, int] = {}
 
     def send(self, connection: Connections, key: Value, value: Value) -> Reply:
-        name = json.dumps(key)
-        with self.transaction(connection) as session:
-            self.run(session, "select pg_advisory_xact_lock(hashtextextended(%s, 1))", name)
-            statement = "insert into message (k, v) values (%s, %s) returning id"
-            _, rows = self.run(session, statement, name, json.dumps(value))
-        return Ok(rows[0][0])
+        statement = (
+            "with taken as (insert into counter (k, v) values (%s, 1)"
+            " on conflict (k) do update set v = counter.v + 1 returning k, v)"
+            " insert into log_entry (k, id, v) select k, v, %s from taken returning id"
+        )
+        return Ok(self.change(connection, statement, json.dumps(key), json.dumps(value))[1][0][0])
 
     def poll(self, connection: Connections, key: Value, offset: Value) -> Reply:
         name = json.dumps(key)
         start = self._next.get(name, 0) if offset is None else cast("int", offset)
-        statement = "select id, v from message where k = %s and id >= %s order by id limit %s"
+        statement = "select id, v from log_entry where k = %s and id >= %s order by id limit %s"
         rows = self.query(connection, statement, name, start, _POLLED)
         if rows:
             self._next[name] = rows[-1][0] + 1

@@ -51,6 +51,28 @@ def test_the_original_is_valid(protocol, arguments, system, count, workload, tmp
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+STRICT_POSTGRES = """
+class Strict(PostgresProtocol):
+    def set_up(self, connection):
+        super().set_up(connection)
+        execute = connection.writer.execute
+        assert execute("show transaction_isolation").fetchone() == ("serializable",)
+        for (name,) in execute("select oid::regclass from pg_class where relkind = 'S'").fetchall():
+            execute(f"alter sequence {name} cache 100")
+
+Own.client = Strict()
+"""
+
+
+@pytest.mark.slow
+def test_postgres_isolates_single_statements_and_may_cache_sequences(tmp_path: Path):
+    source = SYSTEM.format(protocol="PostgresProtocol", arguments="", system="postgres", count=1)
+    (tmp_path / "own.py").write_text(source + STRICT_POSTGRES)
+    options = "--workload log --parameter concurrent_keys=1 --concurrency 5 --nemesis none"
+    done = run_cli("run", "--system=own.py:Own", "--time-limit=2", *options.split(), cwd=tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 def test_the_example_of_the_manual_is_valid_and_finds_lost_writes(repository: Path, tmp_path: Path):
     page = (repository / "docs/extend/protocols.md").read_text()
     (tmp_path / "mydb.py").write_text(re.findall(r"```python\n(.*?)```", page, re.DOTALL)[0])
