@@ -8,7 +8,7 @@ from typing import ClassVar, Literal
 import msgspec
 
 from splitbrain.core.generator import Generator, Invocation
-from splitbrain.core.operation import ADD, COUNTER, READ, Function, Kind, Vocabulary
+from splitbrain.core.operation import ADD, COUNTER, LOG, READ, Function, Kind, Vocabulary
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
@@ -18,6 +18,7 @@ from splitbrain.generators.base import Numbered
 from splitbrain.workloads.final_reads import FINAL_TRIES, final_reads
 from splitbrain.workloads.keyed import KeyedWorkload, at_rate, imported
 from splitbrain.workloads.list_append import ListAppend, ListAppendParameters
+from splitbrain.workloads.log import LogParameters, Logs
 
 _CHECKERS = "splitbrain.checkers"
 _FLOOR = Floor(during=1, after=1)
@@ -109,6 +110,26 @@ class PnCounter(GCounter):
         return Invocation(
             rng.child("f").choice(("increment", "decrement")), None, 1 + rng.integer(4)
         )
+
+
+class Kafka(Logs):
+    """Logs that every client uses at the same time, and queries for their committed offsets."""
+
+    vocabulary = Vocabulary.of(*LOG, Function(name="committed", result=Kind.VALUE))
+    optional = frozenset({"committed"})
+
+    def operations(self, load: Load, parameters: LogParameters, rng: Keyed) -> Generator:
+        keys, sends = parameters.concurrent_keys or 4, parameters.sends
+        has_queries = load.functions is None or "committed" in load.functions
+
+        def operation(number: int) -> Invocation:
+            own, first = rng.child(number), number // (keys * parameters.ops_per_key) * keys
+            key = f"log/{first + own.integer(keys, 0)}"
+            if own.integer(sends + parameters.polls, 1) < sends:
+                return Invocation("send", key, number)
+            return Invocation("committed" if has_queries and not own.integer(6, 2) else "poll", key)
+
+        return at_rate(Numbered(operation), load, rng)
 
 
 class TxnRwRegister(ListAppend):

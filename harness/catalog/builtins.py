@@ -152,7 +152,7 @@ MAELSTROM_WORKLOADS: Mapping[str, str] = {
     "lin-kv": "register:Register",
     "txn-list-append": "list_append:ListAppend",
     "txn-rw-register": "maelstrom:TxnRwRegister",
-    "kafka": "log:Logs",
+    "kafka": "maelstrom:Kafka",
 }
 """Further names of workloads, each with `module:Class`. Hunts use them only if they are named."""
 

@@ -76,9 +76,14 @@ _OPTIONS = adding(
         metavar="NAME,NAME",
         help="What transactions are checked for.",
     ),
-    _count("key-count", 4, "Keys of transactions at a time."),
+    _count("key-count", 4, "Keys of transactions or kafka at a time."),
     _count("max-txn-length", 4, "Operations in a transaction."),
-    _count("max-writes-per-key", 16, "Mean writes before a key retires."),
+    click.option(
+        "--max-writes-per-key",
+        type=click.IntRange(min=1),
+        metavar="NUMBER",
+        help="Mean writes before a key retires.  [default: 16; for kafka 250]",
+    ),
     click.option("--log-stderr", is_flag=True, help="Show what nodes write to standard error."),
     click.option("--log-net-send", is_flag=True, help="Show that and each message that they send."),
     click.option("--log-net-recv", is_flag=True, help="Show that and each that they receive."),
@@ -173,9 +178,11 @@ def _invoke(command: click.Command, given: dict[str, Any]) -> int:
     parameters: dict[str, object] = {}
     if workload.startswith("txn-"):
         # Half of the operations are writes, and a transaction has (1 + length) / 2 of them.
-        txns = max(1, 4 * keys * writes // (1 + length))
+        txns = max(1, 4 * keys * (writes or 16) // (1 + length))
         level = _level(listed_names(models, "--consistency-models"), workload)
         parameters = {"keys": keys, "length": length, "txns_per_set": txns, "consistency": level}
+    elif workload == "kafka":
+        parameters = {"concurrent_keys": keys, "ops_per_key": writes and 2 * writes}
     if given.pop("log_stderr") or options["log_net_send"] or options["log_net_recv"]:
         NODE_LOGS.setLevel(logging.DEBUG)
     given |= {

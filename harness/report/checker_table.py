@@ -53,7 +53,7 @@ FIGURES_FOR_ALL: Mapping[str, Sequence[str]] = {
     "echo": ("pings",),
     "propagation": ("stable_latency_median_ms", "stable_latency_max_ms"),
     "availability": ("succeeded",),
-    "messages": ("msgs_per_op", "sent", "lost"),
+    "messages": ("msgs_per_op", "sent", "lost", "delay_median_ms"),
     "actors": ("failures", "dead_letters"),
     "delivery": ("published", "delivered"),
     "stream": ("published", "fetched"),

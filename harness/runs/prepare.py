@@ -138,6 +138,8 @@ def prepare(plan: Plan) -> Prepared:
         workload.setup(load)  # reports invalid parameters before there are hosts
     warnings = (*abilities_of(system).warnings, *mounts_left_out(system, cluster).values())
     facts: dict[str, Value] = {} if level is None else {FACT: level.to_value()}
+    if plan.rate_hz and plan.operations is None:
+        facts["rate_hz"] = plan.rate_hz
     if cluster.topology.roles:
         facts[ROLES] = json.decode(json.encode(cluster.topology.roles))
     if unpromised is not None:

@@ -21,13 +21,12 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn
 
 PORT = 7470
 SERVICES = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
-FAILED = "*** "
+FAILED = "*** splitbrain: "
 """Begins the line in the log that says how a node broke the protocol."""
 STRIDE = 100
 """The numbers of messages and clients are the index of their node plus a multiple of this."""
@@ -39,6 +38,7 @@ _LOST_AFTER_MS = 500
 _CLIENT = re.compile(r"c\d+")
 _TELLING = re.compile(r"^(?:panic|fatal error): |panicked at |(?:Error|Exception)[:)]")
 _MISSING = re.compile(r"(?i)no such file|no module|cannot (?:find|load)|unable to access|not found")
+_MOUNT = "; give hosts that file with --mount, and the directory that it links to, if any"
 _encode = json.JSONEncoder(separators=(",", ":")).encode
 
 
@@ -53,7 +53,7 @@ def last_words(log: bytes) -> str:
     telling = [at for at, line in enumerate(lines) if _TELLING.search(line)]
     at = telling[-1] if telling else len(lines) - 1
     text = " ".join(lines[at : at + 2] if lines and lines[at].endswith(":") else lines[at:][:1])
-    advice = "; give hosts that file with --mount" if _MISSING.search(text) else ""
+    advice = _MOUNT if _MISSING.search(text) else ""
     return f"; its standard error: {text:.200}{advice}" if text else ""
 
 
@@ -112,6 +112,8 @@ class Bridge:
         self._log_file = Path("/proc/self/fd/2").open("rb")  # noqa: SIM115
         self._log_file.seek(0, os.SEEK_END)
         self._wants_log = False
+        self._clock = Path("/proc/sys/kernel/random/boot_id").read_text()[:8]
+        """Hosts with the same one have the same monotonic clock."""
 
     async def run(self) -> NoReturn:
         argv, pipe = self._settings["argv"], asyncio.subprocess.PIPE
@@ -125,7 +127,7 @@ class Bridge:
         await asyncio.start_server(self._serve, "0.0.0.0", PORT, limit=_LINE_LIMIT)
         self._flush()
         await self._has_controller.wait()
-        failure = f"{self._id} {await self._send_all()}"
+        failure = f"{self._id} {await self._await_failure()}"
         os.write(2, f"\n{FAILED}{failure}\n".encode())
         self._show_log()
         self._tell("", line_of({"failure": failure}))
@@ -133,17 +135,28 @@ class Bridge:
             self._node.kill()
         self._exit(1)
 
-    async def _send_all(self) -> str:
-        """Send the messages of the node; return how it broke the protocol."""
+    async def _send_all(self) -> str | None:
+        """Send the messages of the node until its output ends; return what was wrong with one."""
         assert self._node.stdout is not None
         async for line in self._node.stdout:
             if line.strip() and (mistake := self._send(line)) is not None:
                 shown = line.decode(errors="replace").strip()[:120]
                 return f"wrote {shown!r} to standard output, {mistake}"
-        status = await self._node.wait()
+        return None
+
+    async def _await_failure(self) -> str:
+        """Send the messages of the node; return how it broke the protocol."""
+        sending = asyncio.create_task(self._send_all())
+        # `wait` would also wait for the end of its output, which a child may hold open.
+        while (status := self._node.returncode) is None:
+            if sending.done() and (mistake := sending.result()):
+                return mistake
+            await asyncio.sleep(0.1)
         await asyncio.sleep(0.5)  # if a fault has ended it, this process is next
         if status == -signal.SIGKILL:
             self._exit(128 + signal.SIGKILL)
+        if sending.done() and (mistake := sending.result()):
+            return mistake
         how = f"exited with status {status}" if status >= 0 else f"ended by signal {-status}"
         log = os.pread(
             self._log_file.fileno(), TAIL_BYTES, max(0, os.fstat(2).st_size - TAIL_BYTES)
@@ -165,28 +178,31 @@ class Bridge:
         self._log("send", message)
         if isinstance(dest, str) and (dest in self._hosts or dest in SERVICES):
             self._record_sending(self._id, message)
-            self._after_latency(self._transmit, message)
+            self._transmit(message)
         elif isinstance(dest, str) and _CLIENT.fullmatch(dest):
             self._answer(message)
         else:
             return f"but there is no node, client or service {dest!r}"
         return None
 
-    def _after_latency(self, act: Callable[[Message], None], message: Message) -> None:
-        mean_s = self._settings["latency_ms"] / 1000
-        if not mean_s:
-            act(message)
-            return
-        factor = {"uniform": random.uniform(0, 2), "exponential": random.expovariate(1)}
-        delay_s = mean_s * factor.get(self._settings["latency_dist"], 1)
-        asyncio.get_running_loop().call_later(delay_s, act, message)
-
     def _transmit(self, message: Message) -> None:
-        if message["dest"] in SERVICES:
-            self._record({"event": "message-received", "id": message["id"]})  # it has no trace
-            self._tell("", line_of(message))
+        """Send a message at once: its receiver holds it back, so the way is part of the latency."""
+        if mean_s := self._settings["latency_ms"] / 1000:
+            factor = {"uniform": random.uniform(0, 2), "exponential": random.expovariate(1)}
+            delay_s = mean_s * factor.get(self._settings["latency_dist"], 1)
+            message["latency"] = self._clock, time.monotonic(), delay_s
+        if message["dest"] in (*SERVICES, self._id):
+            self._when_due(message)
         else:
             self._links[message["dest"]].send(line_of(message))
+
+    def _when_due(self, message: Message) -> None:
+        if "latency" not in message:
+            self._receive(message, None)
+            return
+        clock, sent_s, delay_s = message.pop("latency")
+        due_s = (sent_s if clock == self._clock else time.monotonic()) + delay_s
+        asyncio.get_running_loop().call_at(due_s, self._receive, message, due_s)
 
     def _answer(self, message: Message) -> None:
         """Pass a reply to its client, which may be connected to another node."""
@@ -234,7 +250,7 @@ class Bridge:
 
     def _from_peer(self, message: Message) -> None:
         if message["dest"] == self._id:
-            self._receive(message)
+            self._when_due(message)
         else:
             self._answer(message)
 
@@ -244,12 +260,15 @@ class Bridge:
             self._answer(message)
             return
         self._record_sending(message["src"], message)
-        is_own = message["dest"] == self._id
-        self._after_latency(self._receive if is_own else self._transmit, message)
+        self._transmit(message)
 
-    def _receive(self, message: Message) -> None:
-        self._record({"event": "message-received", "id": message["id"]})
-        self._deliver(message)
+    def _receive(self, message: Message, due_s: float | None) -> None:
+        late = {} if due_s is None else {"late_ms": round(1000 * (time.monotonic() - due_s))}
+        self._record({"event": "message-received", "id": message["id"], **late})
+        if message["dest"] in SERVICES:
+            self._tell("", line_of(message))
+        else:
+            self._deliver(message)
 
     def _deliver(self, message: Message) -> None:
         message.setdefault("id", next(self._numbers))

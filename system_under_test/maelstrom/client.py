@@ -29,6 +29,9 @@ DEFINITE: Mapping[int, str] = {
 }
 """The errors after which a request did not happen. After any other the outcome is unknown."""
 
+_ASSIGNED = 3
+"""A request names so many logs: those that its client has polled last."""
+
 Connection = tuple[socket.socket, BinaryIO]
 
 
@@ -55,7 +58,6 @@ class NodeClient(ConnectedClient[Connection]):
     def __init__(self, nodes: Mapping[str, tuple[str, str]]) -> None:
         self._nodes = nodes
         self._numbers = itertools.count(1)
-        self._positions: dict[str, int] = {}
 
     def connect(self, timeout_s: float) -> Connection:
         self._id = f"c{(self.session + 1) * STRIDE + [*self._nodes].index(self.node)}"
@@ -190,31 +192,62 @@ class Transactions(NodeClient):
 
 
 class Logs(NodeClient):
-    """The workload `kafka`: a consumer begins at the committed offset, and commits each poll."""
+    """The workload `kafka`. Like Kafka's consumer, it fetches several logs in one request.
+
+    It keeps their entries until they are polled, so all of a reply gets into the history. It begins
+    at the committed offset, and a later poll commits what earlier ones returned.
+    """
 
     takes_keys = converges = True
+
+    def __init__(self, nodes: Mapping[str, tuple[str, str]]) -> None:
+        super().__init__(nodes)
+        self._positions: dict[str, int] = {}
+        self._fetched: dict[str, list[Any]] = {}
+        self._uncommitted: list[tuple[str, int]] = []
 
     def send(self, connection: Connection, key: str, value: Value) -> Ok:
         fields = {"key": key.rpartition("/")[2], "msg": value}
         return Ok(self._ask(connection, "send", fields, ("offset", int)))
 
+    def committed(self, connection: Connection, key: str, argument: Value) -> Ok:
+        return Ok(self._committed(connection, key.rpartition("/")[2]))
+
     def poll(self, connection: Connection, key: str, offset: int | None) -> Ok:
-        log, is_consumer = key.rpartition("/")[2], offset is None
-        if is_consumer and log not in self._positions:
-            result: tuple[str, object] = ("offsets", dict[str, int | None] | None)
-            committed = self._ask(connection, "list_committed_offsets", {"keys": [log]}, result)
-            self._positions[log] = max(0, (committed or {}).get(log) or 0)
-        offsets = {log: self._positions[log] if is_consumer else offset}
+        log = key.rpartition("/")[2]
+        if offset is not None:  # alone, since a reply that is full would look like the log's end
+            if entries := self._fetch(connection, {log: offset}).get(log, []):
+                self._ask(connection, "commit_offsets", {"offsets": {log: entries[-1][0]}})
+            return Ok(entries)
+        if len(self._uncommitted) > 1:
+            offsets, self._uncommitted = dict(self._uncommitted), []
+            self._ask(connection, "commit_offsets", {"offsets": offsets})
+        if log not in self._positions:
+            self._positions[log] = max(0, self._committed(connection, log) or 0)
+        self._positions[log] = self._positions.pop(log)  # the last polled comes last
+        offsets = {name: self._positions[name] for name in self._assigned(log)}
+        for name, entries in self._fetch(connection, offsets).items():
+            self._fetched.setdefault(name, []).extend(entries)
+            self._positions[name] = max(at for at, _ in entries) + 1
+        if entries := self._fetched.pop(log, []):
+            self._uncommitted.append((log, self._positions[log] - 1))
+        return Ok(entries)
+
+    def _assigned(self, log: str) -> list[str]:
+        others = (name for name in reversed(self._positions) if name != log)
+        return sorted((log, *itertools.islice(others, _ASSIGNED - 1)))
+
+    def _committed(self, connection: Connection, log: str) -> int | None:
+        fields, result = {"keys": self._assigned(log)}, ("offsets", dict[str, int | None] | None)
+        return (self._ask(connection, "list_committed_offsets", fields, result) or {}).get(log)
+
+    def _fetch(self, connection: Connection, offsets: Mapping[str, int]) -> dict[str, list[Any]]:
         result = ("msgs", dict[str, list[tuple[int, Any]] | None] | None)
-        entries = (self._ask(connection, "poll", {"offsets": offsets}, result) or {}).get(log) or []
-        if is_consumer and entries:
-            last = max(at for at, _ in entries)
-            self._ask(connection, "commit_offsets", {"offsets": {log: last}})
-            self._positions[log] = last + 1
-        return Ok([[*entry] for entry in entries])
+        found = self._ask(connection, "poll", {"offsets": offsets}, result) or {}
+        return {log: [*map(list, found[log])] for log in offsets if found.get(log)}
 
     def only_reads(self, f: str, argument: Value) -> bool:
-        return f == "poll"
+        return f != "send"
 
 
 CLIENTS = (Echoes, Ids, Broadcasts, Sets, Counters, Registers, Transactions, Logs)

@@ -100,6 +100,17 @@ def _tools(program: Path) -> Iterator[Path]:
         is_file = word.startswith("/") and _is_file(word)
         if found := word if is_file else "/" not in word and shutil.which(word):
             yield Path(found)
+        elif "/" in word:
+            yield from _relative_tools(word, program.resolve().parent)
+
+
+def _relative_tools(word: str, folder: Path) -> Iterator[Path]:
+    """Yield what a script may mean by `.venv/bin/python`, also after `$DIR/`, `$HOME/` or `~/`."""
+    word = re.sub(r"/bin/activate$", "/bin/python", word)
+    rest = word.partition("/")[2]
+    for path in map(str, (folder / word, folder / rest, Path.home() / rest)):
+        if _is_file(path) and os.access(path, os.X_OK):
+            yield Path(_absolute(path))
 
 
 def _is_file(word: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 import os
+import re
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -34,6 +35,10 @@ LOG = "/var/log/splitbrain/node.log"
 TRACE = "/var/log/maelstrom-messages.jsonl"
 INIT_S = 10.0
 """Maelstrom's time limit. Each node adds a second, since all share this machine."""
+_OF_THE_NODE = "|".join(
+    f"^{re.escape(bridge.FAILED[:at])}(?:[^{letter}]|$)" for at, letter in enumerate(bridge.FAILED)
+)
+"""Matches the lines that do not begin like the bridge's; RE2 has no lookahead."""
 _OF_THIS_MACHINE = ("LD_PRELOAD", "PWD", "SPLITBRAIN_", "TMPDIR", "XDG_RUNTIME_DIR")
 
 
@@ -63,7 +68,7 @@ class Maelstrom:
     name = "maelstrom"
     default_workload = "lin-kv"
     # A node may log what it likes, stack traces too: only the bridge's lines count.
-    log_lines = LogLines(alarming=(r"^\*\*\* n\d+ ",), ordinary=(r"^(?:[^*]|$)",))
+    log_lines = LogLines(alarming=(f"^{re.escape(bridge.FAILED)}",), ordinary=(_OF_THE_NODE,))
 
     def __init__(self, **given: Value) -> None:
         given.pop("seed", None)

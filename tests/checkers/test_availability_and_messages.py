@@ -9,8 +9,9 @@ from scaling import scaled
 
 from splitbrain.checkers.every_run.availability import Availability
 from splitbrain.checkers.every_run.messages import Messages
-from splitbrain.core.evidence import Evidence, Message
+from splitbrain.core.evidence import Evidence, Message, Trace
 from splitbrain.core.history import History
+from splitbrain.core.journal import Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status, Verdict
 
@@ -22,6 +23,7 @@ def history_of(outcomes) -> History:
             session=at,
             f="write",
             argument=at,
+            start_ns=(at + 1) * 10**8,
             outcome=Outcome(outcome),
             error=None if outcome == "ok" else "busy",
             invoke_index=2 * at,
@@ -73,4 +75,18 @@ def test_messages_of_clients_are_not_counted_and_nothing_is_judged():
             "msgs_per_op": round(len(arrivals) / count, 2),
             "sent": len(arrivals),
             "lost": arrivals.count(None),
+            **({"delay_median_ms": 0} if any(arrivals) else {}),
         }
+
+
+def test_late_messages_and_a_rate_that_was_not_reached_are_named():
+    def reasons(late_ms, rate_hz):
+        phases = (0, Phase(name="main", time_ns=0)), (200, Phase(name="heal", time_ns=20 * 10**9))
+        traces = {"n1": Trace(node="n1", records=({"late_ms": 1}, {}, {"late_ms": late_ms}))}
+        history, facts = history_of(["ok"] * 100), {"rate_hz": rate_hz}
+        evidence = Evidence(history=history, traces=traces, phases=phases, facts=facts)
+        return " ".join(Messages().check(evidence).reasons)
+
+    assert reasons(5, 12) == ""
+    assert "up to 449 ms to 1 message" in reasons(449, 10)
+    assert "10.0 operations a second, not 50" in reasons(5, 50)

@@ -349,3 +349,25 @@ def test_parts_do_not_change_the_verdict(seed: int, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(rules, "_AT_ONCE", 2)
     monkeypatch.setattr(numbering, "_AT_ONCE", 2)
     assert judge(*rows, settled=True) == whole
+
+
+def test_a_committed_offset_may_skip_only_entries_that_a_poll_had_reached():
+    seen = set()
+    for seed in range(scaled(1000)):
+        rng, offsets = Random(seed), (0, 2, 4)
+        rows = [
+            at(base + n, base + n + 1, "send", key=key, argument=n, result=n)
+            for key, base in (("a", 0), ("b", 6))
+            for n in offsets
+        ]
+        for process in (1, 2, 3):
+            own = {"key": rng.choice("ab"), "result": [[n, n] for n in offsets[: rng.randrange(4)]]}
+            rows.append(at(20 * process, 20 * process + 30, "poll", process, **own))
+        begin, told = rng.randrange(13, 99, 2), rng.choice([None, *range(-1, 7)])
+        earlier = [it for it in rows[6:] if it.key == "b" and it.invoke_index < begin + 8]
+        unpolled = {*offsets} - {n for it in earlier for n, _ in it.result}
+        is_wrong = any(n < (told or 0) for n in unpolled)
+        query = at(begin, begin + 8, "committed", 9, key="b", result=told)
+        assert [it.name for it in judge(*rows, query).anomalies] == ["thin-air-read"] * is_wrong
+        seen.add(is_wrong)
+    assert seen == {True, False}

@@ -139,3 +139,27 @@ def test_an_emulated_machine_gets_neither_the_store_nor_an_interpreter(tmp_path,
         Path(name).mkdir()
     assert copied_files([str(node)], Path("store")) == [tmp_path / "lib", node]
     assert needed_packages([str(node)]) == ["ruby"]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "exec .venv/bin/python node.py",
+        '"$(dirname "$0")/.venv/bin/python" node.py',
+        '"$HERE/.venv/bin/python" node.py',
+        ". ./.venv/bin/activate",
+    ],
+)
+def test_hosts_get_the_python_that_a_wrapper_s_environment_links_to(tmp_path, monkeypatch, line):
+    monkeypatch.setattr("splitbrain.system_under_test.maelstrom.program._HIDDEN", str(tmp_path))
+    for folder in ("pyenv/bin", "pyenv/lib", "own/.venv/bin", "own/.venv/lib"):
+        Path(folder).mkdir(parents=True)
+    Path("pyenv/bin/python").touch(0o755)
+    Path("own/.venv/bin/python").symlink_to(tmp_path / "pyenv/bin/python")
+    Path("own/start").write_text(f"#!/bin/sh\n{line}\n")
+    assert str(tmp_path / "pyenv") in needed_files([str(tmp_path / "own/start")])
+
+
+def test_kafka_takes_the_options_for_keys(plan_of):
+    plan = plan_of("-w kafka --node-count 1 --key-count 7 --max-writes-per-key 5")
+    assert prepare(plan).experiment.load.params == {"concurrent_keys": 7, "ops_per_key": 10}

@@ -13,6 +13,7 @@ from typing import ClassVar
 
 import numpy as np
 
+from splitbrain.checkers.data_types.log.committed import COMMITTED, never_committed
 from splitbrain.checkers.data_types.log.record import Record
 from splitbrain.checkers.data_types.log.rules import Rules, Violation
 from splitbrain.checkers.data_types.log.transactions import CYCLES, FACT, Transactions
@@ -46,7 +47,7 @@ class Log(HistoryChecker):
     and of aborted transactions."""
 
     name = "log"
-    functions = frozenset({"send", "poll"})
+    functions = frozenset({"send", "poll", COMMITTED})
     choices: ClassVar = {
         "offset_reset": (None, EARLIEST, LATEST),
         "isolation_level": (READ_COMMITTED, READ_UNCOMMITTED),
@@ -54,7 +55,8 @@ class Log(HistoryChecker):
     unchecked = "interleaved or partly polled transactions (G0, G1b), which Kafka allows"
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
-        record = Record.of(history)
+        is_query = history.is_f(COMMITTED) & history.took_effect  # a timeout ends a consumer
+        record = Record.of(history.take(~is_query) if is_query.any() else history)
         from_start = (self.offset_reset or evidence.facts.get("offset_reset")) == EARLIEST
         is_run = final_phase(evidence) is not None
         rules = Rules(record, _settled_from(evidence, record), only_last=not is_run)
@@ -69,6 +71,9 @@ class Log(HistoryChecker):
         found = at_level(self.isolation_level)
         phrases, counts = Phrases(evidence.origin_ns or 0), Counter(item.name for item in found)
         anomalies = tuple(_anomaly(item, record, phrases) for item in first_of_each(found, SHOWN))
+        invented = [*never_committed(history.take(is_query), record)]
+        anomalies += (*invented[:SHOWN],)
+        counts.update(item.name for item in invented)
         reasons, notes = _malformed(record), list[str]()
         if found and has_transactions and not at_level(READ_UNCOMMITTED):
             option = f"--parameter isolation_level='\"{READ_UNCOMMITTED}\"'"

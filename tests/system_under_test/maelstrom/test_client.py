@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+from unittest.mock import Mock
 
 import pytest
 
@@ -59,13 +60,22 @@ def test_a_malformed_reply_leaves_the_outcome_unknown_and_says_why(body, words):
     assert words in outcome.error
 
 
-def test_a_consumer_begins_at_the_committed_offset_and_commits_what_it_polled():
-    outcome, requests = perform(
-        Logs,
-        ("poll", "log/3", None),
-        {"type": "list_committed_offsets_ok", "in_reply_to": 1, "offsets": {"3": 10}},
-        {"type": "poll_ok", "in_reply_to": 2, "msgs": {"3": [[10, 1], [20, 2]]}},
-        {"type": "commit_offsets_ok", "in_reply_to": 3},
-    )
-    assert outcome == Ok([[10, 1], [20, 2]])
-    assert [request.get("offsets") for request in requests] == [None, {"3": 10}, {"3": 20}]
+def test_a_consumer_fetches_several_logs_and_commits_only_what_it_has_returned():
+    client = Logs({})
+    a1, a2, b1 = [10, 1], [20, 2], [0, 3]
+    replies = [{"a": 10}, {"a": [a1]}, None, {"a": [a2], "b": [b1]}, None, {}]
+    client._ask = Mock(side_effect=replies)
+    assert [client.poll(None, f"log/{log}", None).value for log in "aba"] == [[a1], [b1], [a2]]
+    assert [call.args[1:3] for call in client._ask.call_args_list[1:]] == [
+        ("poll", {"offsets": {"a": 10}}),
+        ("list_committed_offsets", {"keys": ["a", "b"]}),
+        ("poll", {"offsets": {"a": 11, "b": 0}}),
+        ("commit_offsets", {"offsets": {"a": 10, "b": 0}}),
+        ("poll", {"offsets": {"a": 21, "b": 1}}),
+    ]
+
+
+def test_a_log_is_not_read_to_its_end_at_a_node_that_cannot_commit():
+    polled = {"type": "poll_ok", "in_reply_to": 1, "msgs": {"3": [[10, 1]]}}
+    outcome, _ = perform(Logs, ("poll", "log/3", 0), polled, {**error(10), "in_reply_to": 2})
+    assert "not-supported" in outcome.error

@@ -41,6 +41,7 @@ def slow(*values):
         slow("echo loud", "", "echo"),
         slow("echo busy", "--availability total", "availability"),
         slow("echo exit", "--concurrency 1n", "logs"),
+        slow("echo parent", "--concurrency 1n", "logs"),
         slow("unique-ids", "", None),
         slow("unique-ids local", "", "unique-ids"),
         slow("broadcast", PARTITION, None),
@@ -61,6 +62,8 @@ def slow(*values):
         slow("txn-rw-register", "", "rw-register"),
         slow("txn-rw-register first", f"{COMMITTED} --time-limit 3", "rw-register"),
         slow("kafka", "", None),
+        slow("kafka mixed", "--time-limit 2", "log"),
+        slow("kafka ahead", "--time-limit 2", "log"),
         slow("kafka racy", "--latency 5 --time-limit 2", "log"),
     ],
 )
@@ -82,6 +85,7 @@ def test_messages_are_delayed_counted_and_stored(tmp_path):
         0,
     )
     assert checkers["propagation"]["stats"]["stable_latency_max_ms"] > 0
+    assert checkers["messages"]["stats"]["delay_median_ms"] > 0
     lines = (tmp_path / "store/latest/messages.jsonl").read_text().splitlines()
     messages = [json.loads(line) for line in lines]
     assert {(it["sender"], it["receiver"], it["kind"]) for it in messages} == {

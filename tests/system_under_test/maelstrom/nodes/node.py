@@ -25,7 +25,10 @@ class Echo(Node):
 
     async def on_echo(self, body):
         print("Traceback (most recent call last):\npanic: only a log", file=sys.stderr)
-        if self.flaw == "exit" and body["msg_id"] == 3:
+        print(f"*** {self.id} is up ***\n* thread 'main' panicked at a log", file=sys.stderr)
+        if self.flaw in ("exit", "parent") and body["msg_id"] == 3:
+            if self.flaw == "parent":
+                os.posix_spawnp("sleep", ["sleep", "600"], os.environ)
             os._exit(3)
         if self.flaw == "busy" and body["msg_id"] == 3:
             raise RefusedError(11)
@@ -179,6 +182,8 @@ class Kafka(Stored):
 
     async def on_poll(self, body):
         logs = {key: await self.load(key, []) for key in body["offsets"]}
+        if self.flaw == "mixed":
+            logs = dict.fromkeys(logs, logs[min(logs)])
         entries = {key: [[10 * at, msg] for at, msg in enumerate(log)] for key, log in logs.items()}
         offsets = body["offsets"].items()
         return {"msgs": {k: [it for it in entries[k] if it[0] >= at][:5] for k, at in offsets}}
@@ -188,7 +193,8 @@ class Kafka(Stored):
             await self.ask("lin-kv", "write", key=["committed", key], value=offset)
 
     async def on_list_committed_offsets(self, body):
-        return {"offsets": {key: await self.load(["committed", key], 0) for key in body["keys"]}}
+        found = {key: await self.load(["committed", key], 0) for key in body["keys"]}
+        return {"offsets": {key: at + 100 * (self.flaw == "ahead") for key, at in found.items()}}
 
 
 NODES = {

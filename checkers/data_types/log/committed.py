@@ -1,0 +1,47 @@
+"""Committed offsets of consumers that commit only what their polls have returned."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_right
+from collections.abc import Iterator
+
+import numpy as np
+
+from splitbrain.checkers.data_types.log.record import Record
+from splitbrain.checkers.shared.findings import anomaly
+from splitbrain.checkers.shared.phrases import shown
+from splitbrain.core.history import History
+from splitbrain.core.value import canonical
+from splitbrain.core.verdict import Anomaly
+
+COMMITTED = "committed"
+
+
+def never_committed(queries: History, record: Record) -> Iterator[Anomaly]:
+    """Yield committed offsets from which a consumer would skip an entry that nobody had polled.
+
+    So an offset may lag, and may name either the last entry that was processed or the next one.
+    """
+    if not len(queries) or not record.scale.is_plain or len(record.malformed):
+        return
+    history, sent, polled = record.history, record.sent, record.polled
+    logs, rows = np.unique(record.key, return_index=True)
+    log_of = {canonical(history[int(row)].key): log for log, row in zip(logs, rows, strict=True)}
+    sent_to, polled_from = record.key[sent.row], record.key[polled.row]
+    for key, own in queries.by_key():
+        log = log_of.get(canonical(key), -1)
+        is_sent, is_polled = sent_to == log, polled_from == log
+        entries = sorted(zip(sent.offset[is_sent], sent.row[is_sent], strict=True))
+        begun = history.invoke_index[polled.row[is_polled]]
+        highest = [-math.inf, *np.maximum.accumulate(polled.offset[is_polled]).tolist()]
+        for query in own:
+            reached = highest[int(np.searchsorted(begun, query.complete_index or 0))]
+            at = bisect_right(entries, reached, key=lambda entry: entry[0])
+            for offset, row in entries[at : at + 1]:
+                if isinstance(query.result, int) and int(offset) < query.result:
+                    text = (
+                        f"process {query.process} was told that {shown(key)} is committed up to "
+                        f"offset {query.result}, but no poll had reached the entry at {offset}"
+                    )
+                    yield anomaly("thin-air-read", text, [history[int(row)], query])
