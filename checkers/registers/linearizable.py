@@ -16,12 +16,12 @@ here.
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Any, ClassVar
 
 import numpy as np
 
-from splitbrain.checkers.registers.linearizability.encoding import Encoded, Encoder
+from splitbrain.checkers.registers.linearizability.encoding import UNSEEN, Encoded, Encoder
 from splitbrain.checkers.registers.linearizability.findings import DecidedKeys, Searched, Totals
 from splitbrain.checkers.registers.linearizability.register_route import Judgement, judge
 from splitbrain.checkers.registers.models import (
@@ -34,7 +34,7 @@ from splitbrain.checkers.registers.models import (
     model_named,
     name_of,
 )
-from splitbrain.checkers.registers.porcupine.process import Request, ask
+from splitbrain.checkers.registers.porcupine.process import REFUSED, Request, ask
 from splitbrain.checkers.registers.register_keys import (
     DELETE,
     required_operations,
@@ -177,25 +177,42 @@ class Linearizable:
         undecided = np.isin(judged.judgement, (Judgement.OTHERS, Judgement.REFUSALS))
         undecided[confirmed] = False
         rows = undecided[judged.parts.key]
-        # A refused compare-and-set may have seen any value but one, and reads see every append.
+        # Reads see every append.
         parts, unseen = judged.parts, judged.unseen()
-        needs_all = parts.key[np.concatenate([parts.refusals, parts.others])]
-        unseen = unseen[~np.isin(parts.key[unseen], needs_all)]
-        searched = self._search(
-            history if rows.all() else history.take(rows),
-            model,
-            initial,
-            frozenset(history.invoke_index[unseen].tolist()),
-            left_s,
-        )
+        unseen = unseen[~np.isin(parts.key[unseen], parts.key[parts.others])]
+        left_out = frozenset(history.invoke_index[unseen].tolist())
+        wanted = history if rows.all() else history.take(rows)
+        searched = self._search(wanted.by_key(), model, initial, left_out, left_s)
+        # A refused compare-and-set may have seen any value but one. It seldom needs an unseen one,
+        # each of which doubles the search, so these are added only if there is no order without.
+        again = {
+            id(item): (item.key, item.history)
+            for item, answer in searched.answers
+            if answer.answer != "ok" and item.unused[UNSEEN] and REFUSED in item.partition.kind
+        }
+        if again:
+            whole = self._search(again.values(), model, initial, (), left_s - searched.seconds)
+            searched = Searched(
+                keys=[*(item for item in searched.keys if id(item) not in again), *whole.keys],
+                answers=[
+                    *(one for one in searched.answers if id(one[0]) not in again),
+                    *whole.answers,
+                ],
+                seconds=searched.seconds + whole.seconds,
+            )
         return DecidedKeys(history, model, initial, phrases, judged, confirmed, searched)
 
     def _search(
-        self, history: History, model: Model, initial: Value, unseen: Container[int], left_s: float
+        self,
+        parts: Iterable[tuple[Value, History]],
+        model: Model,
+        initial: Value,
+        unseen: Container[int],
+        left_s: float,
     ) -> Searched:
-        """Check every key of a history with Porcupine. unseen: as in `Encoder.encode`."""
+        """Check keys with Porcupine. unseen: as in `Encoder.encode`."""
         encoder = Encoder(model)
-        keys = [encoder.encode(key, part, initial, unseen) for key, part in history.by_key()]
+        keys = [encoder.encode(key, part, initial, unseen) for key, part in parts]
         valid = [item for item in keys if item.problem is None]
         request = Request(
             time_limit_ms=max(1, int(left_s * 1000)),

@@ -468,3 +468,14 @@ def test_reads_in_incompatible_order():
     (anomaly,) = check(*rows).anomalies
     assert anomaly.name == "incompatible-order"
     assert anomaly.operations == tuple(rows[2:])
+
+
+def test_a_refusal_is_explained_by_an_unseen_write_only_if_nothing_else_explains_it():
+    twice = [operation(0, "write", 0, 1, 1), operation(1, "write", 2, 3, 1)]
+    unseen = operation(2, "write", 4, 5, 7, outcome=Outcome.INFO)
+    refused = operation(3, "cas", 6, 9, [1, 8], applied=False)
+    assert check(*twice, refused).status is Status.INVALID
+    needed = check(*twice, unseen, refused)
+    spared = check(*twice, unseen, refused, operation(4, "write", 7, 8, 2))
+    assert (needed.valid, spared.valid) == (True, True)
+    assert ["unseen" in str(verdict.stats) for verdict in (needed, spared)] == [False, True]
