@@ -23,11 +23,12 @@ from splitbrain.hunt.fault_kinds import (
     FaultKind,
     plainest,
 )
-from splitbrain.hunt.scenario_writer import INJECT_S, ScenarioWriter, Times
+from splitbrain.hunt.scenario_writer import INJECT_S, RARE_S, ScenarioWriter, Times
 from splitbrain.hunt.situations import SERVING, SILENCING, Situation, situations_of
 
 QUICK_FAILOVER_S = 1.5
 """A system that fails over so quickly gets twice the share of failovers; slower ones get less."""
+RARE_WEIGHT = 0.2
 SLOW_SHARE, LAST_CRASH_SHARE = 0.6, 0.7
 """The shares of runs with slow links or disks throughout, and with a crash of all at the end."""
 
@@ -52,6 +53,9 @@ class Dealer:
         """Return so many scenarios, and those that open and end the run."""
         weight = min(2.0, max(0.5, 2 * QUICK_FAILOVER_S / self.times.failover_s))
         weights = situations_of(self.kinds, self.operations, weight)
+        # Rare file operations are mostly left to runs with a heavy load.
+        rare = {one.name for one in self.operations if self.times.every_s(one) > RARE_S}
+        weights |= {one: weights[one] * RARE_WEIGHT for one in weights if one.operation in rare}
         # A second node with damaged files, or a crash of all others, is more than systems promise.
         damaging = [kind for kind in self.kinds if kind.effect == CORRUPTION]
         new = [kind for kind in self.rng.shuffled(self.kinds) if not self.had[kind.name]]
@@ -135,13 +139,11 @@ class Dealer:
     def _slow(self) -> Sequence[Scenario]:
         """Return slow links or disks: without them most races last only a millisecond."""
         rng = self.rng.child("slow")
-        mild = [(kind, kind.nemesis.mild) for kind in self.kinds if hasattr(kind.nemesis, "mild")]
+        mild = [(kind, found) for kind in self.kinds if (found := kind.mild(rng.child(2)))]
         if not mild or rng.uniform(0, 1) > SLOW_SHARE or any(one.runs_alone for one in self.kinds):
             return ()
         kind, parameters = rng.choice(mild, 1)
-        fault = Inject(
-            f"{kind.name}-0", kind.name, in_role(kind.role, "all"), parameters(rng.child(2))
-        )
+        fault = Inject(f"{kind.name}-0", kind.name, in_role(kind.role, "all"), parameters)
         name = Situation(kind.effect, ALL, "throughout", kind.role).name
         return [Scenario(name, (fault, AwaitFault(fault.id, INJECT_S)), "throughout")]
 

@@ -116,6 +116,10 @@ class FaultKind:
                 return Inject("", self.name, in_role(self.role, fault.target), fault.params)
         return None
 
+    def mild(self, rng: Keyed) -> Mapping[str, Value] | None:
+        """Return parameters under which a system just works more slowly, if it has such."""
+        return self.nemesis.mild(rng) if hasattr(self.nemesis, "mild") else None
+
     def lacks_files(self, observed: Observed) -> str | None:
         """Return what to do if it needs files of the daemons, and none are known."""
         has_files = bool(observed.file_operations or observed.reason)

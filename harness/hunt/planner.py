@@ -107,6 +107,7 @@ class Planner:
         self._under_way: dict[int, Plan] = {}
         self._overheads_s: deque[float] = deque(maxlen=7)
         self._scenarios_s: deque[float] = deque(maxlen=40)
+        self._rates_hz: deque[float] = deque(maxlen=2 * HEAVY_EVERY)
         has_choice = first.node_count > 1 and "node_count" not in self._fixed
         has_crashes = any(kind.effect == CRASH for kind in self._kinds)
         self._tries_single = has_choice and has_crashes and not self._usual.roles
@@ -132,6 +133,7 @@ class Planner:
         self.experience.add(result)
         self.experience.write(self._file)
         self._overheads_s.append(result.real_s - result.load_s)
+        self._rates_hz.append(result.operations / max(1.0, result.load_s))
         self._scenarios_s.extend(played.took_s.values())
         if not self._is_single(plan):
             self._left_out |= played.left_out
@@ -174,6 +176,8 @@ class Planner:
             plan = replace(plan, node_count=1 if is_single else base.node_count)
         times = self._times(is_heavy=is_heavy)
         plan = self._with_load(plan, times, left_s, is_heavy=is_heavy or not self._kinds)
+        rate_hz = min(plan.rate_hz or math.inf, max(self._rates_hz, default=math.inf))
+        times = replace(times, observed_s=self.experience.operations / max(1.0, rate_hz))
         try:
             kinds = self._kinds_for(plan, times)
         except UsageError:

@@ -52,6 +52,8 @@ from splitbrain.hunt.situations import (
 
 INJECT_S, TRAP_S = 3.0, 2.5
 """How long a fault may take to take hold, beyond a failover, and a trap to spring."""
+RARE_S = 6.0
+"""A file operation that comes less often is hardly worth waiting for."""
 _DAMAGES = 3
 
 
@@ -65,6 +67,12 @@ class Times:
     restart_s: float
     lag_s: tuple[float, float]
     """The shortest and longest time for which a follower misses writes."""
+    observed_s: float = 0.0
+    """For how long file operations have been counted, converted to the rate of this run."""
+
+    def every_s(self, operation: FileOperation) -> float:
+        """Return the expected time from one such operation on a node to the next."""
+        return 0.0 if operation.at_start else self.observed_s / max(1, operation.count)
 
 
 @dataclass(slots=True)
@@ -106,13 +114,15 @@ class ScenarioWriter:
     ) -> Scenario:
         """Return a crash at a file operation. One that does not come by itself is provoked."""
         rng, is_single = self._rng(), situation.who == SINGLE
-        wait_s = TRAP_S + self.times.restart_s * operation.at_start
+        every_s = self.times.every_s(operation)
+        wait_s = TRAP_S + min(RARE_S, 2 * every_s) + self.times.restart_s * operation.at_start
         params = operation.params(
             after=bool(rng.integer(2)), wait_s=wait_s + self.times.failover_limit_s
         )
         params["hold_ms"] = round(rng.log_uniform(10, 200, 1))
         can_provoke = len(kind.context.nodes) >= 3 and plainest(self.kinds, *SILENCING)
-        state = (SERVING, CATCHING_UP, ELECTION)[misses % 3] if can_provoke else SERVING
+        states = (SERVING, CATCHING_UP, ELECTION)[every_s > RARE_S :]
+        state = states[misses % len(states)] if can_provoke else SERVING
         if state == SERVING:
             who = SINGLE if is_single else rng.choice((LEADER, FOLLOWER, ALL, ALL), 2)
             trap = self._begin(kind, in_role(kind.role, kind.target(who)), params)
@@ -133,7 +143,9 @@ class ScenarioWriter:
 
     def _beside(self, kind: FaultKind, who: str, other: FaultKind) -> None:
         """A node that was paused or down comes back while it still has the other fault."""
-        first = self._inject(other, who)
+        # A node whose disk refuses writes may exit, and leave nothing to hit.
+        slows = other.effect == DISK and kind.effect == CRASH
+        first = self._inject(other, who, params=other.mild(self._rng()) if slows else None)
         if other.effect != PARTITION:
             self._sleep(0.05, 1.0)
         second = self._inject(kind, who, {"same": first})

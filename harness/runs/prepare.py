@@ -106,7 +106,7 @@ def prepare(plan: Plan) -> Prepared:
     if readers and plan.operations is None:
         workload = WithReaders(workload, readers)
     nemeses, optional = _nemeses(plan, system, cluster)
-    if cluster.is_attached:  # data of earlier runs is still there
+    if _has_old_data(plan, cluster):
         workload = NewKeys(workload, Names(time.time_ns() // 1_000_000))
     if not cluster.daemons_of(cluster.topology.nodes[0]):
         require_daemons(system, plan.system, is_attached=cluster.is_attached)
@@ -170,6 +170,12 @@ def prepare(plan: Plan) -> Prepared:
     return Prepared(
         experiment=experiment, checkers=checkers, recipes=recipes, goals=goals, warnings=warnings
     )
+
+
+def _has_old_data(plan: Plan, cluster: Cluster) -> bool:
+    """Hosts that outlive a run lose only declared data, and a hunt needs none to be declared."""
+    may_stay = plan.observes and cluster.cluster_kind.exists_once
+    return cluster.is_attached or (may_stay and not catalog.is_builtin("system", plan.system))
 
 
 def _always(system: System, cluster: Cluster) -> Sequence[str]:
