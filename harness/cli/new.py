@@ -29,7 +29,8 @@ _TRY = {
   docker build --push -t $SPLITBRAIN_FAULT_IMAGE - < splitbrain-faults.Dockerfile
   splitbrain doctor --cluster kubernetes:NAMESPACE/statefulset/NAME""",
     "compose": f"splitbrain run --cluster {_COMPOSE_FILE} --system {{file}} --nemesis partition",
-    "system": "splitbrain run --system {file} --nemesis partition",
+    "system": """splitbrain run --system {file} --nemesis none
+  splitbrain hunt --system {file} --for 3m --fail-fast""",
     "workload": "splitbrain run --workload {file}",
     "nemesis": "splitbrain run --nemesis {file}",
     "checker": "splitbrain run --checker {file}",
@@ -66,6 +67,8 @@ def new(role: str, name: str | None, daemon: Path | None) -> int:
     for file in files:
         click.echo(f"wrote {file}")
     main, last = next(iter(files)), list(files)[-1]
+    if daemon is not None:
+        click.echo(f"\nAdapt {main}: PORT, EVERY_NODE_SERVES, the requests, functions and argv.")
     click.echo(f"\nTry it:\n  {_TRY[role].format(file=main)}")
     if not is_cluster:
         click.echo(f"  pytest {last}")
@@ -94,7 +97,8 @@ def _files(role: str, name: str, daemon: Path | None) -> Mapping[str, str]:
         if daemon is None:
             made[service] = _text("system_server.py", name)
         else:
-            made[f"{module}.py"] = made[f"{module}.py"].replace(
+            text = made[f"{module}.py"].replace(', "cas"})  #', '})  # add "cas" if you can;')
+            made[f"{module}.py"] = text.replace(
                 f'Path(__file__).with_name("{service}")', _path_expression(daemon)
             )
     return made | {f"test_{module}.py": _text(f"{role}_test.py", name)}

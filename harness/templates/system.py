@@ -1,4 +1,7 @@
-"""The system example: how to install and start it, and how clients use it."""
+"""The system example: how to install and start it, and how clients use it.
+
+Search for its bugs: splitbrain hunt --system example.py --for 3m --fail-fast
+"""
 
 import json
 from http.client import HTTPConnection, HTTPException
@@ -8,21 +11,29 @@ from splitbrain import ConnectedClient, DaemonSpec, Meaning, Ok
 
 PROGRAM = Path(__file__).with_name("example_server.py")
 PORT = 8000
+EVERY_NODE_SERVES = False  # True for a replicated system: each client then talks to its own node
 
 
 class Client(ConnectedClient):
-    """GET /KEY reads, PUT /KEY writes."""
+    """GET /KEY reads, PUT /KEY writes, POST /KEY compares and sets."""
 
     errors = {ConnectionRefusedError: Meaning.MOVED}  # certainly not executed
 
-    def __init__(self, address):
-        self.address = address
+    def __init__(self, addresses):
+        self.addresses = addresses
 
     def connect(self, timeout_s):
-        return HTTPConnection(self.address, PORT, timeout=timeout_s)
+        node = self.node if EVERY_NODE_SERVES else next(iter(self.addresses))
+        return HTTPConnection(self.addresses[node], PORT, timeout=timeout_s)
 
     def disconnect(self, connection):
         connection.close()
+
+    def limit(self, connection, timeout_s):
+        """Set the time limit of the next operation, which hunts and faults vary."""
+        connection.timeout = timeout_s
+        if connection.sock:
+            connection.sock.settimeout(timeout_s)
 
     def read(self, connection, key, argument):
         found = self.ask(connection, "GET", f"/{key}")
@@ -31,6 +42,12 @@ class Client(ConnectedClient):
     def write(self, connection, key, value):
         self.ask(connection, "PUT", f"/{key}", json.dumps(value))
         return Ok()
+
+    def cas(self, connection, key, argument):
+        """Write `new` only if the key holds `old`. If it does not, the result is still `Ok`."""
+        old, new = argument
+        matched = json.loads(self.ask(connection, "POST", f"/{key}", json.dumps([old, new])))
+        return Ok(applied=matched)
 
     def ask(self, connection, method, *rest):
         connection.request(method, *rest)
@@ -45,7 +62,7 @@ class Client(ConnectedClient):
 
 class Example:
     name = "example"
-    functions = frozenset({"read", "write"})  # each is a method of the client
+    functions = frozenset({"read", "write", "cas"})  # each is a method of the client
     facts = {"recovery_bound_s": 10.0}  # time limit for recovery after faults
 
     def install(self, host, topology):
@@ -56,5 +73,4 @@ class Example:
         return [DaemonSpec(name="example", argv=argv, ready_port=PORT)]
 
     def client(self, vocabulary, topology):
-        first = topology.addresses[topology.nodes[0]]  # the other nodes are not used
-        return lambda: Client(first)
+        return lambda: Client(topology.addresses)

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A key-value service: GET /KEY reads, PUT /KEY writes. The values are saved to a file."""
+"""A key-value service: GET /KEY reads, PUT /KEY writes, POST /KEY compares and sets."""
 
 import json
 import sys
@@ -18,11 +18,23 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(values.get(self.path))
 
     def do_PUT(self):
-        size = int(self.headers["Content-Length"])
-        values[self.path] = json.loads(self.rfile.read(size))
+        self.store(self.body())
+        self.answer(None)
+
+    def do_POST(self):
+        old, new = self.body()
+        matched = values.get(self.path) == old
+        if matched:
+            self.store(new)
+        self.answer(matched)
+
+    def body(self):
+        return json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+
+    def store(self, value):
+        values[self.path] = value
         if time.monotonic() > Handler.saved_s + 1:  # save at most once a second
             self.save()
-        self.answer(None)
 
     def save(self):
         fresh = FILE.with_suffix(".new")

@@ -58,6 +58,7 @@ def test_new_system_uses_the_given_daemon(folder: Path) -> None:
     assert 'PROGRAM = Path(__file__).with_name("server.py")\n' in Path("near.py").read_text()
     assert f'PROGRAM = Path("{folder}/bin/server")\n' in Path("far.py").read_text()
     assert f'PROGRAM = Path("{folder}/bin/link")\n' in Path("linked.py").read_text()
+    assert 'frozenset({"read", "write"})  # add "cas"' in Path("near.py").read_text()
     assert not list(folder.glob("*_server.py"))
 
 

@@ -16,7 +16,7 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.exit_code import INVALID, VALID
 
 LISTING = re.compile(r"^```(?:python|go|js)\n(.*?)^```", re.MULTILINE | re.DOTALL)
-COMMAND = re.compile(r"^splitbrain (new system kv|run .*)$", re.MULTILINE)
+COMMAND = re.compile(r"^splitbrain (new system kv|run .*|hunt .*)$", re.MULTILINE)
 NAMED = re.compile(r"Put this into `([^`]+)`.*?\n\n```\w+\n(.*?)^```", re.MULTILINE | re.DOTALL)
 SHORT = ["--time-limit", "14", "--interval", "4"]
 BUILD = {"go": ["go", "build", "-o", "client", "client.go"], "node": ["chmod", "+x", "client.js"]}
@@ -43,10 +43,11 @@ def test_the_page_shows_the_files_that_are_written(repository: Path, folder: Pat
 @pytest.mark.embedded
 def test_the_lost_write_of_the_tutorial_is_found_and_fixed(repository: Path, folder: Path) -> None:
     page = page_of(repository, "start/your-own-system.md")
-    new, cut, kill, again, power = COMMAND.findall(page)
-    assert power.endswith("--nemesis power --disk ext4")  # for which user namespaces have no disk
+    new, calm, hunt, kill, again = COMMAND.findall(page)
     assert run_command(shlex.split(new)) == VALID
-    assert run_command([*shlex.split(cut), *SHORT]) == VALID
+    assert run_command([*shlex.split(calm), "--time-limit", "3"]) == VALID
+    narrow = ["--workload", "register", "--nemesis", "kill", "--nodes", "1", "--rate", "100"]
+    assert run_command([*shlex.split(hunt), *narrow, "--no-shrink"]) == INVALID
     assert run_command([*shlex.split(kill), *SHORT]) == INVALID
     service = folder / "kv_server.py"
     flawed, mended = LISTING.findall(page[page.index("## 4.") : page.index("## 5.")])
