@@ -15,30 +15,44 @@ from blind.measure import HERE, _build
 
 COLUMNS = (
     *("workers", "most clusters", "faults a minute", "times the first", "runs with a verdict"),
-    *("false alarms", "command's ms a run", "clusters that it could serve"),
+    *("false alarms", "planner's ms a run", "clusters that one planner serves"),
 )
+TIMED = """
+import time
+from splitbrain.__main__ import enter_program_network, entry
+enter_program_network(for_good=False)
+from splitbrain.hunt.planner import Planner
+
+def timed(act):
+    def call(*given):
+        began_s = time.thread_time()
+        result = act(*given)
+        print(time.thread_time() - began_s, flush=True)
+        return result
+    return call
+
+Planner.plan_of, Planner.learn = timed(Planner.plan_of), timed(Planner.learn)
+entry()
+"""
+"""The command, which also prints the processor time of each call of the planner."""
 
 
 def hunt(workers: str, duration: str, store: Path) -> tuple[dict, list[int], float]:
-    """Return the summary, the number of clusters in each second, and the command's processor time.
-
-    That time is for planning, counting and watching the workers, from the first run on.
-    """
+    """Return the summary, the number of clusters in each second, and the planner's time."""
     command = [
-        *(sys.executable, "-m", "splitbrain", "hunt", "--system", HERE / "system.py"),
+        *(sys.executable, "-c", TIMED, "hunt", "--system", HERE / "system.py"),
         *("--for", duration, "--seed", "1", "--no-shrink", "--json", "--store", store),
         *(() if workers == "auto" else ("--workers", workers)),
     ]
-    clusters, used_s = [], []
+    clusters = []
     with tempfile.TemporaryFile() as output, subprocess.Popen(command, stdout=output) as running:
         process = psutil.Process(running.pid)
         while running.poll() is None:
-            if (count := len(process.children()) - 1) > 0:  # one is multiprocessing's tracker
-                clusters.append(count)
-                used_s.append(sum(process.cpu_times()[:2]))
+            clusters.append(max(0, len(process.children()) - 1))  # without the resource tracker
             time.sleep(1)
         output.seek(0)
-        return json.load(output), clusters, used_s[-1] - used_s[0]
+        *times, summary = map(json.loads, output)
+    return summary, clusters, sum(times)
 
 
 def main() -> int:

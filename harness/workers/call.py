@@ -70,7 +70,7 @@ class Call(NullMonitor):
         kept = {"hosts": _HOSTS} if self.keeps_hosts else {}
         with stopping_runs_when(lambda: OWN.shared.stops):
             result = self.act(self.plan, store=store, monitor=self, **kept)
-        OWN.shared.had_load |= result.failure is None
+        OWN.shared.had_load = True  # or as much as it will get
         return result
 
     def _digested(self, result: RunResult) -> object:

@@ -28,7 +28,7 @@ from splitbrain.workers.sent_files import archive_of
 if TYPE_CHECKING:
     from splitbrain.workers.dask_machines import RemoteMachine
 
-POLL_S = 0.1
+POLL_S = 0.15
 ALONE_S = 60.0
 """For how long a pool without a machine waits for one."""
 
@@ -178,8 +178,12 @@ class Pool:
         finally:
             for run in runs:
                 run.is_stopped = True
-            while self._members and any(run.outcome is None for run in runs):
-                self.poll()
+            with collected_interrupts() as pressed:
+                while self._members and not pressed and any(run.outcome is None for run in runs):
+                    self.poll()
+            if pressed:
+                self.dismiss()
+                raise KeyboardInterrupt
 
     def _result(self, run: Run, batch: Sequence[Run]) -> RunResult:
         """Wait for a run. The first Ctrl-C stops its whole batch, the second ends all at once."""
