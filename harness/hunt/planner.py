@@ -94,6 +94,8 @@ class Planner:
         self._weights = _by_operations(
             {name: one.vocabulary.functions for name, one in ready.items()}
         )
+        for name in self._weights.keys() & {"register", *_ACCUMULATING}:
+            self._weights[name] *= 2  # their checkers see the most
         self._file = file_of(store, first)
         self.experience = Experience.read(self._file)
         self._earlier = sum(self.experience.situations.values())
@@ -316,7 +318,7 @@ def _for_one_run(kinds: Sequence[FaultKind], had: Counter[str], rng: Keyed) -> S
     return [kind for kind in kinds if kind.effect in (CORRUPTION, PAUSE) or kind.is_clean_stop]
 
 
-def _by_operations(functions: Mapping[str, Collection[str]]) -> Mapping[str, float]:
+def _by_operations(functions: Mapping[str, Collection[str]]) -> dict[str, float]:
     """Return weights of workloads such that each operation of the system gets the same time.
 
     Five workloads that only read and write test much the same code; one with watches does not.

@@ -54,6 +54,7 @@ INJECT_S, TRAP_S = 3.0, 2.5
 """How long a fault may take to take hold, beyond a failover, and a trap to spring."""
 RARE_S = 6.0
 """A file operation that comes less often is hardly worth waiting for."""
+_LONGEST_TRAP_S = 15.0
 _DAMAGES = 3
 
 
@@ -117,7 +118,7 @@ class ScenarioWriter:
         every_s = self.times.every_s(operation)
         wait_s = TRAP_S + min(RARE_S, 2 * every_s) + self.times.restart_s * operation.at_start
         params = operation.params(
-            after=bool(rng.integer(2)), wait_s=wait_s + self.times.failover_limit_s
+            after=bool(rng.integer(2)), wait_s=_LONGEST_TRAP_S
         )
         params["hold_ms"] = round(rng.log_uniform(10, 200, 1))
         can_provoke = len(kind.context.nodes) >= 3 and plainest(self.kinds, *SILENCING)

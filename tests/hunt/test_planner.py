@@ -98,10 +98,7 @@ def test_three_runs_have_every_kind_and_sixty_nearly_every_situation(tmp_path):
 
 @pytest.mark.parametrize("system", ["redis", "etcd", "nats", "patroni"])
 def test_every_fault_is_one_that_a_schedule_could_have(tmp_path, system):
-    def result(plan):
-        return result_of(plan, observed=Observed(reason="no agent"))
-
-    for plan in hunted(Planner(planned(system), tmp_path), 6, result):
+    for plan in hunted(Planner(planned(system), tmp_path), 6):
         schedule = Schedule(tuple(step.fault() for step in faults_of(plan.scenarios)))
         assert {*schedule.kinds} == prepare(plan).experiment.nemeses.keys()
         prepare(replace(plan, schedule=schedule))
