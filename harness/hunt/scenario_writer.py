@@ -117,9 +117,7 @@ class ScenarioWriter:
         rng, is_single = self._rng(), situation.who == SINGLE
         every_s = self.times.every_s(operation)
         wait_s = TRAP_S + min(RARE_S, 2 * every_s) + self.times.restart_s * operation.at_start
-        params = operation.params(
-            after=bool(rng.integer(2)), wait_s=_LONGEST_TRAP_S
-        )
+        params = operation.params(after=bool(rng.integer(2)), wait_s=_LONGEST_TRAP_S)
         params["hold_ms"] = round(rng.log_uniform(10, 200, 1))
         can_provoke = len(kind.context.nodes) >= 3 and plainest(self.kinds, *SILENCING)
         states = (SERVING, CATCHING_UP, ELECTION)[every_s > RARE_S :]

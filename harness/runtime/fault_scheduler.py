@@ -117,7 +117,7 @@ class ScheduledFault:
     """A `Director` decides when it is healed, and its duration is recorded then."""
 
     def ended(self, now_s: float) -> Value:
-        """Give a directed fault its duration; return it as resolved, if that has changed it."""
+        """Set the duration of a directed fault; return it as resolved, if that has changed it."""
         if not self.is_directed or self.fault.duration_s is not None:
             return None
         lasted_s = round(now_s - (self.active_s or now_s), 3)

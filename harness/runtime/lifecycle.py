@@ -557,6 +557,7 @@ class Lifecycle:
             recovery_bound_s=self._recovery_bound_s(),
             floor=overtime.floor if overtime else None,
             leaders=self._timing.leaders(lambda: primaries(topology)) if primaries else tuple,
+            has_down_daemon=self._has_down_daemon,
             played=Played(left_out={**self._left_out}),
         )
 

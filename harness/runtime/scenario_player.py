@@ -52,6 +52,7 @@ class ScenarioPlayer:
     """How many operations must succeed during faults; None if the load must end in time."""
     leaders: Callable[[], Sequence[str]] = tuple
     """Asks a system that can tell who leads."""
+    has_down_daemon: Callable[[], bool] = bool
     played: Played = field(default_factory=Played)
     reason: str | None = None
     overtime_s: float = 0.0
@@ -173,9 +174,9 @@ class ScenarioPlayer:
         """Wait for writes, or in the end for any reply: some workloads seldom write."""
         yield from self._take(AwaitWrites(SERVED_WRITES, 2 * self.failover_s))
         bound_s = self.recovery_bound_s / self._scheduler.pace
-        serves = yield from self._until(lambda: self.service.replies > 0, bound_s)
+        yield from self._until(lambda: self.service.replies > 0 or self.has_down_daemon(), bound_s)
         yield from self._take(Sleep(REST_S))
-        return serves
+        return self.service.replies > 0
 
     def _until(self, holds: Callable[[], bool], within_s: float) -> Waiting[bool]:
         deadline_s = self._now_s() + within_s * self._scheduler.pace
