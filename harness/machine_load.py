@@ -86,7 +86,7 @@ def sample(root: Path = ROOT) -> Sample:
 
 def free_memory(root: Path = ROOT) -> float:
     """Return how many bytes this process and its children can still get."""
-    free = [_number(root / "proc/meminfo", "MemAvailable: *") * 1024]
+    free = [_number(root / "proc/meminfo", "MemAvailable: *") * 1024.0]
     for group in _groups(root, "memory"):
         limit = _number(group / "memory.max") or _number(group / "memory.limit_in_bytes")
         used = _number(group / "memory.current") or _number(group / "memory.usage_in_bytes")

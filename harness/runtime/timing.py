@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import contextmanager
 from functools import partial
 from typing import TypeAlias
 
@@ -138,13 +138,14 @@ class VirtualTiming(Timing):
     def clock_sample_s(self, nodes: int) -> float:
         return CLOCK_SAMPLE_S
 
+    @contextmanager
     def detecting_pauses(
         self,
         report: Callable[[int, int], None],
         overloaded: Callable[[Note], None],
-    ) -> AbstractContextManager[None]:
+    ) -> Iterator[None]:
         """Do nothing: virtual time does not pass while the controller is paused."""
-        return nullcontext()
+        yield
 
     def deploy(
         self,
