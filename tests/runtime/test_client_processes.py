@@ -150,7 +150,7 @@ def test_a_process_that_is_killed_leaves_one_unknown_and_another_goes_on(
     assert all("client process died: it was killed by signal 9" in str(op.error) for op in lost)
     assert all(op.outcome is Outcome.OK for op in operations if op not in lost)
     assert len({op.result for op in operations if op.outcome is Outcome.OK}) == 3
-    assert sum("another takes its place" in note.text for _, note in evidence.notes) == 1
+    assert ["another takes its place" in note.text for _, note in evidence.notes] == [True]
 
 
 def test_clients_of_a_process_share_a_processor_and_their_programs_do_not(
