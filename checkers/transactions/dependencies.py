@@ -26,20 +26,19 @@ def dependencies(
     order: Versions,
     state: States,
     *,
-    in_order_of_time: bool = False,
+    guess: Integers | None = None,
     has_time: bool = True,
 ) -> Edges:
     """Return the edges of the dependency graph, as `Collected.with_orders` does.
 
     proof: the index of an element in `Versions`, or `unseen` of an append.
 
-    in_order_of_time: also order appends that no read shows by their acknowledgement, which is a
-    guess.
+    guess: a moment for each transaction, by which appends that no read shows are ordered too.
     has_time: whether the history has real-time order.
     """
     edges = Collected(len(found.history))
     last = _add_seen(found, order, state, edges)
-    _add_unseen(found, order, edges, last, in_order_of_time=in_order_of_time)
+    _add_unseen(found, order, edges, last, guess=guess)
     return edges.with_orders(found, has_time=has_time)
 
 
@@ -84,7 +83,7 @@ def _txn_of(found: Accesses, entry: Integers) -> Integers:
 
 
 def _add_unseen(
-    found: Accesses, order: Versions, edges: Collected, last: Integers, *, in_order_of_time: bool
+    found: Accesses, order: Versions, edges: Collected, last: Integers, *, guess: Integers | None
 ) -> None:
     """Order appends that took effect, but that no read shows, after all versions that were read.
 
@@ -106,24 +105,24 @@ def _add_unseen(
     last = last[np.isin(found.reads.key[last], keys)]
     reader, at = found.reads.txn[last], np.searchsorted(keys, found.reads.key[last])
     edges.add_replaced((reader, at), (txn, rank), unseen(entry), len(keys))
-    if in_order_of_time:
-        before, after = _by_time(found, entry)
+    if guess is not None:
+        before, after = _by_time(found, entry, guess)
         edges.add(WW, found.appends.txn[before], found.appends.txn[after], unseen(after))
 
 
-def _by_time(found: Accesses, entry: Integers) -> tuple[Integers, Integers]:
-    """Return pairs of appends to one key that were acknowledged one after the other.
+def _by_time(found: Accesses, entry: Integers, moment: Integers) -> tuple[Integers, Integers]:
+    """Return pairs of appends to one key whose transactions have consecutive moments.
 
     entry: the appends to consider.
     """
     key = found.appends.key[entry]
-    by = order_by((found.history.complete_index[found.appends.txn[entry]], key))
+    by = order_by((moment[found.appends.txn[entry]], key))
     same = np.diff(key[by]) == 0
     return entry[by[:-1][same]], entry[by[1:][same]]
 
 
 def nonmonotonic_views(
-    found: Accesses, order: Versions, state: States, *, in_order_of_time: bool = False
+    found: Accesses, order: Versions, state: States, *, guess: Integers | None = None
 ) -> Iterator[Cycle]:
     """Yield cycles in which a read missed a write that its transaction already depended on.
 
@@ -132,20 +131,22 @@ def nonmonotonic_views(
     which depends on the write that the read missed. So each operation of a transaction is a node of
     its own: to read an old state first and a newer one later does not violate monotonic view.
 
-    in_order_of_time: as in `dependencies`.
+    guess: as in `dependencies`.
     """
-    edges, owner = _by_operation(found, order, state, in_order_of_time=in_order_of_time)
+    edges, owner = _by_operation(found, order, state, guess=guess)
     shown = 0
     for component in graphs.strongly_connected(edges.with_costs(edges.kind == RW))[:COMPONENTS]:
         if component.cost.any() and shown < SHOWN:
             cycle = Cycle.of(edges, graphs.shortest_cycle(component), owner)
-            if sum(step.kind == RW for step in cycle.steps) == 1:
+            # One that passes a transaction twice contains a G0 or G1c, which is reported as that.
+            is_simple = len({step.txn for step in cycle.steps}) == len(cycle.steps)
+            if is_simple and sum(step.kind == RW for step in cycle.steps) == 1:
                 shown += 1
                 yield cycle
 
 
 def _by_operation(
-    found: Accesses, order: Versions, state: States, *, in_order_of_time: bool
+    found: Accesses, order: Versions, state: States, *, guess: Integers | None
 ) -> tuple[Edges, Integers]:
     """Return the dependencies of transactions and single operations, and the owner of each node.
 
@@ -158,9 +159,9 @@ def _by_operation(
     last_versions = edges.new_nodes(found.keys)
 
     def add(kind: int, tail: Integers, txn: Integers, node: Integers, proof: Integers) -> None:
-        """Add edges to a transaction, and to its operation that depends on the tail."""
+        """Add edges to another transaction, and to its operation that depends on the tail."""
         edges.add(kind, tail, txn, proof)
-        edges.add(kind, tail, node, proof)
+        edges.add(kind, np.where(tail == txn, NONE, tail), node, proof)
 
     nodes = np.concatenate([by_read, by_append])
     txn = np.concatenate([reads.txn, appends.txn])
@@ -171,22 +172,19 @@ def _by_operation(
     entry = np.where(order.is_sure, order.writer, NONE)
     writer = _txn_of(found, entry)
     at = np.arange(1, len(entry))
-    at = at[(order.key[1:] == order.key[:-1]) & (writer[1:] != writer[:-1]) & (entry[1:] >= 0)]
+    at = at[(order.key[1:] == order.key[:-1]) & (entry[1:] >= 0)]
     add(WW, writer[at - 1], writer[at], by_append[entry[at]], at)
     last = order.start[appends.key[order.unseen] + 1] - 1
     has_versions = last >= order.start[appends.key[order.unseen]]
     late, last = order.unseen[has_versions], last[has_versions]
     add(WW, writer[last], appends.txn[late], by_append[late], unseen(late))
-    if in_order_of_time:
-        one, other = _by_time(found, order.unseen)
+    if guess is not None:
+        one, other = _by_time(found, order.unseen, guess)
         add(WW, appends.txn[one], appends.txn[other], by_append[other], unseen(other))
 
     after = order.start[reads.key] + state.before
     saw = np.flatnonzero(state.before > 0)
-    source = writer[after[saw] - 1]
-    is_other = source != reads.txn[saw]
-    saw, source = saw[is_other], source[is_other]
-    add(WR, source, reads.txn[saw], by_read[saw], after[saw] - 1)
+    add(WR, writer[after[saw] - 1], reads.txn[saw], by_read[saw], after[saw] - 1)
     is_sure = np.ones(found.keys, np.bool_)
     is_sure[reads.key[order.conflicting]] = False
     known = is_sure[reads.key]

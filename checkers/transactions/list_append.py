@@ -76,16 +76,18 @@ def _undecided(
     """Return the levels that depend on the order of appends that no read shows.
 
     A serializable history is so for any order that the other edges allow. Snapshots need an order
-    in which no two overlapping transactions change the same key: the order of acknowledgement is
-    tried.
+    in which no two overlapping transactions change the same key: the orders of completion and of
+    invocation are tried.
     """
     excluded = set(levels.ruled_out(item.name for item in anomalies))
     unclear = [b for a, b in levels.BY_ORDER if a in excluded and b not in excluded]
-    if len(order.unseen) < 2 or not unclear:
+    if len(order.unseen) < 2:
         return ()
-    guess = cycles(dependencies(found, order, state, in_order_of_time=True))
-    names = [cycle.name for cycle in guess]
-    if any(nonmonotonic_views(found, order, state, in_order_of_time=True)):
-        names.append("G-monotonic")
-    broken = levels.ruled_out(names)
-    return [level for level in unclear if level in broken]
+    for guess in (found.history.complete_index, found.history.invoke_index):
+        if not unclear:
+            break
+        names = [cycle.name for cycle in cycles(dependencies(found, order, state, guess=guess))]
+        if any(nonmonotonic_views(found, order, state, guess=guess)):
+            names.append("G-monotonic")
+        unclear = [level for level in levels.ruled_out(names) if level in unclear]
+    return unclear

@@ -306,7 +306,7 @@ class Registers:
         edges.add(WW, before, after, unseen(entry))
         return edges
 
-    def in_likely_order(self, *, has_time: bool) -> Edges:
+    def in_likely_order(self, *, has_time: bool, by_invocation: bool = False) -> Edges:
         """Return the edges for a likely order of the writes, which is a guess.
 
         A write and its reads took effect between the first completion and the last invocation among
@@ -320,7 +320,8 @@ class Registers:
         cluster = np.searchsorted(code, seen.writer[external] * keys + reads.key[external])
         np.minimum.at(first_end, cluster, history.complete_index[reads.txn[external]])
         np.maximum.at(last_start, cluster, history.invoke_index[reads.txn[external]])
-        moment, version = np.minimum(first_end, last_start), history.version
+        moment = history.invoke_index[txn] if by_invocation else np.minimum(first_end, last_start)
+        version = history.version
         has_versions = ~np.isin(key, key[~version.present[txn]])  # keys with all versions
         moment[has_versions] = version.items[txn[has_versions]]
         by = order_by((moment, key))

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import ClassVar
+from typing import ClassVar, cast
 
 import numpy as np
 
@@ -37,6 +37,7 @@ from splitbrain.checkers.transactions.search import OrderSearch
 from splitbrain.core.columns import Integers, order_by
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
+from splitbrain.core.value import Value, canonical, same
 from splitbrain.core.verdict import Anomaly, Verdict, unknown
 
 SEEN: Mapping[str, Callable[[Registers], Pairs]] = {
@@ -69,11 +70,13 @@ class RwRegister(LevelChecker):
         if not found.committed.any():
             return unknown("no transaction is known to be committed")
         seen = sources(found)
+        has_time = evidence.facts.get(levels.REALTIME_FACT, True) is not False
         reasons = []
-        if len(seen.repeated):
+        if len(seen.repeated) and seen.is_unclear[np.append(seen.unclear, seen.internal)].any():
+            if _is_serial(history, evidence.facts.get("initial")):
+                return self.verdict(history, (), has_time=has_time, reasons=())
             reasons.append(same_change(found, seen.repeated, "write the same value"))
         registers = Registers(found, seen)
-        has_time = evidence.facts.get(levels.REALTIME_FACT, True) is not False
         anomalies = list(registers.direct())
         if self.adya and self.consistency == "read-committed" and not reasons:
             anomalies += _of(registers, registers.observed().joined())
@@ -93,7 +96,13 @@ class RwRegister(LevelChecker):
                 broken = [*levels.REGISTERS][1:] if len(seen.unclear) else broken
                 more, undecided = search.decided(anomalies, broken)
                 anomalies += more
+                if self.consistency in undecided and not len(seen.unclear):
+                    other = cycles(registers.in_likely_order(has_time=has_time, by_invocation=True))
+                    broken = levels.ruled_out((cycle.name for cycle in other), levels.REGISTERS)
+                    undecided = [level for level in undecided if level in broken]
                 undecided = [*undecided, *[UNCOMMITTED] * _may_be_dirty(registers)]
+        if self.consistency not in undecided and not anomalies:
+            reasons = []  # the search found a source for each read
         return self.verdict(history, anomalies, undecided, has_time=has_time, reasons=reasons)
 
     def _is_proved(self, registers: Registers) -> bool:
@@ -114,6 +123,21 @@ class RwRegister(LevelChecker):
         others = [name for name in table if not table[name] <= table[self.consistency]]
         verdict = self.verdict(history, allowed, others, has_time=has_time, reasons=())
         return verdict if allowed else replace(verdict, reasons=())
+
+
+def _is_serial(history: History, initial: Value) -> bool:
+    """Return whether the committed transactions explain all reads in the order of their ends."""
+    if history.version.present.any():  # which may demand another order
+        return False
+    rows, state = np.flatnonzero(history.took_effect), dict[str, Value]()
+    for row in rows[np.argsort(history.complete_index[rows])].tolist():
+        steps = history.result.value(row) or history.argument.value(row) or []
+        for f, key, value in cast("list[list[Value]]", steps):
+            if f in WRITE:
+                state[canonical(key)] = value
+            elif not same(value, state.get(canonical(key), initial)):
+                return False
+    return True
 
 
 def _may_be_dirty(registers: Registers) -> bool:

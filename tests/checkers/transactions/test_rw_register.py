@@ -239,7 +239,7 @@ def test_duplicate_value_does_not_hide_anomalies_of_other_keys():
 
 
 def test_duplicate_value_makes_verdict_unknown():
-    verdict = judge(together(txn(("w", "x", 1)), txn(("w", "x", 1))))
+    verdict = judge(together(*[txn(("r", "x", 1))] * 10, *[txn(("w", "x", 1))] * 2))
     assert verdict.status is Status.UNKNOWN
     assert "write the same value" in verdict.reasons[0]
 
