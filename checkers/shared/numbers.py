@@ -12,8 +12,11 @@ import numpy as np
 from splitbrain.core.columns import Booleans, Column, IntegerColumn, Integers
 from splitbrain.core.value import Value, from_canonical
 
-_DECIMAL = re.compile(r"-?\d+(\.\d+)?(E[+-]?\d{1,9})?M")
-"""How an EDN decimal is written in JSON: see docs/guides/histories.md."""
+_DECIMAL = re.compile(r"-?\d+(\.\d+)?(E[+-]?\d{1,3})?M")
+"""How an EDN decimal is written in JSON: see docs/guides/histories.md.
+
+One with a longer exponent counts as text: to add it exactly would take too long.
+"""
 
 Number = int | float | Decimal
 

@@ -57,7 +57,7 @@ def test_read_is_within_bounds() -> None:
     up, open_, read = at(0, 1, "increment"), at(2, 9, "increment"), at(3, 4, "read", 1)
     assert judge(up, open_, read).valid
     assert judge(up, open_, at(3, 4, "read", 2)).valid
-    for strange in (0, 3, None, "1", True, 1.0):
+    for strange in (0, 3, None, "1", True, 1.5):
         verdict = judge(up, open_, at(3, 4, "read", strange))
         assert [anomaly.name for anomaly in verdict.anomalies] == ["out-of-bounds"]
 

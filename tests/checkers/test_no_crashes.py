@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 
 import pytest
 from scaling import scaled
@@ -78,6 +79,60 @@ def test_odd_values_get_a_verdict(checker):
     for seed in range(scaled(200)):
         verdict = judge(odd_history(random.Random(seed), checker), checker)
         assert verdict.valid or verdict.anomalies or verdict.reasons
+
+
+NUMBERS = (0.0, 1.0, 1.0, 2.0, -1.0, 0.5, 1e308, 5e-324, 2.0**53, 2**63 - 1, -(2**63), 10**400)
+DECIMALS = ("1M", "0.1M", "1E+400M", "1E+999999999M", "##Inf", "1/2")
+
+
+def numeric_history(rng: random.Random, checker: str) -> History:
+    """Draw operations of the right shapes, whose numbers are odd."""
+    numbers = [*rng.sample((0, 1, 2), rng.randint(0, 2)), *rng.sample(NUMBERS + DECIMALS, 2)]
+
+    def with_numbers(item: Operation) -> Operation:
+        a, b, c = rng.choices(numbers, k=3)
+        read = {"bank": {"a": a, "b": b}, "set": [a, b], "comments": [a, b]}
+        argument, result = {
+            "read": (None, read.get(checker, a)),
+            "cas": ([a, b], None),
+            "transfer": ({"from": "a", "to": "b", "amount": a}, None),
+            "drain": (None, [a, b]),
+            "poll": (None, [[a, b], [c, a]]),
+        }.get(item.f, (a, b))
+        return replace(
+            item, argument=argument, result=result if item.outcome is Outcome.OK else None
+        )
+
+    return History.of(map(with_numbers, odd_history(rng, checker)))
+
+
+@pytest.mark.parametrize("checker", [name for name, f in FUNCTIONS.items() if f != "txn"])
+def test_odd_numbers_get_a_verdict(checker):
+    for seed in range(scaled(50)):
+        rng = random.Random(seed)
+        initial = rng.choice([None, None, rng.choice(NUMBERS)])
+        verdict = judge(numeric_history(rng, checker), checker, initial=initial)
+        assert verdict.valid or verdict.anomalies or verdict.reasons
+
+
+@pytest.mark.parametrize("one", [1.0, "1M"])
+@pytest.mark.parametrize(("during", "after"), [(0, 1.0), (0.0, 1), (0, 0.0), (0.5, 1.0)])
+def test_a_counter_may_count_in_floats(one, during, after):
+    steps = ("increment", one, None), ("read", None, during), ("read", None, after)
+    history = History.of(
+        Operation(
+            process=n,
+            session=n,
+            f=f,
+            argument=argument,
+            result=result,
+            outcome=Outcome.OK,
+            invoke_index=2 * n,
+            complete_index=2 * n + 3,
+        )
+        for n, (f, argument, result) in enumerate(steps)
+    )
+    assert bool(judge(history, "counter").anomalies) is ((during, after) != (0, 1))
 
 
 def test_long_fork_refuses_a_key_that_is_read_twice():

@@ -23,7 +23,7 @@ from splitbrain.checkers.data_types.counter.reads import (
     impossible_sums,
     low_reads,
 )
-from splitbrain.checkers.data_types.counter.tally import DECREASES, INCREASES, Tally, tally
+from splitbrain.checkers.data_types.counter.tally import DECREASES, INCREASES, Tally, exactly, tally
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.final_reads import FINAL_READ, without_marks
 from splitbrain.checkers.shared.findings import (
@@ -34,6 +34,7 @@ from splitbrain.checkers.shared.findings import (
     nothing_seen,
     verdict_of,
 )
+from splitbrain.checkers.shared.numbers import number_of
 from splitbrain.checkers.shared.phrases import Phrases, counted
 from splitbrain.checkers.shared.shapes import NUMBER, Shape
 from splitbrain.core.columns import Booleans, IntegerColumn, Integers, order_by
@@ -80,9 +81,7 @@ class Counter(HistoryChecker):
     choices: ClassVar = {"consistency": (LINEARIZABLE, EVENTUAL)}
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
-        initial = evidence.facts.get("initial")
-        start = Fraction(initial) if type(initial) is float else 0
-        start = initial if type(initial) is int else start
+        start = exactly(number_of(evidence.facts.get("initial")))
         history, is_final = without_marks(history, evidence)
         found = tally(history, start)
         reasons = _unjudged_counters(history, found)
@@ -302,4 +301,4 @@ class _Descriptions:
 
     def _range(self, number: int) -> str:
         bounds = (self.limits.low[number] + self.start, self.limits.high[number] + self.start)
-        return " to ".join(str(float(b) if isinstance(b, Fraction) else b) for b in bounds)
+        return " to ".join(str(float(b) if b % 1 and abs(b) < 2**53 else round(b)) for b in bounds)

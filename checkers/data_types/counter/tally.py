@@ -7,7 +7,7 @@ from fractions import Fraction
 
 import numpy as np
 
-from splitbrain.checkers.shared.numbers import number_of
+from splitbrain.checkers.shared.numbers import Number, number_of
 from splitbrain.checkers.shared.positions import Columns, KeyWindows
 from splitbrain.core.columns import Booleans, Column, IntegerColumn, Integers
 from splitbrain.core.history import History
@@ -18,6 +18,9 @@ DECREASES = ("decrement", "dec", "decr")
 
 _MOST = 2**61
 """Sums up to this size are exact in 64 bits, and so are differences of two of them."""
+
+_WHOLE_AMOUNTS = 2**31
+"""Smaller amounts such as 1.0 count as integers: millions of them add up without rounding."""
 
 _SLACK = Fraction(1, 10**9)
 """Allowed rounding error of a sum of fractions, relative to the initial value plus all amounts."""
@@ -80,8 +83,8 @@ def tally(history: History, start: int | Fraction = 0) -> Tally:
     rows = np.flatnonzero((up | down) & history.may_take_effect)
     reads = np.flatnonzero(history.is_f("read") & history.took_effect)
     reads = reads[np.argsort(windows.begun[reads], kind="stable")]
-    amounts = _numbers(history.argument.take(rows), 1)
-    values = _numbers(history.result.take(reads), 0)
+    amounts = _numbers(history.argument.take(rows), 1, _WHOLE_AMOUNTS)
+    values = _numbers(history.result.take(reads), 0, _MOST)
 
     malformed_changes = rows[~amounts.is_number]
     keys = int(windows.key.max(initial=0)) + 1
@@ -135,7 +138,15 @@ class _Numbers:
     is_fraction: Booleans
 
 
-def _numbers(column: Column, nothing: int) -> _Numbers:
+def exactly(number: Number | None, whole_below: int = _WHOLE_AMOUNTS) -> int | Fraction:
+    """Return a number, 0 for None; as a fraction if sums with it may have been rounded."""
+    if isinstance(number, int | None):
+        return number or 0
+    found = Fraction(number)
+    return int(found) if found.denominator == 1 and abs(found) < whole_below else found
+
+
+def _numbers(column: Column, nothing: int, whole_below: int) -> _Numbers:
     """Return the numbers of a column. nothing: the number for missing values."""
     if isinstance(column, IntegerColumn):
         items = np.where(column.present, column.items, nothing)
@@ -144,11 +155,9 @@ def _numbers(column: Column, nothing: int) -> _Numbers:
         return _Numbers(items if is_small else items.astype(object), whole, ~whole)
     coded = column.codes()
     found = [number_of(from_canonical(text)) for text in coded.dictionary]
-    whole = np.array([*(item is None or type(item) is int for item in found), True], np.bool_)
     known = np.array([*(item is not None for item in found), True], np.bool_)
-    exact: list[int | Fraction] = [
-        0 if item is None else item if isinstance(item, int) else Fraction(item) for item in found
-    ]
+    exact = [exactly(item, whole_below) for item in found]
+    whole = np.array([*(type(item) is int for item in exact), True], np.bool_)
     is_small = bool(whole.all()) and all(-_MOST < item < _MOST for item in exact)
     table = np.empty(len(exact) + 1, np.int64 if is_small else object)
     table[:] = [*exact, nothing]
