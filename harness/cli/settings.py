@@ -7,6 +7,7 @@ directory, then the built-in default.
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -124,6 +125,8 @@ def use_file(context: click.Context, folder: Path) -> None:
         if name not in options:
             raise UsageError(f"{file}: there is no setting {name!r}; {did_you_mean(name, options)}")
         option, texts = options[name], _texts(value)
+        if isinstance(option.type, click.Path):  # the locale may be unable to encode it
+            texts = tuple(os.fsdecode(text.encode()) for text in texts)
         defaults[str(option.name)] = texts if option.multiple else ",".join(texts)
     store = {"store": defaults["store"]} if "store" in defaults else {}
     context.default_map = {**dict.fromkeys(group.commands, store), "run": defaults}

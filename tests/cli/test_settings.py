@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import click
@@ -133,3 +136,13 @@ def test_settings_in_the_documentation_are_valid(folder, repository):
     found = parsed()
     assert (found["time_limit"], found["options"]) == (60, ("heartbeat_ms=20",))
     assert "SPLITBRAIN_TIME_LIMIT=60" in text
+
+
+def test_a_store_with_accents_is_found_under_an_ascii_locale(tmp_path):
+    (tmp_path / "splitbrain.toml").write_bytes('store = "été"\ncluster = "sim"\n'.encode())
+    ascii_only = {**os.environ, "LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    ascii_only.pop("SPLITBRAIN_STORE", None)
+    command = [sys.executable, "-m", "splitbrain", "run", "--nodes", "3", "--time-limit", "1"]
+    done = subprocess.run(command, cwd=tmp_path, env=ascii_only, capture_output=True, check=False)
+    assert done.returncode in (0, 2), done.stderr
+    assert (tmp_path / "été" / "latest").is_dir()
