@@ -75,7 +75,11 @@ GIVEN = matching("a value", r"(?!null$)")
 SCALAR = matching("a single value", r'[^\[{]|\[\]$|\{\}$|\{"#set":\[\]\}$')
 NUMBER = matching("a number", rf"{_NUMBER}$")
 COLLECTION = matching("a list or a set", rf"null$|{_OPENS}")
-SCALARS = matching("a list or a set of single values", rf"null$|{_OPENS}(?![\[{{]|null)")
+SCALARS = matching(
+    "a list or a set of single values",
+    rf'null$|(?!\[null,[^,]*$){_OPENS}(?:[^\[{{"]++|{_TEXT})*+$',
+)
+"""Not [null, x], which is more likely a key with its value."""
 NUMBERS = matching(
     "a map or a list of numbers", rf"\{{(?:{_TEXT}:{_NUMBER},?)*\}}$|\[(?:{_NUMBER},?)*\]$"
 )

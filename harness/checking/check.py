@@ -22,6 +22,7 @@ from splitbrain.checking.lost_evidence import (
     with_earlier_findings,
     with_missing_evidence,
 )
+from splitbrain.checking.meanings import IGNORED, MEANINGS
 from splitbrain.checking.options import (
     INITIAL,
     CheckOptions,
@@ -31,7 +32,6 @@ from splitbrain.checking.options import (
     facts_for,
     with_facts,
 )
-from splitbrain.checking.reading import MEANINGS
 from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.evidence import Evidence, MissingEvidence, from_history, missing_evidence
 from splitbrain.core.history import History
@@ -86,9 +86,9 @@ def require_options(options: CheckOptions) -> None:
     contract.
     """
     for name, meaning in options.fields.items():
-        if meaning not in MEANINGS:
-            message = f"--field {name}={meaning}: the meaning of a field is key, ok or ignored"
-            raise UsageError(message)
+        if meaning not in (*MEANINGS, IGNORED):
+            known = f"{', '.join(MEANINGS)} or {IGNORED}"
+            raise UsageError(f"--field {name}={meaning}: the meaning of a field is {known}")
     if options.model is not None:
         require_model(options.model, options.checkers)
         if INITIAL in options.facts and has_own_state(options.model):

@@ -12,6 +12,7 @@ from splitbrain.checking.options import Recipe
 from splitbrain.core.columns import Column, TransactionColumn, iterate, missing, present_in
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, canonical, from_canonical
+from splitbrain.formats.transactions import FOR_ELLE
 
 _STEPS = ("increment", "decrement", "incr", "decr", "dec")
 
@@ -163,5 +164,6 @@ def _of_transactions(
             )
         return ("list-append", {}), "transactions that append"
     if facts.get("realtime") is False:
-        return ("rw-register", {"consistency": "causal"}), "transactions that write, without times"
+        level = "strong-session-serializable" if facts.get(FOR_ELLE) else "causal"
+        return ("rw-register", {"consistency": level}), "transactions that write, without times"
     return ("rw-register", {}), "transactions that write"

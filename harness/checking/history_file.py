@@ -17,17 +17,19 @@ from splitbrain.checkers.shared.numbering import holds
 from splitbrain.checkers.shared.phrases import listed
 from splitbrain.checking.jepsen_store import described_test, difference
 from splitbrain.checking.judge import judge_all, overall
-from splitbrain.checking.misfit import misfit_results, without_outcomes
-from splitbrain.checking.options import CheckOptions, checkers_for, facts_for, with_facts
+from splitbrain.checking.misfit import misfit_results, unaffected, without_outcomes
+from splitbrain.checking.options import INITIAL, CheckOptions, checkers_for, facts_for, with_facts
 from splitbrain.checking.other_readings import OtherReading, other_readings
 from splitbrain.checking.reading import HistoryFile, Reading, reading_of
 from splitbrain.checking.weaker_levels import OPERATION_LIMIT, weaker_checks
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, from_history
+from splitbrain.core.history import History
 from splitbrain.core.resource_limits import within
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict, found_anomalies, unknown
 from splitbrain.formats.imported import Imported
+from splitbrain.formats.operation_names import FINAL
 from splitbrain.formats.read import read_history, read_logs_of_clients
 from splitbrain.formats.source import STANDARD_INPUT
 
@@ -119,13 +121,22 @@ def _judged(file: HistoryFile, reading: Reading, options: CheckOptions) -> _Judg
     facts = facts_for(reading.facts, options, checkers)
     evidence = with_facts(options.facts, from_history(reading.history, **facts))
     if reading.misfit is not None:
-        name = reading.checker
+        name, rest = reading.checker, None
+        if name in _BY_KEY and not reading.recipes[0][1] and not options.parameters:
+            rest = unaffected(_own(checkers[0]), reading.history, facts.get(INITIAL))
+        if rest is not None:
+            verdict = judge_all(checkers, replace(evidence, history=rest))[name]
+            if verdict.anomalies:
+                verdict = _doubted(verdict, [f"not checked: {reading.misfit.why}"])
+                return _Judged(reading, checkers, evidence, {name: verdict})
         advice = f"to judge those that fit, add --checker {name}; or choose --checker or --model"
         verdict = unknown(f"not all operations are those of {name}: {reading.misfit.why}", advice)
         return _Judged(reading, checkers, evidence, {name: verdict})
     is_named = bool(options.checkers or options.model) and not file.imported.checkers
     misfits = [misfit_results(_own(item), reading.history) for item in checkers if is_named]
-    history, reasons = reading.history, []
+    history, reasons = reading.history, [*file.imported.doubts]
+    if not is_named and _tests_nothing(file, history):
+        reasons.append("there are only reads: nothing was written or added, so nothing was tested")
     for misfit in filter(None, misfits):
         history = without_outcomes(history, misfit.rows)
         reasons.append(f"not checked: {misfit.why}")
@@ -133,6 +144,14 @@ def _judged(file: HistoryFile, reading: Reading, options: CheckOptions) -> _Judg
     if reasons:
         verdicts = {name: _doubted(verdict, reasons) for name, verdict in verdicts.items()}
     return _Judged(reading, checkers, evidence, {**verdicts, **refused})
+
+
+def _tests_nothing(file: HistoryFile, history: History) -> bool:
+    """Return whether a test of sets or counters ended before its first change."""
+    if history.functions != ("read",) or file.imported.checkers:
+        return False
+    is_empty = holds(history.result, []) | holds(history.result, {"#set": []})
+    return FINAL in file.imported.ignored or bool(is_empty.any())
 
 
 def _own(checker: Checker) -> object:
@@ -156,6 +175,11 @@ def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOpti
     if _is_beyond_elle(file, judged, options):
         why = f"{names} is found, which the test's model allows as Elle defines it"
         return _withdrawn(judged, f"{why}; to count it, name the level with --consistency")
+    is_bank = "transfer" in judged.reading.history.functions or file.test.workload == "bank"
+    is_named = options.checkers or options.parameters or file.imported.checkers
+    if any(item.name == "wrong-total" for item in anomalies) and not (is_bank or is_named):
+        why = "the sums of the reads differ, but no transfer shows that they are of accounts"
+        return _withdrawn(judged, f"{why}: if they are, add --checker bank")
     others = other_readings(file, judged.reading, options, anomalies)
     while True:
         with within(options.limits, file.path):
@@ -163,7 +187,7 @@ def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOpti
             if other is None:
                 return judged
             reading = reading_of(file, other.options)
-        if reading.misfit is not None:
+        if reading.misfit is not None and not (anomalies and judged.reading.misfit):
             continue
         if not anomalies:
             return _withdrawn(judged, f"all fit if {other.condition}: add {other.option}")
@@ -191,7 +215,7 @@ def _is_beyond_elle(file: HistoryFile, judged: _Judged, options: CheckOptions) -
 def _is_invalid(file: HistoryFile, reading: Reading, other: OtherReading, first: _Judged) -> bool:
     """Return whether another reading has anomalies too; mostly one key shows that quickly."""
     history, proof = reading.history, first.anomalies[0].operations
-    if reading.checker in _BY_KEY and proof and len(reading.recipes) == 1:
+    if reading.checker in _BY_KEY and proof and len(reading.recipes) == 1 and not reading.misfit:
         of_key = holds(history.key, proof[0].key)
         if of_key.any() and not of_key.all():
             part = replace(reading, history=history.take(of_key))
@@ -226,7 +250,7 @@ def _limits_of_verdict(file: HistoryFile, judged: _Judged, options: CheckOptions
 
 def _strongest_level(file: HistoryFile, reading: Reading, options: CheckOptions) -> Iterator[str]:
     is_chosen = options.checkers or options.model or options.parameters or options.final_reads
-    if is_chosen or file.imported.checkers or reading.recipes[0][1]:
+    if is_chosen or file.imported.checkers or reading.recipes[0][1] or reading.misfit:
         return
     checks, undecided = weaker_checks(reading.checker, options), []
     for level, option, weaker in checks:

@@ -150,13 +150,31 @@ def written_values(history: History) -> Column:
 def may_be_initial(history: History, value: Value) -> bool:
     """Return whether keys may have begun with a value that is not an empty one.
 
-    Nobody tried to write it, and it is not the history's only answer: any value would fit that.
+    Nobody tried to write it to a key that held it, or only after several reads. And it is not the
+    history's only answer: any value would fit that.
     """
-    if holds(written_values(history), value).any():
-        return False
     found = Accesses.of(history)
-    is_read = (found.is_read & holds(found.value, value)).any()
-    return bool(is_read and found.is_read.sum() > 1) or "cas" in history.functions
+    reads = found.is_read & holds(found.value, value)
+    if "cas" in history.functions and not holds(written_values(history), value).any():
+        return True
+    written = _first_writes(history, found)[0][reads]
+    is_early = history.complete_index[found.row[reads]] < written
+    return bool(is_early.sum() > 1 or ((written == OPEN).any() and found.is_read.sum() > 1))
+
+
+def _first_writes(history: History, found: Accesses) -> tuple[Integers, Integers]:
+    """Return by access when its value was first written to its key, and a number for the two."""
+    value = found.value
+    if not isinstance(history.argument, TransactionColumn):
+        swaps, at = np.flatnonzero(history.is_f("cas")), found.row + len(history) * found.is_change
+        pairs = iterate(history.argument.take(swaps))
+        new = build([pair[-1] if isinstance(pair, list) and pair else None for pair in pairs])
+        at[swaps] = 2 * len(history) + np.arange(len(swaps))
+        value = stacked([value, history.argument, new]).take(at)
+    pair = np.unique(key_numbers(value)[0] * found.keys + found.key, return_inverse=True)[1]
+    first = np.full(len(pair), OPEN)
+    np.minimum.at(first, pair[found.is_change], history.invoke_index[found.row[found.is_change]])
+    return first[pair], pair
 
 
 def reads_before_writes(history: History, value: Value) -> int:
@@ -173,14 +191,17 @@ def reads_before_writes(history: History, value: Value) -> int:
 
 
 def values_of_keys(history: History) -> list[tuple[Value, Value]]:
-    """Return each key whose reads returned just one value that nobody wrote, with that value."""
+    """Return each key whose reads returned just one value that nobody wrote there, with it.
+
+    In other keys, a value counts that was read before anybody wrote it there.
+    """
     found = Accesses.of(history)
-    reads = np.flatnonzero(found.is_read & present_in(found.value))
-    read, written = found.value.take(reads).codes(), written_values(history).codes()
-    known = {written.dictionary[code] for code in np.unique(written.items) if code >= 0}
-    is_new = np.array([text not in known for text in read.dictionary], np.bool_)[read.items]
-    reads, code = reads[is_new], read.items[is_new]
-    reads = reads[np.unique(found.key[reads] * len(read.dictionary) + code, return_index=True)[1]]
+    written, pair = _first_writes(history, found)
+    is_read = found.is_read & present_in(found.value)
+    is_new = is_read & (written == OPEN)
+    is_early = is_read & (history.complete_index[found.row] < written)
+    reads = np.flatnonzero(is_new | (is_early & ~np.isin(found.key, found.key[is_new])))
+    reads = reads[np.unique(pair[reads], return_index=True)[1]]
     reads = reads[np.bincount(found.key[reads])[found.key[reads]] == 1]
     return [*zip(iterate(found.name.take(reads)), iterate(found.value.take(reads)), strict=True)]
 

@@ -2,16 +2,26 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import reduce
 
 import numpy as np
 
 from splitbrain.checkers.shared.phrases import listed, shown
+from splitbrain.checkers.shared.positions import KeyWindows, positions, running_maximum
 from splitbrain.checkers.shared.shapes import ANY, EVERY, SCALAR, Form, Shapes
 from splitbrain.core.columns import Booleans, Integers
-from splitbrain.core.history import INFO_CODE, History
+from splitbrain.core.history import INFO_CODE, OK_CODE, History
 from splitbrain.core.value import Value, canonical, quoted
+
+_VISIBILITY = re.compile(
+    "begin|start|prepare|commit|abort|roll|discard|multi|exec|tx|trans|snap|sync|flush|refresh|"
+    "barrier|fence|wait|merge|pull|push|repl|select|use|open|close|connect|config|mode|only",
+    re.IGNORECASE,
+)
+"""Matches the names of operations that may decide when other writes are seen, and by whom."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +38,7 @@ def misfit_of_guess(checker: object, history: History, initial: Value) -> Misfit
     shapes = _shapes(checker)
     found = [*_of_names(checker, history), *_of_results(shapes, history)]
     for name, shape in shapes.items():
-        rows = _named(history, name) & history.may_take_effect
+        rows = named(history, name) & history.may_take_effect
         found += _of_form(history, rows, shape.argument, "was invoked with")
         if shape.of_scalars is not None and _writes_scalars(shapes, history, initial):
             form = replace(shape.of_scalars, name=f"{shape.of_scalars.name} like those written")
@@ -44,6 +54,32 @@ def misfit_results(checker: object, history: History) -> Misfit | None:
     return _joined([*_of_results(_shapes(checker), history)])
 
 
+def unaffected(checker: object, history: History, initial: Value) -> History | None:
+    """Return what is known of a history in real time whatever its unfamiliar operations did.
+
+    Each may have changed every key, so an answer counts only if it came before, or the key was
+    overwritten since. None if more than names is unfamiliar.
+    """
+    others = {*history.functions} - getattr(checker, "functions", set())
+    is_other = named(history, *others)
+    rest = history.take(~is_other)
+    if not others or not len(rest) or any(map(_VISIBILITY.search, others)):
+        return None
+    if misfit_of_guess(checker, rest, initial):
+        return None
+    begun, ended = positions(history)
+    rows = np.flatnonzero(is_other & history.may_take_effect)
+    disturbed = np.maximum.accumulate(np.append(0, ended[rows]))[begun[rows].searchsorted(ended)]
+    windows, overwrites = KeyWindows.of(history), named(history, "write", "delete") & ~is_other
+    rows = np.flatnonzero(overwrites & history.took_effect)
+    rows = rows[np.argsort(windows.ended[rows])]
+    at = windows.ended[rows].searchsorted(windows.begun)
+    overwritten = np.append(0, running_maximum(begun[rows], windows.key[rows]))[at]
+    overwritten[np.append(-1, windows.key[rows])[at] != windows.key] = 0
+    is_affected = (overwritten < disturbed) & ~overwrites & (history.outcome == OK_CODE)
+    return without_outcomes(history, np.flatnonzero(is_affected)).take(~is_other)
+
+
 def without_outcomes(history: History, rows: Integers) -> History:
     """Return the history in which these operations may or may not have happened."""
     outcome = history.outcome.copy()
@@ -55,8 +91,9 @@ def _shapes(checker: object) -> Shapes:
     return getattr(checker, "shapes", {})
 
 
-def _named(history: History, name: str) -> Booleans:
-    return np.ones(len(history), np.bool_) if name == EVERY else history.is_f(name)
+def named(history: History, *names: str) -> Booleans:
+    """Return which operations have one of these names."""
+    return reduce(np.logical_or, map(history.is_f, names), np.full(len(history), EVERY in names))
 
 
 def _of_names(checker: object, history: History) -> Iterator[Misfit]:
@@ -70,7 +107,7 @@ def _of_names(checker: object, history: History) -> Iterator[Misfit]:
 
 def _of_results(shapes: Shapes, history: History) -> Iterator[Misfit]:
     for name, shape in shapes.items():
-        rows = _named(history, name) & history.took_effect
+        rows = named(history, name) & history.took_effect
         yield from _of_form(history, rows, shape.result, "returned")
 
 

@@ -27,14 +27,26 @@ from splitbrain.checking.initial_value import (
     values_of_keys,
     written_values,
 )
+from splitbrain.checking.meanings import (
+    ACKNOWLEDGED,
+    FAILED,
+    IGNORED,
+    KEY,
+    OK,
+    RESULT,
+    VALUE,
+    field_named,
+)
+from splitbrain.checking.misfit import named
 from splitbrain.checking.options import INITIAL, WITH_CONSISTENCY, CheckOptions
-from splitbrain.checking.reading import FAILED, IGNORED, KEY, OK, VALUE, HistoryFile, Reading
+from splitbrain.checking.reading import HistoryFile, Reading
 from splitbrain.core.columns import Column, TransactionColumn, present_in
 from splitbrain.core.history import OK_CODE, OPEN, History
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value, canonical, quoted, same
 from splitbrain.core.verdict import Anomaly
 from splitbrain.formats.field_names import OF_LOGGERS, folded
+from splitbrain.formats.operation_names import RETURNING
 
 _WITHOUT_INITIAL = ("set", "queue", "log", "stream", "delivery", "mutex", "bank", "list-append")
 _VALUES_TRIED = 3
@@ -50,6 +62,12 @@ _NO_KEY = re.compile(
     r"attempt|retries|phase|(?:op|request|txn|tx)_id)$"
 )
 """Matches the names of fields that say when and where an operation ran, not on what."""
+
+_SERVER = re.compile(
+    r"(?:^|_)(?:node|server|replica|endpoint|host|addr|address|url|ip|port|peer|member|broker|pod|"
+    r"instance|coordinator|region|zone|dc|site|via|target|served_by)(?:_?(?:id|name))?$"
+)
+"""Matches further such names, if operations have a key already."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,6 +178,7 @@ def _may_begin_with(file: HistoryFile, reading: Reading, value: Value) -> bool:
     if (
         reading.checker in ("rw-register", "long-fork")
         and holds(written_values(history), value).any()
+        and not may_be_initial(history, value)
     ):
         return False  # these checkers cannot tell a written value from an equal initial one
     return canonical(value) in EMPTY or (
@@ -223,25 +242,45 @@ def _of_levels(
 def _of_fields(
     file: HistoryFile, reading: Reading, options: CheckOptions
 ) -> Iterator[OtherReading]:
-    """Yield the readings in which an ignored field is the key, or a flag of success."""
+    """Yield the readings in which an ignored field is the key, the value or a flag of success."""
     history, ignored = reading.history, file.imported.ignored
     names = [name for name in ignored if name != VALUE and name not in OF_LOGGERS]
     names = [name for name in names if not _NO_KEY.search(folded(name))]
-    for name in [*names, *[VALUE] * (reading.checker == "mutex")]:
+    if present_in(history.key).any():
+        names = [name for name in names if not _SERVER.search(folded(name))]
+    flags = (
+        (OK, "says whether an operation succeeded", _may_be_flag),
+        (ACKNOWLEDGED, "is false if an operation may or may not have happened", _may_be_flag),
+    )
+    every = (
+        (VALUE, "has the values that are missing", _may_be_value),
+        (KEY, "names what an operation is on", _may_be_key),
+        *flags,
+    )
+    names += [VALUE] * (reading.checker == "mutex")
+    for name in dict.fromkeys([*names, RESULT]):
         if name in options.fields or options.preloaded:
             continue
-        column = history.argument if name == VALUE else ignored[name]
-        for meaning, what, is_plausible in (
-            (KEY, "names what an operation is on", _may_be_key),
-            (OK, "says whether an operation succeeded", _may_be_flag),
-        ):
-            if is_plausible(history, column):
+        column = field_named(file.imported, name)
+        for meaning, what, is_plausible in every if name in names else flags:
+            if name != meaning and is_plausible(history, column):
                 yield OtherReading(
                     replace(options, fields={**options.fields, name: meaning}),
                     f"the field {quoted(name)} {what}",
                     f"--field {_word(f'{name}={meaning}')}",
                     f"--field {_word(f'{name}={IGNORED}')}",
                 )
+
+
+def _may_be_value(history: History, column: Column) -> bool:
+    """Return whether a field is there where no read has a result, or no change an argument."""
+    return any(
+        present_in(column)[rows].any() and not present_in(own)[rows].any()
+        for rows, own in (
+            (named(history, *RETURNING), history.result),
+            (named(history, "add", "increment", "decrement", "incr", "decr"), history.argument),
+        )
+    )
 
 
 def _may_be_key(history: History, column: Column) -> bool:

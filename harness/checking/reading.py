@@ -10,37 +10,23 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-import numpy as np
-
 from splitbrain import catalog
 from splitbrain.checkers.shared.final_reads import FACT as FINAL_FACT
 from splitbrain.checkers.shared.final_reads import MARKED, with_marks
 from splitbrain.checkers.shared.findings import MINIMUM_OK
-from splitbrain.checkers.shared.numbering import holds
 from splitbrain.checking import final_reads
 from splitbrain.checking.choose_checker import fitting
 from splitbrain.checking.chosen_model import model_of
-from splitbrain.checking.initial_value import preloaded, with_initial, written_values
+from splitbrain.checking.initial_value import preloaded, with_initial
 from splitbrain.checking.jepsen_store import WORKLOADS, JepsenTest
-from splitbrain.checking.misfit import Misfit, misfit_of_guess, without_outcomes
+from splitbrain.checking.meanings import with_meanings
+from splitbrain.checking.misfit import Misfit, misfit_of_guess
 from splitbrain.checking.options import INITIAL, WITH_CONSISTENCY, CheckOptions, Recipe, Recipes
-from splitbrain.core.columns import Booleans, Column, blank, coded, iterate, present_in, stacked
-from splitbrain.core.errors import UsageError
+from splitbrain.core.columns import Booleans
 from splitbrain.core.guarantee import FACT
-from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
-from splitbrain.core.names import did_you_mean
-from splitbrain.core.value import Value, from_canonical, quoted
+from splitbrain.core.history import History
+from splitbrain.core.value import Value
 from splitbrain.formats.imported import Imported
-from splitbrain.formats.operation_names import FINAL
-
-KEY, OK, IGNORED = MEANINGS = ("key", "ok", "ignored")
-"""The meanings that `--field` can give."""
-
-VALUE = "value"
-"""Among the ignored fields, what writes completed with. For `--field`, the argument."""
-
-FAILED = ("false", '"fail"', '"failed"', '"failure"', '"error"', '":fail"', '":error"')
-"""What a flag of success holds if the operation failed, as canonical texts."""
 
 _EVENTUAL = {"consistency": "eventual"}
 
@@ -76,7 +62,7 @@ def reading_of(file: HistoryFile, options: CheckOptions) -> Reading:
 
     Raises: UsageError for a field that the file does not have.
     """
-    imported = _with_meanings(file.imported, options)
+    imported = with_meanings(file.imported, options)
     if INITIAL in options.facts:
         imported = imported.beginning_with(options.facts[INITIAL], "")
     imported = with_initial(imported, file.test.initial)
@@ -100,69 +86,6 @@ def reading_of(file: HistoryFile, options: CheckOptions) -> Reading:
         note = "each key began with the value that was read but never written: writes were added"
         found = replace(found, history=preloaded(found.history), notes=(*found.notes, note))
     return found
-
-
-def _with_meanings(imported: Imported, options: CheckOptions) -> Imported:
-    """Return the history with the meaning that options give to its fields and values."""
-    history, notes = imported.history, []
-    for name, meaning in options.fields.items():
-        if name != VALUE and name not in imported.ignored:
-            known = did_you_mean(name, sorted({*imported.ignored, VALUE}))
-            raise UsageError(f"--field: the file has no ignored field {name!r}; {known}")
-        if meaning != IGNORED:
-            column = history.argument if name == VALUE else imported.ignored[name]
-            history = (_with_key if meaning == KEY else _with_flag)(history, column)
-            notes.append(f"{quoted(name)} read as {'the key' if meaning == KEY else 'success'}")
-    if options.written == "completed" and VALUE in imported.ignored:
-        history = _as_completed(history, imported.ignored[VALUE])
-        notes.append("writes stored the value that they completed with")
-    if options.missing not in (None, "null"):
-        is_missing = holds(history.result, from_canonical(str(options.missing)))
-        history = replace(history, result=_either(is_missing, blank(len(history)), history.result))
-        notes.append(f"the result {quoted(str(options.missing))} means that there was nothing")
-    if options.failed_cas == "dropped" and imported.format == final_reads.WITHOUT_MARKS:
-        history = _as_failed(history, history.is_f("cas") & ~history.applied)
-    kept = [*imported.assumptions]
-    if options.written == "completed":
-        kept = [line for line in kept if not line.endswith("the invoked value is used")]
-    if options.fields.keys() >= imported.ignored.keys() - {VALUE, FINAL}:
-        kept = [line for line in kept if not line.startswith("ignored fields")]
-    return replace(imported, history=history, assumptions=(*kept, *notes))
-
-
-def _either(which: Booleans, chosen: Column, other: Column) -> Column:
-    rows = np.arange(len(which))
-    return stacked([other, chosen]).take(np.where(which, rows + len(rows), rows))
-
-
-def _with_key(history: History, column: Column) -> History:
-    if not present_in(history.key).any():
-        return replace(history, key=column)
-    pairs = zip(iterate(column), iterate(history.key), strict=True)
-    return replace(history, key=coded([[first, second] for first, second in pairs]))
-
-
-def _with_flag(history: History, column: Column) -> History:
-    flags = column.codes()
-    has_failed = np.array([*(text.lower() in (*FAILED, "0") for text in flags.dictionary), False])
-    return _as_failed(history, has_failed[flags.items] & (history.outcome == OK_CODE))
-
-
-def _as_failed(history: History, which: Booleans) -> History:
-    outcome = np.where(which, FAIL_CODE, history.outcome).astype(np.int8)
-    return replace(history, outcome=outcome, applied=history.applied | which)
-
-
-def _as_completed(history: History, completed: Column) -> History:
-    is_change = ~history.is_f("read")
-    is_told = is_change & history.took_effect & present_in(completed)
-    found = replace(history, argument=_either(is_told, completed, history.argument))
-    if "write" not in history.functions or not (is_change & (history.outcome == INFO_CODE)).any():
-        return found
-    # A write without a completion stored a value that only its readers know.
-    known, read = {*written_values(found).codes().dictionary}, history.result.codes()
-    is_new = np.array([*(text not in known for text in read.dictionary), False])[read.items]
-    return without_outcomes(found, np.flatnonzero(is_new & ~is_change))
 
 
 def _with_checker(found: Reading, test: JepsenTest, options: CheckOptions) -> Reading:
@@ -196,6 +119,9 @@ def _with_checker(found: Reading, test: JepsenTest, options: CheckOptions) -> Re
         notes.append(
             f"checked for {', '.join(levels)}: {test.models_source} names {', '.join(test.models)}"
         )
+    elif recipe[0] in WITH_CONSISTENCY and recipe[1] and FACT not in facts:
+        note = f"checked for {recipe[1]['consistency']} (else: --consistency LEVEL)"
+        notes += [note] * (not (options.consistency or options.checkers or options.parameters))
     if not options.checkers:
         notes.insert(0, f"judged by {recipe[0]}: {why}")
         misfit = _misfit(recipe, found) if options.model is None else None

@@ -87,8 +87,8 @@ _FAILED_CAS = click.option(
     "fields",
     multiple=True,
     metavar="NAME=MEANING",
-    help="Meaning of a field or column that is not read otherwise: `key`, `ok` (false if the "
-    "operation failed) or `ignored`.",
+    help="Meaning of a field or column that is not read otherwise: `key`, `value`, `ok` (false if "
+    "the operation failed), `acknowledged` (false if its outcome is unknown) or `ignored`.",
 )
 @click.option(
     "--written",

@@ -3,10 +3,9 @@
 It holds one JSON object after another, each on a line or indented, in the form of Porcupine's
 operations: ClientId, Input, Call, Output and Return. Successful operations have the revision of the
 store, which becomes the version of the operation.
-The value of each key is checked. So a transaction is split by its keys, its conditions are ignored,
-and a deleted key holds null. Operations that cannot be split are ignored too: ranges of several
-keys, reads of an old revision, and everything that changes no key. Revoking a lease may delete each
-key that was put with it.
+The value of each key is checked. So transactions and ranges are split by their keys, and a deleted
+key holds null. Revoking a lease may delete each key that was put with it. Conditions on a revision
+and reads of an old one are left to `etcd_revisions`.
 """
 
 from __future__ import annotations
@@ -19,10 +18,14 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.core.value import Value, quoted, quoted_value
+from splitbrain.formats.etcd_revisions import Answer
 from splitbrain.formats.event import Event, EventType, small_integer
 from splitbrain.formats.field_names import SeenFields
 from splitbrain.formats.json_lines import json_objects
 from splitbrain.formats.lines import refuse, require_shallow
+
+_PROCESSES = 10**6
+"""The further processes of each client, so that no two files share one."""
 
 _SHOWN = 120
 _READ, _PUT, _DELETE = "range-operation", "put-operation", "delete-operation"
@@ -62,6 +65,9 @@ class _Reader:
 
     path: Path
     line: int = 1
+    keys: set[str] = field(default_factory=set)
+    """The keys that a range is known to lack if it does not return them."""
+    answers: list[Answer] = field(default_factory=list)
     _leased: dict[int, set[str]] = field(default_factory=dict)
     """The keys that were ever put with each lease."""
     _revocations: list[tuple[int, _Operation]] = field(default_factory=list)
@@ -89,9 +95,14 @@ class _Reader:
                 version=version if version > 0 else None,
                 parts=tuple(self._parts(request, response, is_known=is_known)),
             )
+            self.keys.update(str(part.key) for part in found.parts)
+            if is_known and version > 0 and request["Type"] in ("range", "txn"):
+                place = f"line {line} of client {client}"
+                answer = Answer(place=place, call=call, end=end, revision=version)
+                self.answers.append(_with_keys(answer, request, response, found.parts))
             if request["Type"] == "leaseRevoke":
                 self._revocations.append((request["LeaseRevoke"]["LeaseID"], found))
-        except (KeyError, TypeError, AttributeError, IndexError):
+        except (KeyError, TypeError, AttributeError, IndexError, ValueError, OverflowError):
             refuse("not an operation of etcd's robustness tests", self.path, line)
         return found
 
@@ -124,13 +135,20 @@ class _Reader:
             both = (request["OperationsOnSuccess"], request["OperationsOnFailure"])
             chosen, results = [item for items in both for item in items or ()], ()
         written = set()
+        held = _held(request, response) if is_known else ()
+        absent = {item["Key"] for item in held if not item["ExpectedRevision"]}
         for index, item in enumerate(chosen or ()):
             result = results[index] if index < len(results) else None
             for part in self._micro(item, result):
                 if part.f == "read" and part.key in written:
                     continue  # it saw what its own transaction wrote
                 written.add(part.key)
-                yield part
+                if part.value is not None and part.key in absent:
+                    absent.remove(part.key)
+                    yield replace(part, f="cas", value=[None, part.value])
+                else:
+                    yield part
+        yield from (_Part(f="read", key=key) for key in sorted(absent))
 
     def _micro(self, item: Object, result: Object | None) -> Iterator[_Part]:
         kind = _OLD_NAMES.get(item["Type"], item["Type"])
@@ -152,17 +170,47 @@ class _Reader:
             )
 
     def _read(self, request: Object, response: Object) -> Iterator[_Part]:
-        if request.get("End") or request.get("WithPrefix"):
+        if request.get("Revision"):
             return
-        key = request["Start"] if "Start" in request else request["Key"]
-        found = response.get("KVs") or ()
-        yield _Part(f="read", key=key, result=_value(found[0]["Value"]) if found else None)
+        start = request["Start"] if "Start" in request else request["Key"]
+        found = {
+            item.get("Key", start): _value(item["Value"]) for item in response.get("KVs") or ()
+        }
+        end = f"{start}\U0010ffff" if request.get("WithPrefix") else request.get("End")
+        if end and 0 < (request.get("Limit") or 0) <= len(found):
+            end = max(found)
+        keys = {k for k in self.keys if start <= k and (k < end or end == "\0")} if end else {start}
+        for key in sorted(keys | found.keys()):
+            yield _Part(f="read", key=key, result=found.get(key))
 
 
-def etcd_operation_events(path: Path, _: SeenFields) -> Iterator[Event | None]:
+def _held(request: Object, response: Object | None) -> list[Object]:
+    """Return the conditions on revisions that a transaction found to be true."""
+    conditions = request.get("Conditions") if response and not response["Failure"] else ()
+    return [c for c in conditions or () if "ExpectedRevision" in c and not c.get("ExpectedVersion")]
+
+
+def _with_keys(answer: Answer, request: Object, response: Object, parts: Sequence[_Part]) -> Answer:
+    """Return an answer with the keys that it changed, and those that it found unchanged."""
+    changed = {str(part.key) for part in parts if part.value is not None}
+    if request["Type"] == "range":
+        until = int(request["Range"].get("Revision") or answer.revision)
+        items, name = (response["Range"] or {}).get("KVs") or (), "ModRevision"
+    else:
+        until = answer.revision - bool(changed)
+        items, name = _held(request["Txn"], response.get("Txn")), "ExpectedRevision"
+    unchanged = [(str(item.get("Key")), int(item[name]), until) for item in items if item.get(name)]
+    return replace(answer, changed=changed, unchanged=unchanged)
+
+
+def etcd_operation_events(path: Path, seen: SeenFields) -> Iterator[Event | None]:
     """Yield the events of all clients in the order of their times."""
-    reader = _Reader(path)
-    found = [reader.operation(line, value) for line, value in _objects(path)]
+    records, first = [*_objects(path)], _Reader(path)
+    first.keys.update(key for answer in seen.answers for key in answer.changed)
+    for line, record in records:  # to know all keys
+        first.operation(line, record)
+    reader = _Reader(path, keys=first.keys, answers=seen.answers)
+    found = [reader.operation(line, record) for line, record in records]
     found += reader.revoked()
     yield from _in_order(found)
 
@@ -173,7 +221,7 @@ def _in_order(found: Sequence[_Operation]) -> Iterator[Event]:
     A client does one thing at a time: anything else it did meanwhile is assigned to another
     process.
     """
-    others = count(1 + max((item.client for item in found), default=0))
+    others = count(_PROCESSES * (1 + max((item.client for item in found), default=0)))
     events: list[tuple[int, bool, Event]] = []
     for item in found:
         for index, part in enumerate(item.parts):

@@ -45,6 +45,8 @@ class Event:
     value: Value = None
     has_value: bool = True
     """Whether the event has a value, which may be null."""
+    has_process: bool = field(default=True, compare=False)
+    """Transactions may omit their process, which is then 0."""
     index: int | None = None
     time_ns: int | None = None
     node: str | None = None
@@ -94,6 +96,9 @@ def event_of(
     if found.get("type") == EventType.INFO and _is_note(found.get("process"), found.get("f")):
         seen.has_notes = True
         return None
+    has_process = "process" in found
+    if not has_process and found.get("f") == "txn":
+        found = {"process": 0, **found}
     missing = [mark + name for name in _REQUIRED if name not in found]
     if missing:
         refuse(f"the event has no {' and no '.join(missing)}", path, line)
@@ -117,6 +122,7 @@ def event_of(
         key=found.get("key"),
         value=found.get("value"),
         has_value="value" in found,
+        has_process=has_process,
         index=optional_integer("index"),
         time_ns=optional_integer("time"),
         node=_optional_text(found.get("node")),

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from splitbrain.core.value import Value, quoted
+from splitbrain.formats.etcd_revisions import Answer
 from splitbrain.formats.operation_names import COMPLETED, FINAL
-
-if TYPE_CHECKING:
-    from splitbrain.formats.ignored_fields import Labels
 
 EVENT_FIELDS = (
     *("process", "type", "f", "key", "value", "time"),
@@ -36,6 +33,16 @@ TIME_UNITS = {name + unit: ns for name in ("time", "t") for unit, ns in UNITS.it
 """Names for the field `time` that contain its unit, with the factor to nanoseconds."""
 
 TIMES = ("start", "end", "time")
+
+_CLOCKS = (
+    *("time", "timestamp", "ts", "t", "at", "date", "datetime", "utc", "iso", "unix", "epoch"),
+    *("mono", "monotonic", "wall", "clock", "tick", "ticks", "step", "seq"),
+)
+_UNIT_WORDS = {
+    word: unit
+    for prefix, unit in (("nano", "ns"), ("micro", "us"), ("milli", "ms"), ("", "s"))
+    for word in (prefix, f"{prefix}second", f"{unit}ec")
+}
 
 _COLUMNS: Mapping[str, tuple[str, ...]] = {
     "process": ("process", *PROCESS_NAMES),
@@ -78,6 +85,17 @@ def folded(name: object) -> str:
 def columns_of(row: Sequence[object]) -> dict[str, int]:
     """Return the index of each column named in a row; empty if it is not a row of column names."""
     names = {folded(cell): at for at, cell in reversed([*enumerate(row)]) if isinstance(cell, str)}
+    return _columns({**names}) or _columns({_plain_time(k): v for k, v in names.items()} | names)
+
+
+def _plain_time(name: str) -> str:
+    """Return the name of a time with no other suffix than a unit: `start_ms`."""
+    first, *words = name.split("_")
+    units = [_UNIT_WORDS.get(word.removesuffix("s"), word) for word in words if word not in _CLOCKS]
+    return "_".join([first, *units]) if any(first in _COLUMNS[time] for time in TIMES) else name
+
+
+def _columns(names: dict[str, int]) -> dict[str, int]:
     found: dict[str, int] = {}
     for name, others in _COLUMNS.items() if names else ():
         spellings = (
@@ -117,8 +135,10 @@ class SeenFields:
     """The numbers of processes that have names, shared by the files of one history."""
     for_own_code: bool = False
     """Set if operations keep their spelling, for a user's own model or checker."""
-    labels: Labels | None = None
-    """Set if the file is read again for the values of its ignored fields."""
+    label: Callable[[Mapping[str, Value]], str] | None = None
+    """`Labels.add`, if the file is read again for the values of its ignored fields."""
+    answers: list[Answer] = field(default_factory=list)
+    """Those of etcd, shared by the files of one history."""
 
     def update(self, other: SeenFields) -> None:
         """Add what was seen in other events."""

@@ -27,6 +27,8 @@ class Imported:
     """The checkers that the file names, with their parameters."""
     tells_initial: bool = False
     """Whether the file itself gives the initial value of the keys."""
+    doubts: tuple[str, ...] = ()
+    """Contradictions in the file that the history does not show. With one, it is never valid."""
     ignored: Mapping[str, Column] = field(default_factory=dict, compare=False)
     """The fields that were not read, with a value for each row of the history: that of the
     completion, else of the invocation, else null. Names are free; the first column that is asked

@@ -119,8 +119,8 @@ ETCD = Format(
     events="etcd_operations:etcd_operation_events",
     notes=(
         (
-            "transactions are split by their keys; ranges of several keys, reads of an old "
-            "revision and conditions are left out; a deleted key holds null"
+            "transactions and ranges are split by their keys; a deleted key holds null; conditions "
+            "that failed or are on versions, and values at old revisions, are not checked"
         ),
     ),
 )

@@ -13,10 +13,15 @@ COMPLETED = "value"
 FOR_OWN_CODE = {"get": "read", "put": "write", "compare-and-set": "cas"}
 """The only names that are replaced for a user's own model or checker, which may expect `SET`."""
 
-_OTHER_WORDS = {**FOR_OWN_CODE, "final-read": "read", "final_read": "read"}
+RETURNING = ("read", "dequeue", "drain", "generate", "poll", "fetch", "next-message", "deliver")
+"""Operations whose only value is their result."""
+
+_OTHER_WORDS = FOR_OWN_CODE | {"set": "write", "del": "delete"}
+_OTHER_WORDS |= {"final-read": "read", "final_read": "read"}
 _USUAL = (
     *("read", "write", "cas", "append", "delete", "add", "remove", "increment", "decrement"),
     *("enqueue", "dequeue", "drain", "acquire", "release", "send", "poll", "transfer", "generate"),
+    *("inc", "incr", "dec", "decr", "txn", "broadcast", "publish", "insert", "fetch", "deliver"),
 )
 
 ALIASES: Mapping[str, str] = {
@@ -26,12 +31,10 @@ ALIASES: Mapping[str, str] = {
         for name, usual in {**{name: name for name in _USUAL}, **_OTHER_WORDS}.items()
         for spelled in (name.upper(), name.title())
     },
-    "SET": "write",
-    "DEL": "delete",
 }
 """The usual name of an operation, by its others. Unknown names stay, for a user's own model."""
 
 FINAL_READS = frozenset(name for name in ALIASES if name.lower().startswith("final"))
 
-KNOWN_OPERATIONS = frozenset({*_USUAL, *ALIASES, "txn", "broadcast", "publish", "insert", "inc"})
+KNOWN_OPERATIONS = frozenset({*_USUAL, *ALIASES}) - {"fetch", "deliver", "set"}
 """An event with such a name is never taken for a note."""

@@ -107,7 +107,7 @@ class Pairing:
         self._operations += [self._operation(item, None) for item in unfinished]
         self._require_notes()
         named = self._number_processes()
-        plain_operations, tupled = untupled(self._operations, self.path)
+        plain_operations, tupled = untupled(_with_keys_of_reads(self._operations), self.path)
         operations = sorted(plain_operations, key=lambda item: item.invoke_index)
         own = np.array([item.process for item in operations], np.int64)
         outcome = np.array([OUTCOMES.index(item.outcome) for item in operations], np.int8)
@@ -268,12 +268,7 @@ class Pairing:
         )
 
     def _argument(self, f: str, begun: Event, done: Event | None) -> Value:
-        """Return the argument of an operation; some clients choose it and report it on completion.
-
-        A plain read has no argument, whatever its invocation contains.
-        """
-        if f == "read" and not isinstance(begun.value, (list, dict)):
-            return None
+        """Return the argument of an operation; some clients report it only on completion."""
         if f not in NO_RESULT:
             return begun.value
         reported = (
@@ -341,6 +336,38 @@ def renumbered(process: Integers, outcome: NDArray[np.int8]) -> tuple[Integers, 
     result = np.empty_like(process)
     result[order] = numbers[order][since]
     return result, len(restarts)
+
+
+def _with_keys_of_reads(operations: Sequence[Operation]) -> Sequence[Operation]:
+    """Write reads as of independent keys if each names a key, and each write is [key value].
+
+    Otherwise a plain read has no argument, whatever its invocation contains.
+    """
+    names_keys = any(item.f == "write" for item in operations) and all(
+        item.key is None
+        and (
+            is_scalar(item.argument)
+            if item.f in ("read", "delete")
+            else split_key(item.f, item.argument, None, is_ok=False)
+        )
+        for item in operations
+    )
+    names_keys = names_keys and any(i.f == "read" and i.argument != i.result for i in operations)
+
+    def converted(item: Operation) -> Operation:
+        key, result = item.argument, item.result
+        if not names_keys or not is_scalar(key):
+            return replace(item, argument=None) if item.f == "read" and is_scalar(key) else item
+        if item.f == "read" and item.outcome is Outcome.OK:
+            result = result if split_key("read", [key, None], result, is_ok=True) else [key, result]
+        return replace(item, argument=[key, None], result=result)
+
+    return [*map(converted, operations)]
+
+
+def is_scalar(value: Value) -> bool:
+    """Return whether a value is neither null nor a collection."""
+    return isinstance(value, str | int | float)
 
 
 def untupled(operations: Sequence[Operation], path: Path) -> tuple[Sequence[Operation], int]:

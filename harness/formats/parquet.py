@@ -19,8 +19,8 @@ def parquet_history(path: Path, seen: SeenFields) -> Imported:
     if not len(history):
         refuse("no operations were found", path)
     seen.unread.update(unknown_columns(path))
-    if seen.labels is not None:
-        history = replace(history, node=coded(map(seen.labels.add, unknown_values(path))))
+    if seen.label is not None:
+        history = replace(history, node=coded(map(seen.label, unknown_values(path))))
     initial = facts.get("initial")
     return Imported(
         history=history,

@@ -6,23 +6,25 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 from pathlib import Path
 
 from splitbrain.core.columns import Column
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.value import Value, quoted_value
+from splitbrain.formats.etcd_revisions import contradictions
 from splitbrain.formats.field_names import SeenFields
 from splitbrain.formats.header import read_header, without_first_writes
 from splitbrain.formats.ignored_fields import IgnoredFields, Labels
 from splitbrain.formats.imported import HELD_AT_FIRST, Imported
 from splitbrain.formats.kafka import FACTS, KAFKA, as_logs
-from splitbrain.formats.known_formats import KNOWN, Format, read_with
+from splitbrain.formats.known_formats import DBCOP, KNOWN, Format, read_with
 from splitbrain.formats.operation_names import ALIASES, COMPLETED, FINAL, FINAL_READS, FOR_OWN_CODE
 from splitbrain.formats.pairing import Paired, Pairing
 from splitbrain.formats.recognize import format_of
 from splitbrain.formats.source import STANDARD_INPUT, plain_file
 from splitbrain.formats.time_order import BY_TIME, in_time_order, joins_logs, merged
-from splitbrain.formats.transactions import TRANSACTION, with_invocations
+from splitbrain.formats.transactions import FOR_ELLE, TRANSACTION, with_invocations
 from splitbrain.formats.vectorized_pairing import pair_quickly
 
 FORMATS: Mapping[str, str] = {item.name: item.description for item in KNOWN}
@@ -86,22 +88,26 @@ def _ignored_values(
     paths: Sequence[Path], failed_cas: str | None, names: Sequence[str]
 ) -> Mapping[str, Column]:
     labels = Labels()
-    imported = _joined(paths, failed_cas, SeenFields(labels=labels), is_certain=True)
+    imported = _joined(paths, failed_cas, SeenFields(label=labels.add), labels, is_certain=True)
     assert imported is not None
     return labels.columns(imported.history, names)
 
 
 def _joined(
-    paths: Sequence[Path], failed_cas: str | None, seen: SeenFields, *, is_certain: bool
+    paths: Sequence[Path],
+    failed_cas: str | None,
+    seen: SeenFields,
+    labels: Labels | None = None,
+    *,
+    is_certain: bool,
 ) -> Imported | None:
     parts = []
     for path in paths:
-        own = SeenFields(
-            processes=seen.processes, labels=seen.labels, for_own_code=seen.for_own_code
-        )
+        own = replace(seen, keys=set(), others=set(), unread=set())
         with plain_file(path) as plain:
-            parts.append(_read(plain, failed_cas, own))
+            parts.append(_read(plain, failed_cas, own, labels))
         seen.unread |= own.unread
+    parts[0] = replace(parts[0], doubts=tuple(islice(contradictions(seen.answers), 3)))
     if len(parts) == 1:
         return parts[0]
     histories = [part.history for part in parts]
@@ -115,26 +121,27 @@ def _joined(
     return replace(parts[0], history=history, assumptions=(joined, *notes))
 
 
-def _read(path: Path, failed_cas: str | None, seen: SeenFields) -> Imported:
+def _read(path: Path, failed_cas: str | None, seen: SeenFields, labels: Labels | None) -> Imported:
     form = format_of(path)
     if form.imported:
         imported: Imported = read_with(form.imported, path, seen)
         return imported
     header = read_header(path) if form.has_header else None
     decided = failed_cas or (_OBSERVED if form.observes_refusals else _DROPPED)
-    paired = _paired(path, form, seen, observe_refusals=decided == _OBSERVED)
+    paired = _paired(path, form, seen, labels, observe_refusals=decided == _OBSERVED)
     if not FINAL_READS.isdisjoint(paired.aliases):
         seen.unread.add(FINAL)
     if paired.changed:
         seen.unread.add(COMPLETED)
-    if paired.tupled and seen.labels:
-        seen.labels.remove_keys(paired.history)
+    if paired.tupled and labels:
+        labels.remove_keys(paired.history)
     if not len(paired.history) and not paired.nemesis:
         raise MalformedHistoryError("no operations were found", path=path)
     facts: dict[str, Value] = {
         "initial": None,
         **form.facts,
         **({} if paired.is_timed else {"realtime": False}),
+        **({} if paired.is_timed or form.paired or form is DBCOP else {FOR_ELLE: True}),
         **(header.facts if header else {}),
     }
     is_by_time = seen.by_time or (header is None and joins_logs(paired.history))
@@ -162,14 +169,16 @@ def _read(path: Path, failed_cas: str | None, seen: SeenFields) -> Imported:
     )
 
 
-def _paired(path: Path, form: Format, seen: SeenFields, *, observe_refusals: bool) -> Paired:
+def _paired(
+    path: Path, form: Format, seen: SeenFields, labels: Labels | None, *, observe_refusals: bool
+) -> Paired:
     """Use the fast reader; if it gives up, read event by event, which reports errors."""
     if form.paired:
         untimed: Paired = read_with(form.paired, path, seen)
         return untimed
     aliases = FOR_OWN_CODE if seen.for_own_code else ALIASES
     try:
-        table = read_with(form.table, path, seen) if form.table and not seen.labels else None
+        table = read_with(form.table, path, seen) if form.table and not labels else None
     except MalformedHistoryError:
         table = None
     if table is not None:
@@ -177,7 +186,7 @@ def _paired(path: Path, form: Format, seen: SeenFields, *, observe_refusals: boo
         if paired is not None and aliases.keys() >= {*paired.aliases}:
             return paired
     events = read_with(form.events, path, seen)
-    events, is_untimed = with_invocations(seen.labels.on(events) if seen.labels else events)
+    events, is_untimed = with_invocations(labels.on(events) if labels else events)
     paired = Pairing(path, observe_refusals, seen.processes, aliases).run(events)
     return replace(paired, is_timed=not is_untimed)
 

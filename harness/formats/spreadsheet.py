@@ -30,7 +30,7 @@ from splitbrain.formats.event import Event, event_of, small_integer
 from splitbrain.formats.event_table import EventTable
 from splitbrain.formats.field_names import TIMES, UNITS, SeenFields, columns_of, is_operation
 from splitbrain.formats.lines import LINE_LIMIT_BYTES, lines, refuse
-from splitbrain.formats.operation_names import ALIASES
+from splitbrain.formats.operation_names import ALIASES, RETURNING
 from splitbrain.formats.pairing import NO_RESULT
 from splitbrain.formats.transactions import with_name
 
@@ -44,8 +44,6 @@ _IGNORED = "ignored"
 """The column that has the cells of all columns that are not read, if they are asked for."""
 
 _OUTCOMES = TYPES.keys() - {"true", "false", ""}
-_RETURNING = ("read", "dequeue", "drain", "generate", "poll", "fetch", "next-message", "deliver")
-"""Operations whose only value is their result."""
 
 _REGULAR: Mapping[str, set[type]] = {
     "process": {int},
@@ -181,7 +179,7 @@ class _Sheet:
         kept = [i for i, count in enumerate(gaps) if count < width]
         while kept and type(cells["f"][kept[-1]]) is not str and _is_total(padded[kept[-1]][1]):
             seen.others.add(f"the totals in line {padded[kept.pop()][0]} are not read")
-        if seen.labels and unread:
+        if seen.label and unread:
             others = (map(_plain, values([row[i] for _, row in padded])) for i in unread.values())
             cells[_IGNORED] = [
                 dict(zip(unread, row, strict=True)) for row in zip(*others, strict=True)
@@ -259,7 +257,7 @@ def _split(
             refuse("the operation ends before it starts", sheet.path, line)
     outcomes = _outcomes(sheet)
     is_note = [(f, at) == (None, None) for f, at in zip(cells["f"], cells["process"], strict=True)]
-    returns = [ALIASES.get(str(f), f) in _RETURNING for f in cells["f"]]
+    returns = [ALIASES.get(str(f), f) in RETURNING for f in cells["f"]]
     has_values, has_results = "value" in cells, "result" in cells
     values, results = sheet.pop("value"), sheet.pop("result")
     if not has_results:
@@ -269,6 +267,7 @@ def _split(
         value if result is None and not r else result
         for value, result, r in zip(values, results, returns, strict=True)
     ]
+    has_answers = has_results or bool(seen.unread) or seen.for_own_code
     has_indexes = "invoke_index" in cells
     first, last = (sheet.pop(name, _index) for name in ("invoke_index", "complete_index"))
     order = sorted(range(count), key=lambda row: start[row] or 0)
@@ -288,7 +287,8 @@ def _split(
         "type": [outcomes[row] if done or is_note[row] else "invoke" for row, done in events],
         "value": [answers[row] if done else values[row] for row, done in events],
         "has_value": [
-            done or has_values or (returns[row] and not has_results) for row, done in events
+            (done and has_answers) or has_values or (returns[row] and not done)
+            for row, done in events
         ],
         "time": [end[row] if done else start[row] for row, done in events],
         "index": [last[row] if done else first[row] for row, done in events],
@@ -316,10 +316,14 @@ def _outcomes(sheet: _Sheet) -> list[str]:
     outcomes = [
         "info" if error else "ok" for error in cells.get("error", [None] * len(sheet.lines))
     ]
-    for row, result in enumerate(cells["result"] if results & _OUTCOMES else ()):
-        f = str(cells["f"][row])
-        if ALIASES.get(f, f) in NO_RESULT and str(result).lower() in _OUTCOMES:
-            outcomes[row], cells["result"][row] = TYPES[result.lower()], None
+    said = cells["result"] if results & _OUTCOMES else []
+    written = {cell for cell in cells.get("value", ()) if type(cell) is str} if said else set()
+    for row, result in enumerate(said):
+        f, word = ALIASES.get(str(cells["f"][row]), cells["f"][row]), str(result).lower()
+        if word in _OUTCOMES and (
+            f in NO_RESULT or (TYPES[word] != "ok" and result not in written)
+        ):
+            outcomes[row], said[row] = TYPES[word], None
     return outcomes
 
 

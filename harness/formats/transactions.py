@@ -12,6 +12,9 @@ from splitbrain.formats.event import Event, EventType
 TRANSACTION = "txn"
 """The name of an operation that is a transaction; some histories omit it."""
 
+FOR_ELLE = "only_completions"
+"""The fact that a file has transactions as Elle prints them, without their invocations."""
+
 MICRO_OPERATIONS = ("append", "r", "w")
 """The names that are keywords in EDN."""
 
@@ -26,7 +29,7 @@ _OF_GROUPS = ("read", ":read", "write", ":write")
 def with_name(found: Mapping[str, Value]) -> dict[str, Value]:
     """Return an event's fields, with the usual names for a transaction and its micro-operations.
 
-    Histories that hold only transactions may omit the name, and the process if there is only one.
+    Histories that hold only transactions may omit the name.
     """
     f, given = found.get("f"), found.get("value")
     if isinstance(given, dict) and f in ("transfer", ":transfer"):
@@ -38,7 +41,7 @@ def with_name(found: Mapping[str, Value]) -> dict[str, Value]:
     value = transaction_of(given)
     if f is None and value is None:
         return dict(found)
-    return {"process": 0, **found, "f": TRANSACTION, "value": value or given}
+    return {**found, "f": TRANSACTION, "value": value or given}
 
 
 def is_transaction(value: Value) -> bool:
@@ -87,6 +90,8 @@ def with_invocations(events: Iterator[Event | None]) -> tuple[Iterable[Event | N
     if all(event is None or event.index is not None for event in every):
         # Elle prints the transactions of a cycle in the order of the cycle.
         every.sort(key=lambda event: 0 if event is None else event.index or 0)
+    if not any(event and event.has_process for event in every):  # nothing orders them
+        every = [event and replace(event, process=at) for at, event in enumerate(every)]
     return chain.from_iterable(map(_with_invocation, every)), True
 
 

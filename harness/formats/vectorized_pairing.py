@@ -43,6 +43,7 @@ from splitbrain.formats.pairing import (
     Paired,
     drained,
     is_key_alone,
+    is_scalar,
     renumbered,
     split_key,
 )
@@ -241,7 +242,9 @@ class _Quick:
             raise _IrregularError  # it may report in its value whether it was applied
         reads = np.flatnonzero(self._is("read"))
         if set(map(type, argument[reads])) - {type(None)}:
-            plain = [not isinstance(item, (list, dict)) for item in argument[reads]]
+            plain = [*map(is_scalar, argument[reads])]
+            if all(plain) and list in set(map(type, argument[self._is("write")])):
+                raise _IrregularError  # reads may name their key
             argument[reads[np.array(plain, np.bool_)]] = None
         for row in np.flatnonzero(self._is(DRAIN)).tolist():
             last[row] = drained(last[row])

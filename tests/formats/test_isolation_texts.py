@@ -84,7 +84,8 @@ def put(client, call, end, key, value, revision=0, lease=0, **more):
 
 def get(client, call, end, key, value, revision, **options):
     asked = {"Range": {"Start": key, "End": "", "Limit": 0, "Revision": 0, **options}}
-    found = [{"Key": key, "Value": {"Value": value}, "ModRevision": 2}] if value else []
+    changed = options.get("Revision", revision)
+    found = [{"Key": key, "Value": {"Value": value}, "ModRevision": changed}] if value else []
     answer = {"Range": {"KVs": found, "Count": len(found)}, "Revision": revision}
     return operation(client, call, end, "range", asked, answer)
 
@@ -101,7 +102,7 @@ def test_operations_of_etcds_robustness_tests(tmp_path, indent):
         put(1, 210, 300, "a", "6", 3),
         get(2, 50, 120, "a", "", 1),
         get(2, 310, 400, "a", "6", 3),
-        get(3, 310, 400, "a", "", 3, End="b"),
+        get(3, 310, 400, "c", "", 3, End="d"),
         get(3, 410, 500, "a", "5", 3, Revision=2),
         put(1, 410, 500, "b", "7", Error="timed out"),
         get(2, 510, 600, "b", "7", 4),
@@ -127,6 +128,36 @@ def test_a_revoked_lease_may_have_deleted_its_keys(tmp_path):
     first = put(1, 100, 200, "a", "5", 2, lease=7)
     assert status_of(report(tmp_path, [first, revoke, get(1, 500, 600, "a", "", 3)])) == "valid"
     assert status_of(report(tmp_path, [first, get(1, 500, 600, "a", "", 3)])) == "invalid"
+
+
+def update(call, value, expected, revision):
+    found = put(2, call, call + 5, "a", value, revision)
+    found["Input"]["Txn"]["Conditions"] = [{"Key": "a", "ExpectedRevision": expected}]
+    return found
+
+
+@pytest.mark.parametrize(
+    ("last", "status"),
+    [
+        (get(2, 70, 80, "a", "y", 4, End="b"), "valid"),
+        (get(2, 70, 80, "a", "y", 4, End="c", Limit=1), "valid"),
+        (get(2, 70, 80, "a", "y", 4, End="c"), "invalid"),
+        (get(2, 70, 80, "a", "x", 4, End="b"), "invalid"),
+        (get(2, 70, 80, "a", "y", 3), "unknown"),
+        (get(2, 55, 80, "a", "y", 3), "valid"),
+        (put(2, 70, 80, "c", "w", 4), "unknown"),
+        (put(2, 55, 80, "c", "w", 4), "unknown"),
+        (update(70, "w", 3, 5), "valid"),
+        (update(70, "w", 2, 5), "unknown"),
+        (update(70, "w", 0, 5), "invalid"),
+    ],
+)
+def test_ranges_revisions_and_conditions_of_etcd(tmp_path, last, status):
+    first = [put(1, 10, 20, "a", "x", 2), put(1, 30, 40, "a", "y", 3), put(1, 50, 60, "b", "z", 4)]
+    first.append(get(1, 62, 65, "b", "z", 4))
+    assert status_of(report(tmp_path, [*first, last])) == status
+    other = CheckOptions(more_files=(written(tmp_path, json.dumps(last), "other.json"),))
+    assert check_path(report(tmp_path, first), other).status.value == status
 
 
 def test_what_is_no_operation_of_etcd_is_refused_by_its_line(tmp_path):

@@ -33,6 +33,15 @@ DOUBTFUL = {
     "--preloaded": [("read", None, 10, {"key": "x"}), ("read", None, 20, {"key": "y"})],
     "--field table=key": [("write", 1, 1, X), ("write", 2, 2, Y), ("read", None, 1, X)],
     "--field done=ok": [("write", 1, 1), ("write", 2, 2, {"done": False}), ("read", None, 1)],
+    "--field done=acknowledged": [("write", 1, 1), ("write", 2, 2, {"done": False}),
+                                  ("read", None, 1), ("read", None, 2)],
+    "--field result=ok": [("write", 7, True), ("write", 8, False), ("read", None, 7)],
+    "--field got=value": [("write", 7, 7), ("read", None, None, {"got": 7})],
+    "--field by=value": [("increment", None, None, {"by": 5}), ("read", None, 5)],
+    "--initial 7": [*[("read", None, 7)] * 2, ("write", 8, 8), ("write", 7, 7)],
+    "--initial 0": [("txn", [["r", 1, None], ["w", 1, new], ["w", 2, new - 7]],
+                     [["r", 1, old], ["w", 1, new], ["w", 2, new - 7]])
+                    for old, new in ((0, 7), (7, 8))],
     "--field value=key": [("acquire", "a", "a"), ("acquire", "b", "b"), ("release", "a", "a"),
                           ("release", "b", "b")],
 }  # fmt: skip

@@ -1,0 +1,58 @@
+"""Compares the revisions in etcd's answers, which a history of single keys does not keep."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from splitbrain.core.value import quoted_value
+
+
+@dataclass(slots=True, kw_only=True)
+class Answer:
+    """What the answer to a range or a transaction says about revisions."""
+
+    place: str
+    """The file and the line."""
+    call: int
+    end: int
+    revision: int
+    changed: set[str] = field(default_factory=set)
+    """The keys that it certainly changed."""
+    unchanged: list[tuple[str, int, int]] = field(default_factory=list)
+    """Keys, each with the revision of its last change, and the one at which that was so."""
+
+
+def contradictions(answers: list[Answer]) -> Iterator[str]:
+    """Yield revisions that fall, and changes that a read or a condition missed."""
+    latest, changes = None, dict[str, list[Answer]]()
+    events = [(item.end if ends else item.call, ends, item) for item in answers for ends in (0, 1)]
+    for _, ends, item in sorted(events, key=lambda event: event[:2]):
+        if ends:
+            latest = item if latest is None or item.revision > latest.revision else latest
+        elif latest and item.revision < latest.revision + bool(item.changed):
+            yield (
+                f"{item.place} got revision {item.revision}, although {latest.place} had got "
+                f"{latest.revision} before it began"
+            )
+    latest = None
+    for item in sorted((item for item in answers if item.changed), key=_revision):
+        if latest and latest.revision == item.revision:
+            yield f"{latest.place} and {item.place} both made revision {item.revision}"
+        latest = item
+        for key in item.changed:
+            changes.setdefault(key, []).append(item)
+    for item in answers:
+        for key, since, until in item.unchanged:
+            own = changes.get(key, [])
+            at = bisect_right(own, since, key=_revision)
+            if at < len(own) and own[at].revision <= until:
+                yield (
+                    f"{item.place} found key {quoted_value(key)} unchanged from revision {since} "
+                    f"to {until}, although {own[at].place} changed it at {own[at].revision}"
+                )
+
+
+def _revision(answer: Answer) -> int:
+    return answer.revision
