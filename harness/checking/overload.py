@@ -7,6 +7,7 @@ from dataclasses import replace
 from splitbrain.core.controller_pause import NS, starved_s
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import Verdict, unknown
 
@@ -30,6 +31,8 @@ def unless_overloaded(verdict: Verdict, evidence: Evidence) -> Verdict:
     if starved_s(evidence, healed_ns, healed_ns + bound_s * NS) >= SHARE * bound_s:
         has_settled = any(phase.settled for _, phase in evidence.phases or ())
         excused |= AFTER_HEALING if has_settled else AFTER_HEALING | UNLESS_SETTLED
+    if any(recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON)):
+        excused.discard("no-recovery")  # a daemon that has exited is not just late
     if left := tuple(one for one in verdict.anomalies if one.name not in excused):
         return replace(verdict, anomalies=left)
     first = verdict.anomalies[0]

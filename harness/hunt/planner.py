@@ -57,14 +57,17 @@ FEW_CLIENTS = 12
 """Enough for a light load, and for one key: with more, the search for an order takes minutes."""
 SINGLE_EVERY, GENTLE_EVERY = 5, 9
 """One in so many runs has a single node, whose losses no other repairs, or no fault that stops
-clients: races between them need many operations."""
+clients: races between transactions need many operations."""
 DAMAGING_SHARES: Mapping[str, float] = {POWER_CUT: 0.65, CLOCK: 0.65, CORRUPTION: 0.15}
 DAMAGING_SHARE = 0.35
 """The shares of runs with effects that may leave damage, which would hide what others do."""
+SMALL_RUNS = 10
+"""So many runs have no more nodes than usual: most bugs need only three."""
 ATTEMPTS = 2
 """After so many runs in vain, a kind that has never taken hold no longer comes first."""
 _ON_SINGLE, _GENTLE = (CRASH, POWER_CUT, DISK, ADMIN), (REQUESTS, ADMIN, STRESS)
-_ACCUMULATING = ("set", "list-append", "log")
+_TRANSACTIONS = "list-append"
+_ACCUMULATING = ("set", _TRANSACTIONS, "log")
 """Workloads that show every lost write; in a register a later write hides it."""
 _TXN_OPERATIONS = 3
 """As how many operations a transaction counts: it reads, writes and commits."""
@@ -170,11 +173,13 @@ class Planner:
         rng, number = Keyed.of(seed, "planner"), self._turns.total() + 1
         avoided, is_heavy = self._repeats.avoided(rng.child("avoided")), number % HEAVY_EVERY == 0
         is_single = self._tries_single and number % SINGLE_EVERY == 0 and SINGLE not in avoided
-        only = _ON_SINGLE if is_single else _GENTLE if number % GENTLE_EVERY == 0 else ()
-        base = self._plans[self._workload(rng, avoided, _ACCUMULATING if only else ())]
+        is_gentle = number % GENTLE_EVERY == 0 and _TRANSACTIONS in self._plans
+        only = _ON_SINGLE if is_single else _GENTLE if is_gentle else ()
+        preferred = _ACCUMULATING if is_single else [_TRANSACTIONS] * is_gentle
+        base = self._plans[self._workload(rng, avoided, preferred)]
         # Some bugs need several options together.
         plan = plan_of_seed(base, seed, self._fixed, all_options=number % 2 == 1)
-        if is_single or not self._overheads_s:
+        if is_single or (number <= SMALL_RUNS and not self._usual.roles):
             plan = replace(plan, node_count=1 if is_single else base.node_count)
         times = self._times(is_heavy=is_heavy)
         plan = self._with_load(plan, times, left_s, is_heavy=is_heavy or not self._kinds)
