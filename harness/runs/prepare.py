@@ -98,16 +98,11 @@ def prepare(plan: Plan) -> Prepared:
     use_home(system, plan.home)
     workload = catalog.workload(plan.workload)
     own_clients = workload if isinstance(workload, BringsClients) else None
-    if plan.operations is not None:
-        workload = Replayed(workload, plan.operations)
     cluster = cluster_for_systems(plan.cluster, plan.node_count, plan.cluster_options, system)
     asked_nodes = len(cluster.topology.client_nodes)
     readers = reader_count(plan, workload.vocabulary, asked_nodes)
-    if readers and plan.operations is None:
-        workload = WithReaders(workload, readers)
+    workload = _derived(workload, plan, cluster, readers)
     nemeses, optional = _nemeses(plan, system, cluster)
-    if _has_old_data(plan, cluster):
-        workload = NewKeys(workload, Names(time.time_ns() // 1_000_000))
     if not cluster.daemons_of(cluster.topology.nodes[0]):
         require_daemons(system, plan.system, is_attached=cluster.is_attached)
     if not cluster.cluster_kind.is_simulated:
@@ -172,10 +167,17 @@ def prepare(plan: Plan) -> Prepared:
     )
 
 
-def _has_old_data(plan: Plan, cluster: Cluster) -> bool:
-    """Hosts that outlive a run lose only declared data, and a hunt needs none to be declared."""
+def _derived(workload: Workload, plan: Plan, cluster: Cluster, readers: int) -> Workload:
+    """Return a workload with the plan's operations or readers, and new keys if data is left."""
+    if plan.operations is not None:
+        workload = Replayed(workload, plan.operations)
+    elif readers:
+        workload = WithReaders(workload, readers)
+    # Hosts that outlive a run lose only declared data, and a hunt needs none to be declared.
     may_stay = plan.observes and cluster.cluster_kind.exists_once
-    return cluster.is_attached or (may_stay and not catalog.is_builtin("system", plan.system))
+    if cluster.is_attached or (may_stay and not catalog.is_builtin("system", plan.system)):
+        return NewKeys(workload, Names(time.time_ns() // 1_000_000))
+    return workload
 
 
 def _always(system: System, cluster: Cluster) -> Sequence[str]:

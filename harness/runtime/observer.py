@@ -24,7 +24,7 @@ from splitbrain.runtime.hosts import Specs
 Heard = Mapping[str, Mapping[str, Sequence[int]]]
 """receiver -> sender -> the packets and bytes of the last moments."""
 
-_ANSWER_S, _POLL_S = 0.35, 1.0
+_ANSWER_S, _POLL_S = 0.35, 3.0
 _CLEARLY, _FEW = 1.3, 4
 
 
