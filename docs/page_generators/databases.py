@@ -92,7 +92,8 @@ def findings(name: str) -> str:
         for finding in own
         if finding.checker is not None
     ]
-    return _table((f"finding ([results](../findings.md#{name}))", "what happens"), rows)
+    results = f"[results](../../benchmarks/findings.md#{name})"
+    return _table((f"finding ({results})", "what happens"), rows)
 
 
 def _level_rows(name: str, node_count: int) -> list[tuple[str, str]]:

@@ -1,4 +1,4 @@
-"""Reproduce the known findings on real databases, and update docs/findings.md.
+"""Reproduce the known findings on real databases, and update benchmarks/findings.md.
 
 Exit codes: 0 all as expected, 1 a finding was not reproduced or a control was not valid, 254 wrong
 usage, 255 the harness itself failed.
@@ -25,7 +25,7 @@ from splitbrain.gate.arguments import Parser, count, names, run_command
 from splitbrain.gate.outcome import Outcome, run_once
 from splitbrain.runs.local_files import with_release
 
-PAGE = Path("docs/findings.md")
+PAGE = Path("benchmarks/findings.md")
 BEGIN = "<!-- `make findings` writes from here -->"
 END = "<!-- to here -->"
 NOT_RUN = "not run"
@@ -172,7 +172,7 @@ def _not_run(finding: KnownFinding) -> Cells:
 def _tables(findings: Iterable[KnownFinding], known: Mapping[str, Sequence[str]]) -> str:
     lines = []
     for system, group in groupby(findings, lambda finding: finding.system):
-        heading = f"### [{system}](databases/{system}.md#known-findings)"
+        heading = f"### [{system}](../docs/databases/{system}.md#known-findings)"
         lines += [heading, "", _line(*_HEADINGS), "|" + "---|" * len(_HEADINGS)]
         for finding in group:
             if not _NO_RESULT.issuperset(cells := known[finding.name]):
