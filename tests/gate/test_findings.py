@@ -1,4 +1,4 @@
-"""The measured part of docs/findings.md, and when a finding counts as reproduced."""
+"""The measured part of benchmarks/findings.md, and when a finding counts as reproduced."""
 
 from __future__ import annotations
 
