@@ -38,7 +38,7 @@ STAMP := $(VENV)/.complete
 AS_ROOT := $(BIN)/python -m splitbrain.cluster.embedded.user_namespace
 
 # The strict editable install is a tree of links: a file that was added needs it made anew.
-SOURCES := $(shell find harness checkers nemeses workloads system_under_test -name '*.py' -o -name '*.sh' -o -name '*.sql' -o -name '*.xml' -o -name '*.yaml' -o -name '*.html' -o -name '*.css' -o -name '*.js' -o -name '*.[ch]' -o -name '*.go' | sort) \
+SOURCES := $(shell find harness checkers nemeses workloads system_under_test tools -name '*.py' -o -name '*.sh' -o -name '*.sql' -o -name '*.xml' -o -name '*.yaml' -o -name '*.html' -o -name '*.css' -o -name '*.js' -o -name '*.[ch]' -o -name '*.go' | sort) \
     $(shell find vagrant -type f | sort)
 LISTING := $(shell printf '%s\n' $(SOURCES) | cksum | cut -d' ' -f1)
 LINKED := $(VENV)/.linked-$(LISTING)

@@ -13,7 +13,7 @@ PAGES = (
     "benchmarks/*.md",
     "system_under_test/**/*.md",
 )
-SOURCES = ("harness", "checkers", "nemeses", "workloads", "system_under_test", "vagrant")
+SOURCES = ("harness", "checkers", "nemeses", "workloads", "system_under_test", "tools", "vagrant")
 
 
 def text_of(page: Path) -> str:

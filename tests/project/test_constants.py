@@ -10,7 +10,15 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-FOLDERS = ("harness", "checkers", "nemeses", "workloads", "system_under_test", "benchmarks")
+FOLDERS = (
+    "harness",
+    "checkers",
+    "nemeses",
+    "workloads",
+    "system_under_test",
+    "tools",
+    "benchmarks",
+)
 
 
 def repeated(code: str) -> list[str]:

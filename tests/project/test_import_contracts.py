@@ -36,7 +36,11 @@ FOLDERS = ("checkers", "nemeses", "system_under_test", "workloads")
 def _lay_out(repository: Path, target: Path) -> Path:
     """Lay the sources out as they are imported, each file a copy of its own."""
     top = target / "splitbrain"
-    for folder, place in [("harness", top), *((name, top / name) for name in FOLDERS)]:
+    for folder, place in [
+        ("harness", top),
+        ("tools", top),
+        *((name, top / name) for name in FOLDERS),
+    ]:
         for file in (repository / folder).rglob("*.py"):
             copy = place / file.relative_to(repository / folder)
             copy.parent.mkdir(parents=True, exist_ok=True)

@@ -17,6 +17,7 @@ SOURCES = {
     "checkers": "splitbrain.checkers",
     "nemeses": "splitbrain.nemeses",
     "system_under_test": "splitbrain.system_under_test",
+    "tools": "splitbrain",
     "workloads": "splitbrain.workloads",
 }
 DATA = {"vagrant": "splitbrain.vagrant_files"}

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-FOLDERS = ("harness", "checkers", "nemeses", "workloads", "system_under_test")
+FOLDERS = ("harness", "checkers", "nemeses", "workloads", "system_under_test", "tools")
 VAGUE = re.compile(
     r"(?:Give|Tell|Say|Find out) (?:what|whether|who|why|how|where|which|when|if)\b"
     r"|Give (?:the|a|an|all|each|it|its)\b"
