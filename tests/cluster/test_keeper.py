@@ -17,7 +17,7 @@ NAME = f"brief-{os.getpid()}"  # by which its processes are found, on the whole 
 @pytest.fixture
 def starts(tmp_path, monkeypatch):
     """A file to which each start of the daemon appends a line; the daemon is ended afterwards."""
-    for name in ("INTENT", "PIDS", "VOLATILE", "LASTING", "LOGS"):
+    for name in ("INTENT", "PIDS", "VOLATILE", "LASTING", "LOGS", "FIRST_START"):
         monkeypatch.setattr(paths, name, tmp_path / name.lower())
     paths.make_folders()
     yield tmp_path / "starts"
@@ -73,7 +73,7 @@ def test_runs_on_one_machine_have_separate_daemons(tmp_path, monkeypatch):
     """Both have a daemon of the same name, and one pauses and kills its own."""
 
     def enter(run):
-        for name in ("INTENT", "PIDS", "VOLATILE", "LASTING", "LOGS"):
+        for name in ("INTENT", "PIDS", "VOLATILE", "LASTING", "LOGS", "FIRST_START"):
             monkeypatch.setattr(paths, name, tmp_path / run / name.lower())
         paths.make_folders()
 
