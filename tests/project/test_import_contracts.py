@@ -22,6 +22,7 @@ BROKEN = {
         ("report/console.py", "import splitbrain.catalog"),
         ("catalog/plugins.py", "import splitbrain.cli.main"),
     ],
+    "formats-without-circles": [("formats/field_names.py", "import splitbrain.formats.read")],
     "node-imports-nobody": [
         ("system_under_test/reference/node/wire.py", "import splitbrain.core.value"),
     ],
