@@ -8,7 +8,9 @@ import logging
 import socket
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, ClassVar, TypeVar, cast
 
 import psycopg
@@ -26,6 +28,7 @@ PORT = 5432
 USER = "postgres"
 _LIBPQ_LEAST_S = 2
 _CANCEL_S = 1.0
+_SEND_RETRIES = 3
 _POLLED = 100
 RV = TypeVar("RV")
 
@@ -203,7 +206,12 @@ class Messages(PostgresClient):
             " on conflict (k) do update set v = counter.v + 1 returning k, v)"
             " insert into log_entry (k, id, v) select k, v, %s from taken returning id"
         )
-        return Ok(self.change(connection, statement, json.dumps(key), json.dumps(value))[1][0][0])
+        send = partial(self.change, connection, statement, json.dumps(key), json.dumps(value))
+        # Above read committed, a sender that has waited for the counter is rolled back.
+        for _ in range(_SEND_RETRIES):
+            with suppress(psycopg.errors.SerializationFailure):
+                return Ok(send()[1][0][0])
+        return Ok(send()[1][0][0])
 
     def poll(self, connection: Connections, key: Value, offset: Value) -> Reply:
         name = json.dumps(key)

@@ -103,7 +103,7 @@ begin
     end if;
     return new;
 end $$;
-create trigger wait after insert on message for each row execute function wait();
+create trigger wait after insert on log_entry for each row execute function wait();
 """
 
 
