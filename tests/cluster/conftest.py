@@ -187,7 +187,10 @@ class ForeignHosts:
     def remains(self) -> dict[str, str]:
         """Return the files on the hosts that the harness may have left."""
         script = (
-            "ls -d /run/splitbrain /var/*/splitbrain /usr/local/lib/splitbrain /opt/splitbrain"
+            # An agent ends only once it has seen that its connection was closed.
+            "for _ in $(seq 50); do pgrep -f '^[^ ]*python.*agent.program' >/dev/null || break;"
+            " sleep 0.1; done;"
+            " ls -d /run/splitbrain /var/*/splitbrain /usr/local/lib/splitbrain /opt/splitbrain"
             " /etc/splitbrain/raft.json 2>/dev/null; nft list ruleset;"
             " pgrep -fa 'splitbrain-node|agent.program' | grep -v pgrep"
         )
