@@ -46,6 +46,8 @@ class Dealer:
     """How often a situation did not come about; each counts half, or it would take all time."""
     had: Counter[str]
     """How often each kind has come."""
+    may_cut_power: bool
+    """At the end. Not in a workload's first run: what a power cut loses would hide all else."""
     _numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     _written: int = 0
 
@@ -149,7 +151,7 @@ class Dealer:
 
     def _last(self) -> Sequence[Scenario]:
         """Return a crash of all nodes, so that the final reads show what is on their disks."""
-        for kind in plainest(self.kinds, POWER_CUT, CRASH):
+        for kind in plainest(self.kinds, *[POWER_CUT] * self.may_cut_power, CRASH):
             who = next((who for who in (ALL, SINGLE) if who in kind.victims), None)
             if who is not None and self.rng.child("last").uniform(0, 1) < LAST_CRASH_SHARE:
                 role = kind.role if kind.name in kind.context.aims else None

@@ -53,6 +53,7 @@ LONGEST_SHARE, SHORTEST_S = 0.25, 4.0
 """A load lasts at most this share of the hunt, and at least so long."""
 HEAVY_EVERY, LIGHT_RATE = 3, 0.15
 """One in so many runs has the cluster's full rate. The others leave room for more clusters."""
+SLOW_FAILOVER_S = 5.0
 FEW_CLIENTS = 12
 """Enough for a light load, and for one key: with more, the search for an order takes minutes."""
 SINGLE_EVERY, GENTLE_EVERY = 5, 9
@@ -171,14 +172,18 @@ class Planner:
 
     def _planned(self, seed: int, left_s: float) -> Plan:
         rng, number = Keyed.of(seed, "planner"), self._turns.total() + 1
-        avoided, is_heavy = self._repeats.avoided(rng.child("avoided")), number % HEAVY_EVERY == 0
+        avoided = self._repeats.avoided(rng.child("avoided"))
+        # A system that fails over slowly gets few runs, so its heavy one comes first.
+        is_slow = failover_of(self._usual.system) > SLOW_FAILOVER_S
+        is_heavy = number % HEAVY_EVERY == int(is_slow)
         is_single = self._tries_single and number % SINGLE_EVERY == 0 and SINGLE not in avoided
         is_gentle = number % GENTLE_EVERY == 0 and _TRANSACTIONS in self._plans
         only = _ON_SINGLE if is_single else _GENTLE if is_gentle else ()
         preferred = _ACCUMULATING if is_single else [_TRANSACTIONS] * is_gentle
-        base = self._plans[self._workload(rng, avoided, preferred)]
+        base = self._plans[self._workload(rng, avoided, preferred if number > 1 else ["register"])]
+        fixed = self._fixed if number > 1 else {*self._fixed, "parameters"}
         # Some bugs need several options together.
-        plan = plan_of_seed(base, seed, self._fixed, all_options=number % 2 == 1)
+        plan = plan_of_seed(base, seed, fixed, all_options=number % 2 == 1)
         if is_single or (number <= SMALL_RUNS and not self._usual.roles):
             plan = replace(plan, node_count=1 if is_single else base.node_count)
         times = self._times(is_heavy=is_heavy)
@@ -234,9 +239,11 @@ class Planner:
         load_s, rate_hz = plan.time_limit_s, plan.rate_hz
         if "time_limit_s" not in self._fixed:
             overhead_s = median(self._overheads_s or [0.0])
+            # The last scenario and the last crash come after the time limit.
+            overtime_s = 2 * max(self._scenario_s(times), times.failover_s)
             worth_s = max(LOAD_PER_OVERHEAD * overhead_s, LOAD_FAILOVERS * times.failover_s)
             load_s = max(load_s, min(worth_s, LONGEST_SHARE * self._limit_s))
-            load_s = max(SHORTEST_S, min(load_s, left_s - overhead_s - 2 * self._scenario_s(times)))
+            load_s = max(SHORTEST_S, min(load_s, left_s - overhead_s - overtime_s))
         if rate_hz and self._cluster.hunt_rate_hz and not (is_heavy or "rate_hz" in self._fixed):
             rate_hz = round(rate_hz * LIGHT_RATE, 1)
         has_one_key = plan.parameters.get("concurrent_keys") == 1
@@ -288,6 +295,7 @@ class Planner:
             + Counter(one.situation for one in expected),
             misses=self._misses,
             had=had,
+            may_cut_power=self._turns[plan.workload] > 1,
         )
         count = min(_MOST_SCENARIOS, 8 + round(2 * plan.time_limit_s / min(each_s, 2.0)))
         scenarios = dealer.deal(count, may_slow=may_slow)
