@@ -30,6 +30,9 @@ Waiting: TypeAlias = Generator[None, None, T]
 
 SERVED_WRITES, REST_S = 5, 0.3
 """The system serves again after so many writes; the next scenario begins so much later."""
+LEAD_IN, REST_SHARE = 0.5, 0.3
+"""It serves for this share of a failover before the first fault, and of each outage after it. One
+that fails over slowly would otherwise hardly get operations, or data to lose."""
 NOTICE = 1.5
 """For how many failovers a fault of the leader lasts if the system just serves on."""
 LEAST_OUTAGE_S = 0.15
@@ -81,6 +84,8 @@ class ScenarioPlayer:
     def _play_all(self) -> Waiting[None]:
         """A system that stops serving is left alone: a further fault might repair it."""
         serves = yield from self._await_service()
+        lead_in_s = min(LEAD_IN * self.failover_s, self.time_limit_s / 3 / self._scheduler.pace)
+        yield from self._take(Sleep(lead_in_s))
         for index, scenario in enumerate(self.scenarios):
             kinds = {step.kind for step in scenario.injects}
             is_due = scenario.when == "last" or self._has_time()
@@ -175,7 +180,8 @@ class ScenarioPlayer:
         yield from self._take(AwaitWrites(SERVED_WRITES, 2 * self.failover_s))
         bound_s = self.recovery_bound_s / self._scheduler.pace
         yield from self._until(lambda: self.service.replies > 0 or self.has_down_daemon(), bound_s)
-        yield from self._take(Sleep(REST_S))
+        outage_s = min(self.service.outage_s / self._scheduler.pace, self.failover_s)
+        yield from self._take(Sleep(max(REST_S, REST_SHARE * outage_s)))
         return self.service.replies > 0
 
     def _until(self, holds: Callable[[], bool], within_s: float) -> Waiting[bool]:
