@@ -35,6 +35,8 @@ LEAD_IN, REST_SHARE = 0.5, 0.3
 that fails over slowly would otherwise hardly get operations, or data to lose."""
 NOTICE = 1.5
 """For how many failovers a fault of the leader lasts if the system just serves on."""
+LEAST_ON_SLOW = 3
+"""On emulated processors one scenario may fill the time limit, so the load goes on for more."""
 LEAST_OUTAGE_S = 0.15
 _ASK_EVERY_S = 0.25
 _BEGINNING = (FaultState.PLANNED, FaultState.INJECTING)
@@ -101,7 +103,9 @@ class ScenarioPlayer:
         if self.floor is None:  # time for this one and the last
             longest_s = max(self.played.took_s.values(), default=0.0)
             return self._now_s() + 2 * longest_s < self.time_limit_s
-        is_tested = any(self.played.took_hold.values()) and self.service.during_faults >= self.floor
+        least = LEAST_ON_SLOW if self._scheduler.pace > 1 else 1
+        is_tested = sum(self.played.took_hold.values()) >= least
+        is_tested &= self.service.during_faults >= self.floor
         return self._now_s() < self.time_limit_s + (0 if is_tested else self.recovery_bound_s)
 
     def _play(self, scenario: Scenario) -> Waiting[bool]:
