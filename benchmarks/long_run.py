@@ -27,7 +27,7 @@ from tiled_run import tile
 
 from splitbrain.runs.execute import judged, keep
 from splitbrain.runs.prepare import prepare
-from splitbrain.runtime.lifecycle import RunOutcome
+from splitbrain.runtime.experiment import RunOutcome
 from splitbrain.store.expected_files import disk_bytes
 from splitbrain.store.run_directory import RunDirectory, load_run
 

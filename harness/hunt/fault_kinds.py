@@ -22,7 +22,7 @@ from splitbrain.nemeses.even_schedule import checked
 from splitbrain.nemeses.file_crash import FileCrash
 from splitbrain.nemeses.process import Stop
 from splitbrain.runs.prepare import draw_context, prepare
-from splitbrain.runtime.lifecycle import Experiment
+from splitbrain.runtime.experiment import Experiment
 from splitbrain.runtime.testbed import make_testbed
 
 LEADER, FOLLOWER, ALL, SINGLE, ANY = "leader", "follower", "all", "single node", "any"

@@ -12,7 +12,7 @@ from splitbrain.coverage.summary import Covered, Tested
 from splitbrain.hunt.experience import Experience
 from splitbrain.hunt.fault_kinds import FaultKind
 from splitbrain.hunt.situations import Situation, situations_of
-from splitbrain.runtime.lifecycle import Experiment
+from splitbrain.runtime.experiment import Experiment
 
 _LONGER = "hunt for longer; with the same --store it goes on from here"
 _MEMBERS = (

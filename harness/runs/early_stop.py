@@ -15,7 +15,7 @@ from splitbrain.core.operation import Operation
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import known_facts
 from splitbrain.runtime.control import Control
-from splitbrain.runtime.lifecycle import Experiment
+from splitbrain.runtime.experiment import Experiment
 from splitbrain.store.run_directory import MemoryRun, RunDirectory
 
 _CALLS = 32

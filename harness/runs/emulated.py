@@ -42,7 +42,7 @@ from splitbrain.runs.guest import FILES, OUTCOME, PROGRESS, SAID, Ended, GuestRe
 from splitbrain.runs.plan import default_workload
 from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.control import Control
-from splitbrain.runtime.lifecycle import Experiment, RunOutcome
+from splitbrain.runtime.experiment import Experiment, RunOutcome
 from splitbrain.sources import sources_hash
 from splitbrain.store.run_directory import RunDirectory, load_run, plan_from_value, plan_to_value
 

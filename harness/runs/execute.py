@@ -34,8 +34,9 @@ from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.run_log import logging_to
 from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.control import Control
+from splitbrain.runtime.experiment import Experiment, RunOutcome
 from splitbrain.runtime.hosts import FreshHosts, RunHosts
-from splitbrain.runtime.lifecycle import Experiment, Lifecycle, RunOutcome
+from splitbrain.runtime.lifecycle import Lifecycle
 from splitbrain.runtime.stall_detector import reporting_stalls
 from splitbrain.signals import collected_interrupts, raise_noted
 from splitbrain.store.dump_file import long_dumps

@@ -31,8 +31,9 @@ from splitbrain.core.run import Plan, Progress
 from splitbrain.executors.origin import Files, write_files
 from splitbrain.runs.prepare import drawn_later, prepare
 from splitbrain.runtime.control import Control
+from splitbrain.runtime.experiment import Experiment, RunOutcome
 from splitbrain.runtime.hosts import FreshHosts, Specs
-from splitbrain.runtime.lifecycle import Experiment, Lifecycle, RunOutcome
+from splitbrain.runtime.lifecycle import Lifecycle
 from splitbrain.store.run_directory import RunDirectory, resolved_of
 
 OUTPUT = Path("/dev/ttyS1")

@@ -21,7 +21,8 @@ from splitbrain.runs.early_stop import early_stop, require_streamed
 from splitbrain.runs.execute import judged
 from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runtime.control import Control
-from splitbrain.runtime.lifecycle import Lifecycle, RunOutcome
+from splitbrain.runtime.experiment import RunOutcome
+from splitbrain.runtime.lifecycle import Lifecycle
 from splitbrain.runtime.stall_detector import reporting_stalls
 from splitbrain.store.run_directory import MemoryRun
 

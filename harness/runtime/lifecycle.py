@@ -6,10 +6,9 @@ Whatever happens, every fault is healed, the journal is kept and the cluster is 
 from __future__ import annotations
 
 import logging
-import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar, cast
 
@@ -17,7 +16,6 @@ from msgspec import json
 
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.client import ClientFactory
-from splitbrain.core.cluster import Cluster
 from splitbrain.core.crash import located_error
 from splitbrain.core.episode import failover_s
 from splitbrain.core.errors import (
@@ -37,19 +35,15 @@ from splitbrain.core.journal import (
     Phase,
 )
 from splitbrain.core.observed import OBSERVED
-from splitbrain.core.operation import Vocabulary
-from splitbrain.core.polling import pause_after
-from splitbrain.core.roles import Roles
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.scenario import PLAYED, Played
 from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.system import (
     DaemonSpec,
-    System,
     recovery_bound_s,
 )
 from splitbrain.core.value import Value
-from splitbrain.core.workload import BringsClients, Load, Workload, known_facts
+from splitbrain.core.workload import Load, Workload, known_facts
 from splitbrain.coverage.traced_messages import traced_messages
 from splitbrain.runtime.cancellations import Cancellations
 from splitbrain.runtime.client_process import Assignment
@@ -59,13 +53,15 @@ from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.conditions import Watch, watch_for
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.daemon_watch import DaemonWatch
-from splitbrain.runtime.fault_progress import FaultProgress, Overtime, without_time_limit
+from splitbrain.runtime.experiment import Experiment, RunOutcome
+from splitbrain.runtime.fault_progress import FaultProgress, without_time_limit
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
 from splitbrain.runtime.fetcher import Fetcher
 from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts
 from splitbrain.runtime.interpreter import GRACE_S, RealTimeInterpreter
 from splitbrain.runtime.observer import Observer
 from splitbrain.runtime.progress import ProgressReporter
+from splitbrain.runtime.recovery import Recovery
 from splitbrain.runtime.replica_reader import ReplicaReader
 from splitbrain.runtime.run_journal import RunJournal
 from splitbrain.runtime.scenario_player import ScenarioPlayer
@@ -77,64 +73,10 @@ from splitbrain.store.run_directory import MemoryRun, RunDirectory
 
 logger = logging.getLogger(__name__)
 
-SETTLE_POLL_S = 0.1
-FINAL_LIMIT_S = 60.0
-FINAL_SHARE = 1 / 30
-"""A long run has more keys to read: its final phase may take this share of the load's time."""
-UNSETTLED_FINAL_S = 15.0
-DOWN_PATIENCE_S = 3.0
-"""How long the others get to settle, or to answer a final read, once a daemon stays down."""
 SETUP_LIMIT_S = 60.0
 STEP_GRACE_S = 3.0
 """How long a step of the provisioning may continue after a stop."""
 T = TypeVar("T")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Experiment:
-    """Everything that a run consists of, built and validated."""
-
-    plan: Plan
-    cluster: Cluster
-    system: System
-    workload: Workload
-    own_clients: BringsClients | None = None
-    """The workload, if it does not use the clients of the system."""
-    vocabulary: Vocabulary
-    """The workload's operations that the system supports."""
-    load: Load
-    nemeses: Mapping[str, Nemesis]
-    schedule: Schedule
-    """The faults, given by the user or generated."""
-    optional: frozenset[str] = frozenset()
-    """Kinds of fault that are left out where the cluster does not support them."""
-    client_module: str = ""
-    """The module with the function `main` of client processes."""
-    facts: Mapping[str, Value] = field(default_factory=dict)
-    """Facts in addition to those of the system and of the workload."""
-    checkers: tuple[str, ...] = ()
-    """Names of the checkers that will judge the run."""
-    roles: Roles = field(default_factory=dict)
-    """Each with its nodes."""
-    own_timeouts: Mapping[int, float] = field(default_factory=dict)
-    """By worker, the timeouts that replace the plan's during the load."""
-    overtime: Overtime | None = None
-    """None if the load ends at its time limit in any case."""
-    patience_s: float | None = None
-    """Limits the wait for a system that does not settle, though not below its recovery bound. Its
-    final phase is shorter then."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RunOutcome:
-    """What a run leaves: its evidence and, if it failed, the reason in one line."""
-
-    evidence: Evidence
-    schedule: Schedule | None
-    failure: str | None = None
-    refused: bool = False
-    """It failed because something was requested that is not available there."""
-    interrupted: bool = False
 
 
 class Lifecycle:
@@ -302,7 +244,7 @@ class Lifecycle:
         def starting(due: Mapping[str, Sequence[DaemonSpec]]) -> None:
             self._specs = due  # only these can have logs to collect
 
-        limit_s, wait_for = self._settle_limit_s(), self._progress.wait_for
+        limit_s, wait_for = self._recovery().settle_limit_s(), self._progress.wait_for
         start = StartUp(self._cluster, self._hosts, self._control, limit_s, wait_for, starting)
         ready_s = self._interruptibly(
             lambda: start.perform(self._system, specs), grace_s=STEP_GRACE_S
@@ -358,7 +300,7 @@ class Lifecycle:
             program=self._client_program(topology, timeout_s),
             clients=self._clients,
         )
-        self._settle("the system has not come up")
+        self._recovery().settle("the system has not come up")
         self._record_version()
         self._perform(self._workload.setup(load), SETUP_LIMIT_S)
         self._control.check()
@@ -381,15 +323,16 @@ class Lifecycle:
         assert self._scheduler is not None
         if self._daemons.after_healing(fault_lives(enumerate(self._scheduler.events))):
             self._healed_s = self._now_s()
-        self._phase("settle", limit_s=self._settle_limit_s())
-        is_settled, reason = self._settle("it did not settle")
-        self._is_sound = is_settled and self._is_sound
+        recovery = self._recovery()
+        self._phase("settle", limit_s=recovery.settle_limit_s())
+        is_settled, reason = recovery.settle("it did not settle")
+        self._is_sound &= is_settled
         self._control.check()
-        limit_s = max(FINAL_LIMIT_S, load.time_limit_s * FINAL_SHARE)
-        if not is_settled and self._experiment.patience_s is not None:
-            limit_s = UNSETTLED_FINAL_S
+        limit_s = recovery.final_limit_s(load, is_settled=is_settled)
         self._phase("final", limit_s=limit_s, settled=is_settled, reason=reason)
-        self._finish(load, limit_s)
+        self._is_sound &= recovery.finish(
+            self._interpreter, load, limit_s, healed_s=self._healed_s, is_sound=self._is_sound
+        )
 
     def _has_down_daemon(self) -> bool:
         return self._daemons is not None and bool(self._daemons.down())
@@ -440,46 +383,6 @@ class Lifecycle:
             module=self._experiment.client_module,
             assignment=assignment,
         )
-
-    def _finish(self, load: Load, limit_s: float) -> None:
-        """Perform the final operations; if all fail, repeat them after the recovery bound.
-
-        A system that refuses requests at once is only queried for a moment, and may be about to
-        recover. They end once every node says that a key does not exist, and then are repeated
-        only if the system has not said that it has settled.
-        """
-        assert self._interpreter is not None
-        before = self._counts().get("ok", 0)
-        has_final = self._perform_final(load, limit_s)
-        left_s = self._healed_s + self._recovery_bound_s() - self._now_s()
-        answered = self._counts().get("ok", 0) > before
-        if self._interpreter.has_lost_key:
-            answered = self._is_sound and self._abilities.unsettled is not None
-            self._is_sound = False  # no other run can use these daemons
-        if answered or not has_final or left_s < 0 or self._plan.operations is not None:
-            return
-        until_s = self._now_s() + left_s + SETTLE_POLL_S
-        while (left_s := until_s - self._now_s()) > 0.001 and not self._control.stopped:
-            if self._has_down_daemon():
-                return
-            self._timing.wait(self._control, min(left_s, 1.0))
-        self._perform_final(load, limit_s)
-
-    def _perform_final(self, load: Load, limit_s: float) -> bool:
-        assert self._interpreter is not None
-        final = self._workload.final(load, self._interpreter.keys_used())
-        workers, succeeded, succeeded_s = self._interpreter, -1, 0.0
-        patience_s = DOWN_PATIENCE_S + self._plan.operation_timeout_s * self._cluster.topology.pace
-
-        def is_futile() -> bool:
-            nonlocal succeeded, succeeded_s
-            if (count := self._counts().get("ok", 0)) > succeeded:
-                succeeded, succeeded_s = count, self._now_s()
-            is_stuck = self._now_s() > succeeded_s + patience_s
-            return workers.has_lost_key or (is_stuck and self._has_down_daemon())
-
-        self._perform(final, limit_s, is_futile)
-        return final is not None
 
     def _counts(self) -> Mapping[str, int]:
         return {} if self._interpreter is None else self._interpreter.counts()
@@ -575,17 +478,9 @@ class Lifecycle:
             self._measured[PLAYED] = progress.played.to_value()
         self._run.write_json("facts.json", self._facts())
 
-    def _perform(
-        self,
-        generator: Generator | None,
-        limit_s: float,
-        is_futile: Callable[[], bool] = lambda: False,
-    ) -> None:
-        if generator is None or (workers := self._interpreter) is None:
-            return
-        workers.run(
-            generator, limit_s=limit_s, stopped=lambda: self._control.stopped or is_futile()
-        )
+    def _perform(self, generator: Generator | None, limit_s: float) -> None:
+        if generator is not None and self._interpreter is not None:
+            self._interpreter.run(generator, limit_s=limit_s, stopped=lambda: self._control.stopped)
 
     def _heal(self) -> None:
         if self._scheduler is None:
@@ -600,38 +495,18 @@ class Lifecycle:
                 self._expired[node] = undone
                 self._records.lease_expired(node, undone)
 
-    def _settle(self, why: str) -> tuple[bool, str | None]:
-        """Wait until the system has settled; return whether it did, and the reason for a delay.
-
-        The reason is None if the system settled within its recovery bound.
-        """
-        if self._abilities.unsettled is None:
-            return True, None
-        limit_s, late, down_s = self._settle_limit_s(), None, math.inf
-        deadline, bound_s = self._now_s() + limit_s, self._now_s() + self._recovery_bound_s()
-        while True:
-            began_s = self._now_s()
-            reason = self._abilities.unsettled(self._cluster.topology)
-            self._progress.wait_for(f"the system to settle: {reason}" if reason else "")
-            if reason is None or self._control.stopped:
-                return reason is None, reason or late
-            if self._has_down_daemon():
-                down_s = min(down_s, began_s)
-                if began_s > down_s + DOWN_PATIENCE_S * self._cluster.topology.pace:
-                    return False, reason
-            if self._now_s() > deadline:
-                self._records.note("warning", f"{why} within {limit_s:g} s: {reason}")
-                return False, reason
-            late = reason if began_s > bound_s else None
-            pause_s = pause_after(self._now_s() - began_s, SETTLE_POLL_S)
-            self._timing.wait(self._control, pause_s)
-
-    def _settle_limit_s(self) -> float:
-        bound_s, patience_s = self._recovery_bound_s(), self._experiment.patience_s
-        if self._abilities.settle_limit_s is None:
-            return bound_s
-        limit_s = self._abilities.settle_limit_s * self._cluster.topology.pace
-        return limit_s if patience_s is None else min(limit_s, max(bound_s, patience_s))
+    def _recovery(self) -> Recovery:
+        return Recovery(
+            experiment=self._experiment,
+            abilities=self._abilities,
+            timing=self._timing,
+            control=self._control,
+            bound_s=self._recovery_bound_s(),
+            now_s=self._now_s,
+            has_down_daemon=self._has_down_daemon,
+            wait_for=self._progress.wait_for,
+            warn=partial(self._records.note, "warning"),
+        )
 
     def _recovery_bound_s(self) -> float:
         return recovery_bound_s(self._facts())

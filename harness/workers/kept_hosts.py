@@ -21,8 +21,8 @@ from splitbrain.core.fault import Prepares
 from splitbrain.core.operation import TXN, Vocabulary
 from splitbrain.core.system import System
 from splitbrain.core.value import canonical
+from splitbrain.runtime.experiment import Experiment
 from splitbrain.runtime.hosts import CleanEnd, RunHosts, Specs
-from splitbrain.runtime.lifecycle import Experiment
 from splitbrain.workloads.derived import Names, NewKeys
 
 KEYS_BETWEEN_RUNS = 10**9

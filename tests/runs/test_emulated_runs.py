@@ -33,7 +33,8 @@ from splitbrain.hunt.trial import shrink_stored
 from splitbrain.runs.emulated import as_stored, set_up_plan
 from splitbrain.runs.prepare import prepare
 from splitbrain.runtime.control import Control
-from splitbrain.runtime.lifecycle import Experiment, Lifecycle, RunOutcome
+from splitbrain.runtime.experiment import Experiment, RunOutcome
+from splitbrain.runtime.lifecycle import Lifecycle
 from splitbrain.store.run_directory import OWN_MACHINE, RunDirectory
 
 BUG = ["--bug", "stale-read", "--seed", "0", "--cluster", "replay"]
