@@ -8,7 +8,8 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING
 
-from splitbrain.deprecated.forwarding import former_names, install
+from splitbrain.core.former_names import former_names
+from splitbrain.deprecated.forwarding import install
 from splitbrain.version import __version__
 
 _PUBLIC = {

@@ -33,7 +33,7 @@ from splitbrain.catalog.lookup import (
     usual_faults,
     workload,
 )
-from splitbrain.deprecated.forwarding import former_names
+from splitbrain.core.former_names import former_names
 
 __all__ = [
     "CHECKERS",

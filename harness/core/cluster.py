@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from splitbrain.core.cluster_kind import ClusterKind
 from splitbrain.core.facets import Clocks, Daemons
+from splitbrain.core.former_names import former_names
 from splitbrain.core.host import Container, Host, Topology
 from splitbrain.core.roles import Roles
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
-from splitbrain.deprecated.forwarding import former_names
 
 
 class Cluster:

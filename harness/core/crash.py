@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from splitbrain.deprecated.forwarding import former_names
+from splitbrain.core.former_names import former_names
 
 _HARNESS = __name__.partition(".")[0]
 _LIBRARIES = tuple(

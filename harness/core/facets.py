@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Annotated, Literal, Protocol, runtime_checkabl
 
 import msgspec
 
+from splitbrain.core.dataclass_fields import allow_dataclass_functions
 from splitbrain.core.host import Host
 from splitbrain.core.roles import Roles
 from splitbrain.core.value import Value
-from splitbrain.deprecated.dataclass_fields import allow_dataclass_functions
 
 if TYPE_CHECKING:
     from splitbrain.core.system import System

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Protocol, runtime_che
 
 import msgspec
 
+from splitbrain.core.dataclass_fields import allow_dataclass_functions
 from splitbrain.core.errors import UsageError
+from splitbrain.core.former_names import former_names
 from splitbrain.core.options import options_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.roles import Roles, named
 from splitbrain.core.value import Value, same
-from splitbrain.deprecated.dataclass_fields import allow_dataclass_functions
-from splitbrain.deprecated.forwarding import former_names
 
 if TYPE_CHECKING:
     from splitbrain.core.facets import Testbed

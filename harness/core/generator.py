@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
+from splitbrain.core.former_names import former_names
 from splitbrain.core.operation import Outcome
 from splitbrain.core.value import Value
-from splitbrain.deprecated.forwarding import former_names
 
 
 class Invocation(msgspec.Struct, frozen=True, gc=False):

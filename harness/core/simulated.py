@@ -16,11 +16,11 @@ import msgspec
 from splitbrain.core.client import ClientCoreFactory, ClientFactory, Pushed, Request, Response
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Message
+from splitbrain.core.former_names import former_names
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
-from splitbrain.deprecated.forwarding import former_names
 
 WALL_NS = 1_767_225_600_000_000_000
 """The time of an accurate wall clock at virtual time 0: the beginning of 2026."""

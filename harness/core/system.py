@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from splitbrain.core.client import ClientFactory
 from splitbrain.core.evidence import Trace
+from splitbrain.core.former_names import former_names
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.replica import Replica
 from splitbrain.core.value import Value
-from splitbrain.deprecated.forwarding import former_names
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

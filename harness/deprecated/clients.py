@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Protocol, cast
 
 from splitbrain.core.client import ClientCore, ClientCoreFactory, Conversation
+from splitbrain.core.former_names import warn_once
 from splitbrain.core.value import Value
-from splitbrain.deprecated.forwarding import warn_once
 
 
 class FormerCore(Protocol):

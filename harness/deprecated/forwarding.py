@@ -8,38 +8,15 @@ from __future__ import annotations
 import functools
 import importlib
 import sys
-import warnings
 from collections.abc import Callable, Sequence
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import TypeVar, cast
 
+from splitbrain.core.former_names import RENAMED, load, warn_once
 from splitbrain.deprecated.names import MODULES, MOVED, NAMES
 
 F = TypeVar("F", bound=Callable[..., object])
-
-_warned: set[str] = set()
-
-
-def warn_once(former: str, now: str) -> None:
-    """Warn that a former name was used; only the first use of each name warns."""
-    if former not in _warned:
-        _warned.add(former)
-        warnings.warn(f"{former} is now {now}", DeprecationWarning, stacklevel=3)
-
-
-def former_names(module: str) -> Callable[[str], object]:
-    """Return a module's `__getattr__` that knows the names which the module used to have."""
-    renamed = NAMES[module]
-
-    def forward(name: str) -> object:
-        if name not in renamed:
-            raise AttributeError(f"module {module!r} has no attribute {name!r}")
-        now = renamed[name]
-        warn_once(f"{module}.{name}", now.replace(":", "."))
-        return _load(now)
-
-    return forward
 
 
 def former_argument(former: str, now: str) -> Callable[[F], F]:
@@ -59,7 +36,8 @@ def former_argument(former: str, now: str) -> Callable[[F], F]:
 
 
 def install() -> None:
-    """Make former modules importable; calling it again changes nothing."""
+    """Make former modules and names importable; calling it again changes nothing."""
+    RENAMED.update(NAMES)
     if not any(isinstance(finder, ModuleFinder) for finder in sys.meta_path):
         sys.meta_path.append(ModuleFinder())
 
@@ -108,7 +86,7 @@ class _FormerModule:
             if name == "__all__":
                 return [*renamed, *_public_names(targets)]
             if name in renamed:
-                return _load(renamed[name])
+                return load(renamed[name])
             for target in () if name.startswith("__") else targets:
                 found = importlib.import_module(target)
                 if hasattr(found, name):
@@ -122,9 +100,3 @@ class _FormerModule:
 def _public_names(targets: Sequence[str]) -> list[str]:
     modules = [importlib.import_module(target) for target in targets]
     return [name for module in modules for name in vars(module) if not name.startswith("_")]
-
-
-def _load(reference: str) -> object:
-    """Import `module:name`."""
-    module, _, name = reference.partition(":")
-    return getattr(importlib.import_module(module), name)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import functools
 from typing import Any, TypeVar
 
+from splitbrain.core.former_names import warn_once
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.deprecated.forwarding import warn_once
 
 T = TypeVar("T", bound=type)
 

@@ -9,7 +9,7 @@ from typing import cast
 
 from splitbrain.core.facets import HostStress, Testbed
 from splitbrain.core.fault import OPTIONAL_MEMBERS, Nemesis
-from splitbrain.deprecated.forwarding import warn_once
+from splitbrain.core.former_names import warn_once
 
 METHODS: Mapping[str, Mapping[str, str]] = {
     "network": {"mend": "heal", "disturb": "shape", "cannot_disturb": "cannot_shape"},

@@ -6,8 +6,8 @@
 
 from typing import TYPE_CHECKING
 
+from splitbrain.core.former_names import former_names
 from splitbrain.core.generator import PENDING, Context, Event, Generator, Invocation, Pending
-from splitbrain.deprecated.forwarding import former_names
 from splitbrain.generators.base import DONE
 from splitbrain.generators.choice import mix, soonest
 from splitbrain.generators.functions import accepted, changed, from_function

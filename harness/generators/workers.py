@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from splitbrain.core.errors import UsageError
+from splitbrain.core.former_names import former_names
 from splitbrain.core.generator import PENDING, Context, Event, Generator, Invocation, Pending
-from splitbrain.deprecated.forwarding import former_names
 from splitbrain.generators.base import DONE, Step
 
 

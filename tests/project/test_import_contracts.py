@@ -14,7 +14,7 @@ pytestmark = pytest.mark.thorough
 BROKEN = {
     "layers": [
         ("core/value.py", "import splitbrain.store.run_directory"),
-        ("deprecated/names.py", "import splitbrain.core.value"),
+        ("core/value.py", "import splitbrain.deprecated.names"),
         ("generators/__init__.py", "import splitbrain.report"),
         ("runtime/control.py", "import splitbrain.cluster"),
         ("nemeses/partition.py", "import splitbrain.checkers"),

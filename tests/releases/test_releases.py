@@ -127,7 +127,7 @@ for module in {[*MODULES]!r}:
 def test_former_names_warn_once(monkeypatch: pytest.MonkeyPatch):
     from splitbrain.core import cluster, facets
 
-    monkeypatch.setattr("splitbrain.deprecated.forwarding._warned", set())
+    monkeypatch.setattr("splitbrain.core.former_names._warned", set())
     with pytest.warns(DeprecationWarning, match=r"core\.cluster\.Trouble is now .*PacketFault"):
         assert cluster.Trouble is facets.PacketFault
     with warnings.catch_warnings():

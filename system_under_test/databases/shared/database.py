@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, ClassVar, get_type_hints
 import msgspec
 
 from splitbrain.core.client import ClientFactory
+from splitbrain.core.former_names import former_names
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.options import options_of
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
-from splitbrain.deprecated.forwarding import former_names
 from splitbrain.system_under_test.client.connected_client import (
     ConnectedClient,
     client_for,

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from splitbrain.deprecated.forwarding import former_names
+from splitbrain.core.former_names import former_names
 
 if not TYPE_CHECKING:
     __getattr__ = former_names(__name__)
