@@ -6,7 +6,6 @@ changes.
 
 from __future__ import annotations
 
-import ctypes
 import filecmp
 import io
 import json
@@ -14,11 +13,8 @@ import os
 import tarfile
 from pathlib import Path
 
-from splitbrain.cluster.agent.tool import require_success
 from splitbrain.cluster.embedded.root_files import MERGED
-
-_CLONE_NEWNS, _BIND, _MOVE, _RECURSIVE, _PRIVATE = 0x20000, 0x1000, 0x2000, 0x4000, 0x40000
-_libc = ctypes.CDLL(None, use_errno=True)
+from splitbrain.cluster.mounts import BIND, MOVE, PRIVATE, RECURSIVE, mount, unshare_mounts
 
 
 def receive(archive: bytes, working_directory: str, folder: Path) -> None:
@@ -34,8 +30,7 @@ def receive(archive: bytes, working_directory: str, folder: Path) -> None:
 
 def show_files(folder: Path) -> None:
     """Lay the received files over this machine's, and enter the user's working directory."""
-    require_success(_libc.unshare(_CLONE_NEWNS))
-    _mount("none", "/", _RECURSIVE | _PRIVATE)
+    unshare_mounts(PRIVATE)
     whole = {*map(Path, json.loads((folder / "whole").read_text()))} - {*folder.parents}
     _merge(folder / "files", Path("/"), folder / "stage", whole)
     os.chdir(folder / "cwd")
@@ -59,20 +54,15 @@ def _merge(received: Path, target: Path, stage: Path, whole: set[Path]) -> None:
 
 def _replace(target: Path, entries: dict[str, Path], stage: Path) -> None:
     """Mount a directory in memory over the machine's, in which no mount point may be made."""
-    _mount(MERGED, stage, 0)
+    mount(MERGED, stage, 0, "tmpfs")
     stage.chmod(target.stat().st_mode | 0o700)
     for name, entry in entries.items():
         if entry.is_symlink():
             (stage / name).symlink_to(entry.readlink())
         elif entry.exists():
             (Path.mkdir if entry.is_dir() else Path.touch)(stage / name)
-            _mount(entry, stage / name, _BIND | _RECURSIVE)
+            mount(entry, stage / name, BIND | RECURSIVE)
     os.chdir(stage)
-    _mount(".", target, _MOVE)
+    mount(".", target, MOVE)
     if target == target.parent:
         os.chroot(".")
-
-
-def _mount(source: Path | str, target: Path | str, flags: int) -> None:
-    paths = os.fsencode(source), os.fsencode(target)
-    require_success(_libc.mount(*paths, b"tmpfs", ctypes.c_ulong(flags), None))

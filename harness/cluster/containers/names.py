@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
-import ctypes
 import tempfile
 from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 from splitbrain.cluster.containers.services import container_name
+from splitbrain.cluster.mounts import BIND, mount, unshare_mounts
 from splitbrain.cluster.programs import run_tool
 
 HOSTS = Path("/etc/hosts")
-_CLONE_NEWNS = 0x20000
 
 
 class ClientNames:
@@ -23,22 +22,19 @@ class ClientNames:
         self._copy: Path | None = None
         self._before = b""
 
-    @contextlib.contextmanager
+    @contextmanager
     def entered(self) -> Iterator[None]:
         """Show the copy to this thread and to those that it starts, if the kernel allows that."""
-        with tempfile.NamedTemporaryFile(prefix="splitbrain-") as file:
-            is_private = ctypes.CDLL(None).unshare(_CLONE_NEWNS) == 0
-            if not (is_private and HOSTS.exists() and _mount("--make-rslave", "/")):
-                yield
-                return
-            self._copy, self._before = Path(file.name), HOSTS.read_bytes()
-            self._copy.chmod(0o644)
-            self.publish({})
-            with contextlib.ExitStack() as stack:
-                stack.callback(setattr, self, "_copy", None)
-                if _mount("--bind", file.name, str(HOSTS)):
-                    stack.callback(run_tool, ("umount", "--lazy", str(HOSTS)))
-                yield
+        with tempfile.NamedTemporaryFile(prefix="splitbrain-") as file, ExitStack() as undo:
+            undo.callback(setattr, self, "_copy", None)
+            with suppress(OSError):
+                unshare_mounts()
+                self._copy, self._before = Path(file.name), HOSTS.read_bytes()
+                self._copy.chmod(0o644)
+                self.publish({})
+                mount(file.name, HOSTS, BIND)
+                undo.callback(run_tool, ("umount", "--lazy", str(HOSTS)))
+            yield
 
     def publish(self, addresses: Mapping[str, str]) -> None:
         """Add these names with their addresses, in place of those added before."""
@@ -52,7 +48,3 @@ def names_of(name: str, service: Mapping[str, Any], project: str) -> set[str]:
     networks = (service.get("networks") or {}).values()
     aliases = (alias for own in networks for alias in (own or {}).get("aliases", ()))
     return {name, service.get("hostname", name), container_name(name, service, project), *aliases}
-
-
-def _mount(*arguments: str) -> bool:
-    return run_tool(("mount", *arguments)).returncode == 0

@@ -7,17 +7,15 @@ over it: the kernel limits how deeply overlays may be stacked.
 
 from __future__ import annotations
 
-import ctypes
 import os
 import re
 from pathlib import Path
 
-from splitbrain.cluster.agent.tool import errors_as, require_success
+from splitbrain.cluster.agent.tool import errors_as
+from splitbrain.cluster.mounts import BIND, RECURSIVE, mount
 from splitbrain.core.errors import SetupError
 
-_MS_BIND, _MS_REC = 0x1000, 0x4000
 _MS_RDONLY, _MS_NOSUID, _MS_NODEV = 1, 2, 4
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def folder() -> Path:
@@ -53,13 +51,11 @@ def show() -> None:
     if not exist():
         return
     _machine().mkdir(exist_ok=True)
-    options = f"userxattr,lowerdir={_layers()}".encode()
     flags = _MS_RDONLY | _MS_NOSUID | _MS_NODEV
     message = f"the packages of {folder()} cannot be mounted over /usr"
     with errors_as(SetupError, message, advice="see `splitbrain doctor`"):
-        machine = os.fsencode(_machine())
-        require_success(_libc.mount(b"/usr", machine, None, _MS_BIND | _MS_REC, None))
-        require_success(_libc.mount(b"overlay", b"/usr", b"overlay", flags, options))
+        mount("/usr", _machine(), BIND | RECURSIVE)
+        mount("overlay", "/usr", flags, "overlay", f"userxattr,lowerdir={_layers()}")
 
 
 def _layers() -> str:

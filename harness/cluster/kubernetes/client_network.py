@@ -23,6 +23,7 @@ from splitbrain.cluster.agent.tool import (
 )
 from splitbrain.cluster.embedded.network_namespace import STAYS, loopback_up
 from splitbrain.cluster.kubernetes.fault_pods import FaultPod
+from splitbrain.cluster.mounts import BIND, mount, unshare_mounts
 from splitbrain.cluster.programs import search_path
 from splitbrain.core.errors import SetupError
 
@@ -52,8 +53,8 @@ class ClientNetwork:
         """Move the calling thread inside, for good: root of a user namespace cannot return."""
         advice = "use `sudo -E`, or allow user namespaces: `splitbrain doctor` says how"
         with _failing("clients cannot get a network of their own", advice=advice):
-            require_success(pods.libc.unshare(pods.NETWORK | pods.MOUNTS))
-            run_tool("mount", "--make-rslave", "/")
+            require_success(pods.libc.unshare(pods.NETWORK))
+            unshare_mounts()
         loopback_up()
         self._network = _own_network()
         yield
@@ -70,7 +71,7 @@ class ClientNetwork:
                 if Path("/etc", name).exists():
                     with tempfile.NamedTemporaryFile("w", buffering=1) as file:
                         file.write(text)
-                        run_tool("mount", "--bind", file.name, f"/etc/{name}")
+                        mount(file.name, f"/etc/{name}", BIND)
             device = tunnel.open_end(_DEVICE, "default")
             run_tool("ip", "address", "add", tunnel.CLIENTS, "dev", _DEVICE)
 

@@ -1,0 +1,27 @@
+"""Mounts that only the calling thread sees, and the threads and programs that it starts."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from pathlib import Path
+
+from splitbrain.cluster.agent.tool import require_success
+
+BIND, MOVE, RECURSIVE, PRIVATE, SLAVE = 0x1000, 0x2000, 0x4000, 0x40000, 0x80000
+_CLONE_NEWNS = 0x20000
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def unshare_mounts(propagation: int = SLAVE) -> None:
+    """Enter a new mount namespace, from which no mount reaches the machine. Raises: OSError."""
+    require_success(_libc.unshare(_CLONE_NEWNS))
+    mount("none", "/", RECURSIVE | propagation)
+
+
+def mount(
+    source: Path | str, target: Path | str, flags: int, kind: str = "", options: str = ""
+) -> None:
+    """Call mount(2). Raises: OSError."""
+    names = map(os.fsencode, (source, target, kind))
+    require_success(_libc.mount(*names, ctypes.c_ulong(flags), os.fsencode(options) or None))
