@@ -8,6 +8,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from only_clients import SYSTEM, assignment
 
 from splitbrain import catalog
 from splitbrain.core.errors import NotInjectedYetError
@@ -20,28 +21,15 @@ from splitbrain.generators import limit, once, repeat
 from splitbrain.pytest_plugin import Runner
 from splitbrain.runs import client_process
 from splitbrain.runtime.cancellations import LATE_S, Cancellations
-from splitbrain.runtime.client_process import Assignment
 from splitbrain.runtime.client_processes import ClientProgram
 from splitbrain.runtime.interpreter import Interpreter
 from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.store.journal_file import JournalWriter, read_journal
 
-SYSTEM = """
+SLOW = """
 import time
 
 from splitbrain.core.client import Info, Ok
-
-
-class Slow:
-    name, default_workload, checkers, facts = "slow", "register", (), {}
-
-    def install(self, host, topology): ...
-
-    def daemons(self, node, topology):
-        return ()
-
-    def client(self, vocabulary, topology):
-        return Client
 
 
 class Client:
@@ -66,8 +54,8 @@ class Clients:
     """Two clients of a slow system, one for each node."""
 
     def __init__(self, folder: Path, processes: int) -> None:
-        (folder / "slow.py").write_text(SYSTEM)
-        name, self._path = f"{folder / 'slow.py'}:Slow", folder / "journal"
+        (folder / "slow.py").write_text(SYSTEM + SLOW)
+        name, self._path = f"{folder / 'slow.py'}:OnlyClients", folder / "journal"
         self._journal, self._seen = JournalWriter(self._path), 0
         if processes == 1:
             factory = catalog.system(name, {}, seed=0).client(REGISTER, None)
@@ -79,20 +67,9 @@ class Clients:
                 operation_timeout_s=50,
             )
         else:
-            assignment = Assignment(
-                system=name,
-                options={},
-                seed=0,
-                vocabulary=REGISTER,
-                addresses=dict.fromkeys(NODES, "127.0.0.1"),
-                pace=1.0,
-                loses_unsynced=False,
-                concurrency=2,
-                timeout_s=50,
-                limit_s=51,
-            )
+            given = assignment(name, nodes=NODES, concurrency=2, limit_s=51)
             program = ClientProgram(
-                processes=processes, module=client_process.__name__, assignment=assignment
+                processes=processes, module=client_process.__name__, assignment=given
             )
             self._workers = MultiprocessInterpreter(
                 journal=self._journal, program=program, nodes=NODES
@@ -177,5 +154,5 @@ def test_a_client_without_limit_is_told_what_to_add(tmp_path: Path) -> None:
     (tmp_path / "slow.py").write_text(SYSTEM + WITHOUT_LIMIT)
     with pytest.raises(pytest.fail.Exception, match=r"cannot work here: Client .*`def limit\("):
         Runner(cluster="embedded", store=tmp_path, seed=1).run(
-            system=f"{tmp_path}/slow.py:Slow", nemeses=["cancel"], nodes=1, time_limit_s=2
+            system=f"{tmp_path}/slow.py:OnlyClients", nemeses=["cancel"], nodes=1, time_limit_s=2
         )

@@ -16,19 +16,20 @@ from unittest.mock import patch
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from only_clients import SYSTEM, assignment
 
 from splitbrain.core.client import Fail, Info, Ok, Reply
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import from_journal
 from splitbrain.core.generator import Context, Invocation
 from splitbrain.core.journal import Complete, Invoke, Note, Observe, Record, encode, read_record
-from splitbrain.core.operation import REGISTER, Outcome
+from splitbrain.core.operation import Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.generators import from_function, limit, once, repeat, sequence
 from splitbrain.runs import client_process
 from splitbrain.runtime import event_interpreter
 from splitbrain.runtime import multiprocess_interpreter as spread_module
-from splitbrain.runtime.client_process import TASK, Assignment, Opened, Ready
+from splitbrain.runtime.client_process import TASK, Opened, Ready
 from splitbrain.runtime.client_processes import ClientProcess, ClientProgram, close_all, readable
 from splitbrain.runtime.completion import completion, observation
 from splitbrain.runtime.interpreter import Interpreter
@@ -37,22 +38,6 @@ from splitbrain.signals import children_of
 from splitbrain.store.journal_file import JournalWriter, MemoryJournal, read_journal
 
 DEADLINE_S = 60.0
-
-
-def assignment(system: str = "", *, concurrency: int = 4, limit_s: float = 6.0) -> Assignment:
-    return Assignment(
-        system=system,
-        options={},
-        seed=0,
-        vocabulary=REGISTER,
-        addresses={"a": "127.0.0.1"},
-        pace=1.0,
-        loses_unsynced=False,
-        concurrency=concurrency,
-        timeout_s=limit_s - 1,
-        limit_s=limit_s,
-        home=None,
-    )
 
 
 # Real processes
@@ -65,23 +50,6 @@ import threading
 
 from splitbrain.core.client import Ok
 from splitbrain.system_under_test.client.line_process import LineProcess
-
-
-class Fragile:
-    "A system of which nothing but its clients is there."
-
-    name = "fragile"
-    default_workload = "register"
-    checkers = ()
-    facts = {}
-
-    def install(self, host, topology): ...
-
-    def daemons(self, node, topology):
-        return ()
-
-    def client(self, vocabulary, topology):
-        return Client
 
 
 class Client:
@@ -107,7 +75,7 @@ class Client:
     def close(self): ...
 
 
-class Unwilling(Fragile):
+class Unwilling(OnlyClients):
     def client(self, vocabulary, topology):
         raise ValueError("no clients today")
 """
@@ -116,8 +84,8 @@ class Unwilling(Fragile):
 @pytest.fixture
 def fragile(tmp_path: Path) -> str:
     path = tmp_path / "fragile.py"
-    path.write_text(FRAGILE)
-    return f"{path}:Fragile"
+    path.write_text(SYSTEM + FRAGILE)
+    return f"{path}:OnlyClients"
 
 
 def program(system: str, **options: Any) -> ClientProgram:
@@ -201,7 +169,7 @@ def test_programs_are_found_though_a_thread_has_just_ended(monkeypatch: pytest.M
 
 def test_an_error_in_creating_clients_is_reported_in_one_line(tmp_path: Path, fragile: str) -> None:
     journal = JournalWriter(tmp_path / "journal")
-    system = fragile.replace(":Fragile", ":Unwilling")
+    system = fragile.replace(":OnlyClients", ":Unwilling")
     with pytest.raises(HarnessError, match=r"cannot create clients: .*no clients today") as raised:
         MultiprocessInterpreter(journal=journal, program=program(system), nodes=("a",))
     assert "\n" not in str(raised.value)
@@ -209,7 +177,7 @@ def test_an_error_in_creating_clients_is_reported_in_one_line(tmp_path: Path, fr
 
 
 def test_a_process_that_ended_before_it_was_ready_can_be_closed(fragile: str) -> None:
-    process = ClientProcess(program(fragile.replace(":Fragile", ":Unwilling")), 0)
+    process = ClientProcess(program(fragile.replace(":OnlyClients", ":Unwilling")), 0)
     while process.receive():
         pass
     with pytest.raises(HarnessError, match="a client process cannot begin"):
