@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -13,6 +14,11 @@ from splitbrain.core.errors import SetupError
 LIMIT_S = 1800.0
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _PROGRESS = re.compile(r"go: (downloading|finding|extracting|added|upgraded|found) ")
+
+
+def go_folders() -> Sequence[str]:
+    """Return where to look for Go: the extra `go` puts one beside Python, to replace an old one."""
+    return (str(Path(sys.executable).parent), *os.get_exec_path())
 
 
 def run_tool(

@@ -92,7 +92,7 @@ def test_missing_go_is_reported_with_advice(empty_cache, monkeypatch, tmp_path):
     assert str(caught.value) == expected
 
 
-def test_go_next_to_the_interpreter_is_used_if_none_is_on_the_path(
+def test_go_next_to_the_interpreter_comes_before_that_on_the_path(
     empty_cache, monkeypatch, tmp_path
 ):
     program = script(
@@ -101,6 +101,7 @@ def test_go_next_to_the_interpreter_is_used_if_none_is_on_the_path(
         "if sys.argv[1] == 'build':\n"
         "    pathlib.Path(sys.argv[sys.argv.index('-o') + 1]).write_text('a program')\n",
     )
+    script(tmp_path / "go", "import sys; sys.exit(None if sys.argv[1] == 'version' else 'too old')")
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(sys, "executable", str(program.parent / "python"))
     assert ensure_helper().read_text() == "a program"
@@ -119,6 +120,7 @@ def test_failed_build_leaves_no_files_and_reports_the_last_line(empty_cache, mon
         "import sys\nsys.exit(None if sys.argv[1] == 'version' else 'first\\nmodule: lookup: no')",
     )
     monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     with pytest.raises(CheckerError, match="cannot compile the Porcupine helper: module: lookup"):
         ensure_helper()
     assert not [path for path in empty_cache.rglob("*") if path.is_file()]
