@@ -22,6 +22,6 @@ def unshare_mounts(propagation: int = SLAVE) -> None:
 def mount(
     source: Path | str, target: Path | str, flags: int, kind: str = "", options: str = ""
 ) -> None:
-    """Call mount(2). Raises: OSError."""
+    """Mount by the system call. kind: the type of a new file system. Raises: OSError."""
     names = map(os.fsencode, (source, target, kind))
     require_success(_libc.mount(*names, ctypes.c_ulong(flags), os.fsencode(options) or None))
