@@ -48,10 +48,10 @@ _SAMPLES = 120
 _HARSH, _MILD = ("majority", "all"), ("one", "minority", "leader")
 
 
-def least_load_s(kinds: int, failover_s: float, pace: float = 1.0) -> float:
+def least_load_s(kinds: int, failover_s: float) -> float:
     """Return the time limit in which every kind has a fault of the full length."""
     each_s = (LONG[1] + QUIET[1]) * failover_s + SERVE_S
-    return (LEAD_IN_S + kinds * each_s - QUIET[1] * failover_s) * pace / _ROOM
+    return (LEAD_IN_S + kinds * each_s - QUIET[1] * failover_s) / _ROOM
 
 
 class FailoverEpisodes:

@@ -33,16 +33,6 @@ def isolate(nodes: Sequence[str], group: Iterable[str]) -> Grudge:
     )
 
 
-def halves(nodes: Sequence[str]) -> Grudge:
-    """Cut the first half off from the second, which has one more node if their number is odd."""
-    return split(*split_at(nodes, len(nodes) // 2))
-
-
-def split_at(nodes: Sequence[str], size: int) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the first `size` nodes, and the others."""
-    return nodes[:size], nodes[size:]
-
-
 def bridge(nodes: Sequence[str]) -> Grudge:
     """Cut two halves off from each other, with the middle node connected to both.
 

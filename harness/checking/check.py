@@ -137,18 +137,18 @@ def show_path(path: Path, limits: Limits = USUAL) -> RunResult:
     )
 
 
-def watch_path(path: Path, limits: Limits = USUAL) -> RunResult:
+def watch_path(path: Path) -> RunResult:
     """Return the state of a run that is still in progress, with violations proved so far.
 
     Only linearizability is checked: later operations cannot remove its violations.
     Raises: UsageError naming the file that cannot be used.
     """
-    with readable(path), within(limits, path):
+    with readable(path), within(USUAL, path):
         stored = load_run(path)
     verdicts: dict[str, Verdict] = {"run": unknown("the run is still in progress")}
     recipes = dict(_recipes(path)) if stored.evidence.history else {}
     if STREAMED in recipes:
-        checker = build_checker(STREAMED, recipes[STREAMED], CheckOptions(limits=limits))
+        checker = build_checker(STREAMED, recipes[STREAMED], CheckOptions(limits=USUAL))
         found = judge_all([checker], stored.evidence)
         verdicts |= {name: verdict for name, verdict in found.items() if verdict.anomalies}
     return _result(stored, verdicts)

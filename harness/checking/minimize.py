@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain import catalog
@@ -25,9 +25,7 @@ QUESTION_LIMIT_S = 10.0
 """Time limit for a single check during that search, for checkers that have a limit."""
 
 
-def with_minimal_histories(
-    result: RunResult, checkers: Sequence[Checker], *, now: Callable[[], float] = time.monotonic
-) -> RunResult:
+def with_minimal_histories(result: RunResult, checkers: Sequence[Checker]) -> RunResult:
     """Return the result with a minimal history for each checker of histories with anomalies.
 
     Each is written as JSON Lines: into the directory of a run, or next to a file.
@@ -38,7 +36,7 @@ def with_minimal_histories(
         if verdict is None or verdict.status is not Status.INVALID or not verdict.judges:
             continue
         line = _reason_not_minimized(checker)
-        minimum = None if line else _search(checker, verdict, result.evidence, now)
+        minimum = None if line else _search(checker, verdict, result.evidence)
         if minimum is None:
             notes.append(
                 line
@@ -59,13 +57,10 @@ def _reason_not_minimized(checker: Checker) -> str | None:
     return f"{checker.name}: not minimized: it needs more than the history: {', '.join(more)}"
 
 
-def _search(
-    checker: Checker, verdict: Verdict, evidence: Evidence, now: Callable[[], float]
-) -> Minimum | None:
-    end = now() + TIME_LIMIT_S
-    return minimize(
-        _with_shorter_limit(checker), evidence, _clearest(verdict.anomalies), lambda: now() < end
-    )
+def _search(checker: Checker, verdict: Verdict, evidence: Evidence) -> Minimum | None:
+    end = time.monotonic() + TIME_LIMIT_S
+    anomaly = _clearest(verdict.anomalies)
+    return minimize(_with_shorter_limit(checker), evidence, anomaly, lambda: time.monotonic() < end)
 
 
 def _clearest(anomalies: Sequence[Anomaly]) -> Anomaly:

@@ -34,11 +34,7 @@ FOR_FAILOVER = "failover"
 """The strategy whose faults last as long as the system needs to fail over."""
 CATCH_UP = "catch-up"
 """The strategy in which one node misses most of the load."""
-CRASH_LOOP = "crash-loop"
-"""The strategy in which each fault comes as soon as the system serves again."""
-DAMAGE = "damage"
-"""The strategy in which one follower is damaged, and may then become the leader."""
-ALL_DRAWINGS = (*DRAWINGS, FOR_FAILOVER, CATCH_UP, CRASH_LOOP, DAMAGE)
+ALL_DRAWINGS = (*DRAWINGS, FOR_FAILOVER, CATCH_UP, "crash-loop", "damage")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -36,7 +36,7 @@ def no_self(grudge):
 @given(st.integers(2, 40))
 def test_halves_cut_both_ways_into_two_groups(count):
     nodes = names(count)
-    grudge = grudges.halves(nodes)
+    grudge = grudges.isolate(nodes, nodes[: count // 2])
     assert symmetric(grudge)
     assert no_self(grudge)
     views = set(visible(grudge, nodes).values())

@@ -7,7 +7,6 @@ or timed out is replaced at the next call; a command that may have run is never 
 from __future__ import annotations
 
 import contextlib
-import logging
 import posixpath
 import shlex
 import threading
@@ -31,8 +30,6 @@ from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.cluster.ssh.transport import SharedTransport
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.host import Completed
-
-logger = logging.getLogger(__name__)
 
 LINGER_S = 1.0
 SEND_PAUSE_S = 0.2

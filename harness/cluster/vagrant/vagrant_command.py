@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -14,8 +13,6 @@ from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.cluster.programs import output_tail, run_program
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
 from splitbrain.core.errors import SetupError
-
-logger = logging.getLogger(__name__)
 
 UP_LIMIT_S = 900.0
 LIMIT_S = 300.0
