@@ -20,8 +20,8 @@ from splitbrain.core.columns import (
     stacked,
 )
 from splitbrain.core.history import OPEN, History
-from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, from_canonical
+from splitbrain.formats.header import one_by_one
 from splitbrain.formats.imported import Imported
 
 REGISTER_FUNCTIONS = frozenset({"read", "write", "cas", "append", "delete"})
@@ -214,22 +214,7 @@ def preloaded(history: History) -> History:
     if isinstance(history.argument, TransactionColumn):
         micro: Value = [["w", key, value] for key, value in values]
         steps = [("txn", None, micro, micro)] * bool(values)
-    first = History.of(
-        Operation(
-            process=process,
-            session=process,
-            f=f,
-            key=key,
-            argument=argument,
-            result=result,
-            outcome=Outcome.OK,
-            invoke_index=2 * number,
-            complete_index=2 * number + 1,
-            start_ns=start_ns,
-            end_ns=start_ns,
-        )
-        for number, (f, key, argument, result) in enumerate(steps)
-    )
+    first = one_by_one(steps, process, start_ns)
     shift = 2 * len(steps)
     ends = np.minimum(history.complete_index, OPEN - shift) + shift
     later = replace(history, invoke_index=history.invoke_index + shift, complete_index=ends)

@@ -6,7 +6,7 @@ EDN it is a comment, and may have `"first_writes":N` (see `first_writes`).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
@@ -87,21 +87,29 @@ def first_writes(history: History, initial: Value) -> History:
     """Return sequential writes of the initial value to each key, by a separate process."""
     used = set(history.process.tolist())
     process = next(number for number in count() if number not in used)
-    start_ns = int(history.start_ns.min())
+    steps = (("write", key, initial, None) for key, _ in history.by_key())
+    return one_by_one(steps, process, int(history.start_ns.min()))
+
+
+def one_by_one(
+    steps: Iterable[tuple[str, Value, Value, Value]], process: int, start_ns: int
+) -> History:
+    """Return operations that succeed in turn and take no time. steps: f, key, argument, result."""
     return History.of(
         Operation(
             process=process,
             session=process,
-            f="write",
+            f=f,
             key=key,
-            argument=initial,
+            argument=argument,
+            result=result,
             outcome=Outcome.OK,
             invoke_index=2 * number,
             complete_index=2 * number + 1,
             start_ns=start_ns,
             end_ns=start_ns,
         )
-        for number, (key, _) in enumerate(history.by_key())
+        for number, (f, key, argument, result) in enumerate(steps)
     )
 
 
