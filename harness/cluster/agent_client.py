@@ -5,9 +5,12 @@ from __future__ import annotations
 import functools
 import io
 import json
+import marshal
+import sys
 import tarfile
 from collections.abc import Mapping, Sequence
 from importlib import resources
+from importlib.util import MAGIC_NUMBER, source_hash
 from typing import Any, Protocol
 
 from splitbrain.cluster.agent.program import python_arguments
@@ -17,6 +20,7 @@ from splitbrain.core.value import Value
 
 FOLDER = "/usr/local/lib/splitbrain"
 PRELOAD = f"{FOLDER}/clock_preload.so"
+_CHECKED_BY_HASH = (3).to_bytes(4, "little")
 
 
 def agent_files() -> Mapping[str, bytes]:
@@ -33,7 +37,21 @@ def agent_files() -> Mapping[str, bytes]:
 def put_agent(host: Host, libraries: Mapping[str, bytes]) -> None:
     """Install the agent, and the clock libraries if there are any, on a node in one step."""
     script = 'mkdir -p "$1" && exec tar -x -C "$1" -f -'
-    host.run(("sh", "-c", script, "install", FOLDER), stdin=archive(tuple(libraries.items())))
+    packed = archive((*libraries.items(), *_compiled().items()))
+    host.run(("sh", "-c", script, "install", FOLDER), stdin=packed)
+
+
+@functools.cache
+def _compiled() -> Mapping[str, bytes]:
+    """Return the agent's bytecode (PEP 552), so that nodes with this Python need not compile it."""
+    found = {}
+    for path, source in agent_files().items():
+        folder, _, module = path.removesuffix(".py").rpartition("/")
+        code = compile(source, f"{FOLDER}/{path}", "exec", dont_inherit=True, optimize=0)
+        header = MAGIC_NUMBER + _CHECKED_BY_HASH + source_hash(source)
+        name = f"{folder}/__pycache__/{module}.{sys.implementation.cache_tag}.pyc"
+        found[name] = header + marshal.dumps(code)
+    return found
 
 
 @functools.lru_cache(maxsize=2)
