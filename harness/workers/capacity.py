@@ -8,14 +8,10 @@ from dataclasses import dataclass, field
 
 from splitbrain.machine_load import Load, Sample
 
-BUSY = 0.85
-"""The share of the processors' time to aim at."""
-WAITING = 0.75
-"""A machine on which processes wait for a larger share of the time is overloaded."""
 RESERVE = 0.15
 """The share of the memory that stays free."""
 PER_PROCESSOR = 3
-QUICK_S, OVERLOAD_S, STEADY_S = 2.0, 10.0, 30.0
+QUICK_S, OVERLOAD_S, STEADY_S = 3.0, 20.0, 30.0
 """For how long the load is measured: to add clusters, to remove some, and to add some again."""
 
 
@@ -42,13 +38,13 @@ class Capacity:
             (left - RESERVE * first) / max(1.0, 2 * (first - left) / clusters)
             for first, left in zip(self.at_first, free, strict=True)
         )
-        is_overloaded = (load.busy > BUSY and load.waiting > WAITING) or load.stalled > WAITING
-        if clusters > 1 and (fitting < 0 or (is_overloaded and span_s >= OVERLOAD_S)):
+        # Runs differ, so processors that are never short would mostly be idle.
+        if clusters > 1 and (fitting < 0 or (load.is_starving and span_s >= OVERLOAD_S)):
             self.width, self._needs_s = clusters * 3 // 4, STEADY_S
-        elif span_s >= self._needs_s and not is_overloaded:
+        elif span_s >= self._needs_s and not load.is_starving:
             # Of more than two processors for each cluster, the rest is taken to be others' load.
             each = max(1e-3, min(load.busy / clusters, 2 / now.processors))
             most = min(3 * clusters, PER_PROCESSOR * now.processors) - clusters
-            self.width += max(0, int(min((BUSY - load.busy) / each + 0.5, fitting, most)))
+            self.width += max(0, int(min((1 - load.busy) / each + 0.5, fitting, most)))
         if self.width != clusters:
             self._samples.clear()

@@ -16,17 +16,18 @@ def widths(cores, each, *, memory_gb=0.1, others=lambda _: 0):
     for at_s in range(300):
         wanted = capacity.width * each + others(at_s)
         used_s, waited_s = used_s + min(cores, wanted), waited_s + (wanted > cores)
-        now = Sample(at_s=at_s, processors=cores, cores=cores, used_s=used_s, waited_s=waited_s)
+        counters = {"used_s": used_s, "waited_s": waited_s, "runnable": wanted}
+        now = Sample(at_s=at_s, processors=cores, cores=cores, **counters)
         capacity.measure(now, [(64 - capacity.width * memory_gb) * GB], capacity.width)
         found.append(capacity.width)
     return found
 
 
 @pytest.mark.parametrize(
-    ("cores", "each", "fit"), [(2, 0.4, 4), (2, 1.5, 1), (2, 0.01, 6), (32, 0.5, 54)]
+    ("cores", "each", "fit"), [(2, 0.4, 5), (2, 1.5, 1), (2, 0.01, 6), (32, 0.5, 64)]
 )
 def test_the_processors_are_soon_used_and_not_exceeded(cores, each, fit):
-    assert {*widths(cores, each)[15:]} == {fit}
+    assert {*widths(cores, each)[20:]} == {fit}
 
 
 def test_memory_limits_the_clusters():
@@ -34,8 +35,12 @@ def test_memory_limits_the_clusters():
 
 
 def test_it_backs_off_under_other_load_and_returns():
-    found = widths(2, 0.4, others=lambda at_s: 4 * (50 < at_s < 150))
-    assert (found[49], found[149], found[-1]) == (4, 1, 4)
+    found = widths(2, 0.4, others=lambda at_s: 6 * (50 < at_s < 150))
+    assert (found[49], found[149], found[-1]) == (5, 1, 5)
+
+
+def test_a_heavy_run_costs_no_cluster():
+    assert {*widths(2, 0.4, others=lambda at_s: 1.5 * (50 < at_s < 90))[20:]} == {5}
 
 
 V2 = {
