@@ -98,6 +98,8 @@ class Played(msgspec.Struct, kw_only=True):
     no_failovers: int = 0
     """How often the system did not serve without its leader."""
     restarts_s: list[float] = []
+    writes: int = 0
+    """How many succeeded."""
     left_out: dict[str, str] = {}
     """The kinds that cannot work on the cluster, each with the reason."""
 

@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.core.effects import Effect
 from splitbrain.core.fault import in_role
 from splitbrain.core.observed import FileOperation
 from splitbrain.core.randomness import Keyed
@@ -24,11 +23,12 @@ from splitbrain.hunt.fault_kinds import (
     plainest,
 )
 from splitbrain.hunt.scenario_writer import INJECT_S, RARE_S, ScenarioWriter, Times
-from splitbrain.hunt.situations import SERVING, SILENCING, Situation, situations_of
+from splitbrain.hunt.situations import FAR_BEHIND, SERVING, SILENCING, Situation, situations_of
 
 QUICK_FAILOVER_S = 1.5
 """A system that fails over so quickly gets twice the share of failovers; slower ones get less."""
-RARE_WEIGHT = 0.2
+HEAVY_WEIGHT, RARE_WEIGHT = 6.0, 0.1
+"""Factors for what needs many writes: under a heavy load, and where it would take too long."""
 SLOW_SHARE, LAST_CRASH_SHARE = 0.6, 0.7
 """The shares of runs with slow links or disks throughout, and with a crash of all at the end."""
 
@@ -46,28 +46,22 @@ class Dealer:
     """How often a situation did not come about; each counts half, or it would take all time."""
     had: Counter[str]
     """How often each kind has come."""
+    is_heavy: bool
     may_cut_power: bool
     """At the end. Not in a workload's first run: what a power cut loses would hide all else."""
     _numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     _written: int = 0
 
-    def deal(self, count: int, *, may_slow: bool) -> tuple[Scenario, ...]:
+    def deal(self, count: int) -> tuple[Scenario, ...]:
         """Return so many scenarios, and those that open and end the run."""
         weight = min(2.0, max(0.5, 2 * QUICK_FAILOVER_S / self.times.failover_s))
         weights = situations_of(self.kinds, self.operations, weight)
-        # Rare file operations are mostly left to runs with a heavy load.
-        rare = {one.name for one in self.operations if self.times.every_s(one) > RARE_S}
-        weights |= {one: weights[one] * RARE_WEIGHT for one in weights if one.operation in rare}
+        weights = {one: weights[one] * self._for_load(one) for one in weights}
         # A second node with damaged files, or a crash of all others, is more than systems promise.
         damaging = [kind for kind in self.kinds if kind.effect == CORRUPTION]
         new = [kind for kind in self.rng.shuffled(self.kinds) if not self.had[kind.name]]
         # Failovers are timed first, and reboots may take minutes.
-        new.sort(
-            key=lambda kind: (
-                Effect.REBOOTS in kind.effects or kind.runs_alone,
-                kind.effect not in SILENCING,
-            )
-        )
+        new.sort(key=lambda kind: (kind.ends_by_itself, kind.effect not in SILENCING))
         once = {kind.name: kind for kind in (*damaging, *new)}
         first = [self._first_of(kind, [*weights]) for kind in once.values()]
         if damaging:
@@ -77,8 +71,22 @@ class Dealer:
                 if one.state == SERVING and one.who != ALL and one.effect != CORRUPTION
             }
         found = [*first, *itertools.islice(self._rarest(weights), count)]
-        slow = self._slow() if may_slow and not first else ()
+        slow = () if self.is_heavy or first else self._slow()
         return (*slow, *found, *(() if damaging else self._last()))
+
+    def _for_load(self, situation: Situation) -> float:
+        """Return a factor for the weight: heavy loads are for what light ones cannot reach."""
+        if situation.operation is not None:
+            operation = self._operation_of(situation)
+            if self.times.every_s(operation) > RARE_S:
+                return 1.0 if self.is_heavy else RARE_WEIGHT
+            return HEAVY_WEIGHT / 2 if self.is_heavy else 1.0
+        if situation.state == FAR_BEHIND:
+            return HEAVY_WEIGHT if self.is_heavy else RARE_WEIGHT**2
+        return HEAVY_WEIGHT if self.is_heavy and situation.meets_snapshots else 1.0
+
+    def _operation_of(self, situation: Situation) -> FileOperation:
+        return next(one for one in self.operations if one.name == situation.operation)
 
     def _first_of(self, kind: FaultKind, situations: Sequence[Situation]) -> Scenario:
         """Return a scenario with this kind alone; a failover if it can cause one, to time that."""
@@ -107,7 +115,7 @@ class Dealer:
     def _kind_for(self, situation: Situation) -> FaultKind:
         """Return half the time the plainest kind with the effect, and otherwise the rarest."""
         kinds = [kind for kind in self.kinds if self._fits(kind, situation)]
-        if self.rng.child("kind").integer(2, self._written):
+        if situation.state == FAR_BEHIND or self.rng.child("kind").integer(2, self._written):
             return kinds[0]
         return min(kinds, key=lambda kind: self.had[kind.name])
 
@@ -125,7 +133,7 @@ class Dealer:
         if situation.operation is None:
             scenario = writer.write(situation, kind)
         else:
-            operation = next(one for one in self.operations if one.name == situation.operation)
+            operation = self._operation_of(situation)
             scenario = writer.crash_point(situation, kind, operation, self.misses[name])
         self.situations[name] += 1
         self.had.update(step.kind for step in scenario.injects)
@@ -134,9 +142,8 @@ class Dealer:
     def _writer(self, kind: FaultKind) -> ScenarioWriter:
         self._written += 1
         kinds = [other for other in self.kinds if other.role == kind.role]
-        return ScenarioWriter(
-            kinds, self.times, self.rng.child("scenario", self._written), self._numbers
-        )
+        rng = self.rng.child("scenario", self._written)
+        return ScenarioWriter(kinds, self.operations, self.times, rng, self._numbers)
 
     def _slow(self) -> Sequence[Scenario]:
         """Return slow links or disks: without them most races last only a millisecond."""

@@ -33,7 +33,7 @@ class Experience(msgspec.Struct, kw_only=True):
     failovers_s: list[float] = []
     restarts_s: list[float] = []
     observed: Observed = Observed()
-    operations: int = 0
+    writes: int = 0
     """Of clients, times the nodes: the measure for how rare a file operation is."""
 
     def add(self, result: TrialResult) -> None:
@@ -41,7 +41,7 @@ class Experience(msgspec.Struct, kw_only=True):
         self.observed = self.observed.merged(result.observed)
         self.failovers_s = [*self.failovers_s, *played.failovers_s][-_RECENT:]
         self.restarts_s = [*self.restarts_s, *played.restarts_s][-_RECENT:]
-        self.operations += result.operations * result.plan.node_count
+        self.writes += played.writes * result.plan.node_count
         self.no_failovers += played.no_failovers
         if result.status is not Status.UNKNOWN:
             held = (result.plan.scenarios[at] for at, has in played.took_hold.items() if has)

@@ -98,6 +98,11 @@ class FaultKind:
     def runs_alone(self) -> bool:
         return getattr(self.nemesis, "runs_alone", False)
 
+    @property
+    def ends_by_itself(self) -> bool:
+        """Whether its nodes are back by the time that it has taken hold."""
+        return Effect.REBOOTS in self.effects or self.runs_alone
+
     @cached_property
     def victims(self) -> Sequence[str]:
         """Whom it can be aimed at."""

@@ -15,7 +15,6 @@ from statistics import fmean, median
 from splitbrain import catalog
 from splitbrain.core.episode import FAILOVER
 from splitbrain.core.errors import UsageError
-from splitbrain.core.operation import TXN
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Scenario
@@ -42,16 +41,17 @@ from splitbrain.hunt.fault_kinds import (
 )
 from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.scenario_writer import Times
-from splitbrain.hunt.seeded_plan import plan_of_seed
+from splitbrain.hunt.seeded_plan import plan_of_seed, with_few_reads
 from splitbrain.hunt.tested import tested
 from splitbrain.hunt.trial import TrialResult
+from splitbrain.hunt.workload_turns import ACCUMULATING, REGISTER, TRANSACTIONS, WorkloadTurns
 from splitbrain.runs.prepare import failover_of
 
 LOAD_PER_OVERHEAD, LOAD_FAILOVERS = 4.0, 5.0
 """A load lasts at least so many times what else a run takes, and so many failovers."""
 LONGEST_SHARE, SHORTEST_S = 0.25, 4.0
 """A load lasts at most this share of the hunt, and at least so long."""
-HEAVY_EVERY, LIGHT_RATE = 3, 0.15
+HEAVY_EVERY, LIGHT_RATE = 4, 0.13
 """One in so many runs has the cluster's full rate. The others leave room for more clusters."""
 SLOW_FAILOVER_S = 5.0
 FEW_CLIENTS = 12
@@ -67,11 +67,6 @@ SMALL_RUNS = 10
 ATTEMPTS = 2
 """After so many runs in vain, a kind that has never taken hold no longer comes first."""
 _ON_SINGLE, _GENTLE = (CRASH, POWER_CUT, DISK, ADMIN), (REQUESTS, ADMIN, STRESS)
-_TRANSACTIONS = "list-append"
-_ACCUMULATING = ("set", _TRANSACTIONS, "log")
-"""Workloads that show every lost write; in a register a later write hides it."""
-_TXN_OPERATIONS = 3
-"""As how many operations a transaction counts: it reads, writes and commits."""
 _MOST_SCENARIOS = 2000
 
 
@@ -95,16 +90,11 @@ class Planner:
         self._usual = ready[first.workload]
         self._kinds = kinds_of(self._usual, failover_of(self._usual.system))
         self._kinds_by_set_up: dict[str, Sequence[FaultKind]] = {}
-        self._weights = _by_operations(
-            {name: one.vocabulary.functions for name, one in ready.items()}
-        )
-        for name in self._weights.keys() & {"register", *_ACCUMULATING}:
-            self._weights[name] *= 2  # their checkers see the most
+        self._turns = WorkloadTurns({name: one.vocabulary.functions for name, one in ready.items()})
         self._file = file_of(store, first)
         self.experience = Experience.read(self._file)
         self._earlier = sum(self.experience.situations.values())
         self._repeats = Repeats()
-        self._turns: Counter[str] = Counter()
         self._judged: set[str] = set()
         """The workloads that have had a verdict."""
         self._misses: Counter[str] = Counter()
@@ -113,7 +103,8 @@ class Planner:
         self._under_way: dict[int, Plan] = {}
         self._overheads_s: deque[float] = deque(maxlen=7)
         self._scenarios_s: deque[float] = deque(maxlen=40)
-        self._rates_hz: deque[float] = deque(maxlen=2 * HEAVY_EVERY)
+        self._write_shares: deque[float] = deque(maxlen=2 * HEAVY_EVERY)
+        """The successful writes of runs, as shares of their rates."""
         has_choice = first.node_count > 1 and "node_count" not in self._fixed
         has_crashes = any(kind.effect == CRASH for kind in self._kinds)
         self._tries_single = has_choice and has_crashes and not self._usual.roles
@@ -139,7 +130,7 @@ class Planner:
         self.experience.add(result)
         self.experience.write(self._file)
         self._overheads_s.append(result.real_s - result.load_s)
-        self._rates_hz.append(result.operations / max(1.0, result.load_s))
+        self._write_shares.append(played.writes / max(1.0, result.load_s) / (plan.rate_hz or 1))
         self._scenarios_s.extend(played.took_s.values())
         if not self._is_single(plan):
             self._left_out |= played.left_out
@@ -171,25 +162,30 @@ class Planner:
         return plan.node_count == 1 < self._usual.plan.node_count
 
     def _planned(self, seed: int, left_s: float) -> Plan:
-        rng, number = Keyed.of(seed, "planner"), self._turns.total() + 1
+        rng, number = Keyed.of(seed, "planner"), self._turns.runs.total() + 1
         avoided = self._repeats.avoided(rng.child("avoided"))
         # A system that fails over slowly gets few runs, so its heavy one comes first.
         is_slow = failover_of(self._usual.system) > SLOW_FAILOVER_S
-        is_heavy = number % HEAVY_EVERY == int(is_slow)
+        is_gentle = number % GENTLE_EVERY == 0 and TRANSACTIONS in self._plans
+        is_heavy = is_gentle or number % HEAVY_EVERY == (1 if is_slow else 3)
         is_single = self._tries_single and number % SINGLE_EVERY == 0 and SINGLE not in avoided
-        is_gentle = number % GENTLE_EVERY == 0 and _TRANSACTIONS in self._plans
         only = _ON_SINGLE if is_single else _GENTLE if is_gentle else ()
-        preferred = _ACCUMULATING if is_single else [_TRANSACTIONS] * is_gentle
-        base = self._plans[self._workload(rng, avoided, preferred if number > 1 else ["register"])]
-        fixed = self._fixed if number > 1 else {*self._fixed, "parameters"}
+        preferred = ACCUMULATING if is_single else [TRANSACTIONS] * is_gentle
+        preferred = preferred if number > 1 else [REGISTER]
+        base = self._plans[self._turns.take(rng, avoided, preferred, is_heavy=is_heavy)]
+        fixed = self._fixed | ({"rate_hz"} if is_heavy else set())
+        if number == 1:
+            fixed.add("parameters")
+        elif is_heavy and not is_gentle:
+            base = with_few_reads(base)
         # Some bugs need several options together.
-        plan = plan_of_seed(base, seed, fixed, all_options=number % 2 == 1)
+        plan = plan_of_seed(base, seed, fixed, all_options=number % 3 != 2)
         if is_single or (number <= SMALL_RUNS and not self._usual.roles):
             plan = replace(plan, node_count=1 if is_single else base.node_count)
-        times = self._times(is_heavy=is_heavy)
+        times = self._times()
         plan = self._with_load(plan, times, left_s, is_heavy=is_heavy or not self._kinds)
-        rate_hz = min(plan.rate_hz or math.inf, max(self._rates_hz, default=math.inf))
-        times = replace(times, observed_s=self.experience.operations / max(1.0, rate_hz))
+        writes_hz = max(1.0, (plan.rate_hz or 1) * median(self._write_shares or [0.0]))
+        times = replace(times, writes_hz=writes_hz)
         try:
             kinds = self._kinds_for(plan, times)
         except UsageError:
@@ -197,7 +193,7 @@ class Planner:
         kinds = [kind for kind in kinds if self._may_work(kind)] or kinds
         kinds = [kind for kind in kinds if kind.effect in only] or kinds
         kinds = [kind for kind in kinds if kind.effect not in avoided] or kinds
-        return self._with_faults(plan, kinds, times, rng, may_slow=not is_heavy) if kinds else plan
+        return self._with_faults(plan, kinds, times, rng, is_heavy=is_heavy) if kinds else plan
 
     def _kinds_for(self, plan: Plan, times: Times) -> Sequence[FaultKind]:
         """What a system survives depends on its options and nodes; finding that out is slow."""
@@ -206,20 +202,7 @@ class Planner:
             self._kinds_by_set_up[key] = kinds_of(experiment_of(plan), times.failover_s)
         return self._kinds_by_set_up[key]
 
-    def _workload(self, rng: Keyed, avoided: Collection[str], preferred: Collection[str]) -> str:
-        """Return the workload that is furthest behind its share, and count its turn."""
-        names = [name for name in self._plans if name not in avoided] or [*self._plans]
-        names = [name for name in names if name in preferred] or names
-        name = min(
-            names,
-            key=lambda name: (
-                (self._turns[name] + rng.child(name).uniform(0.2, 0.5)) / self._weights[name]
-            ),
-        )
-        self._turns[name] += 1
-        return name
-
-    def _times(self, *, is_heavy: bool) -> Times:
+    def _times(self) -> Times:
         system, known = self._usual.system, self.experience
         usual_s, bound_s = failover_of(system), recovery_bound_s(system.facts)
         limit_s = 2 * usual_s + 2 if FAILOVER in system.facts else bound_s
@@ -232,7 +215,7 @@ class Planner:
             failover_s=round(max(0.3, usual_s), 3),
             failover_limit_s=round(limit_s, 3),
             restart_s=round(max(0.1, median(known.restarts_s or [usual_s])), 3),
-            lag_s=(2.0, 10.0) if is_heavy else (0.7, 3.5),
+            observed_writes=known.writes,
         )
 
     def _with_load(self, plan: Plan, times: Times, left_s: float, *, is_heavy: bool) -> Plan:
@@ -275,7 +258,7 @@ class Planner:
         return not (is_left_out or kind.lacks_files(self.experience.observed))
 
     def _with_faults(
-        self, plan: Plan, kinds: Sequence[FaultKind], times: Times, rng: Keyed, *, may_slow: bool
+        self, plan: Plan, kinds: Sequence[FaultKind], times: Times, rng: Keyed, *, is_heavy: bool
     ) -> Plan:
         each_s = self._scenario_s(times)
         expected = [
@@ -295,10 +278,11 @@ class Planner:
             + Counter(one.situation for one in expected),
             misses=self._misses,
             had=had,
-            may_cut_power=self._turns[plan.workload] > 1,
+            is_heavy=is_heavy,
+            may_cut_power=self._turns.runs[plan.workload] > 1,
         )
         count = min(_MOST_SCENARIOS, 8 + round(2 * plan.time_limit_s / min(each_s, 2.0)))
-        scenarios = dealer.deal(count, may_slow=may_slow)
+        scenarios = dealer.deal(count)
         used, options = {*_kinds_in(scenarios)}, dict[str, Value]()
         for name in used:
             options |= self._cluster.options_for(name)
@@ -329,13 +313,3 @@ def _for_one_run(kinds: Sequence[FaultKind], had: Counter[str], rng: Keyed) -> S
         return others
     # With damaged files on one node the others must lose nothing, but the leader is to change.
     return [kind for kind in kinds if kind.effect in (CORRUPTION, PAUSE) or kind.is_clean_stop]
-
-
-def _by_operations(functions: Mapping[str, Collection[str]]) -> dict[str, float]:
-    """Return weights of workloads such that each operation of the system gets the same time.
-
-    Five workloads that only read and write test much the same code; one with watches does not.
-    """
-    users = Counter(name for names in functions.values() for name in names)
-    shares = {name: (_TXN_OPERATIONS if name == TXN.name else 1) / users[name] for name in users}
-    return {workload: sum(map(shares.__getitem__, names)) for workload, names in functions.items()}

@@ -43,6 +43,7 @@ from splitbrain.hunt.situations import (
     CATCHING_UP,
     ELECTED,
     ELECTION,
+    FAR_BEHIND,
     LAGGING,
     SERVING,
     SILENCING,
@@ -54,6 +55,9 @@ INJECT_S, TRAP_S = 3.0, 2.5
 """How long a fault may take to take hold, beyond a failover, and a trap to spring."""
 RARE_S = 6.0
 """A file operation that comes less often is hardly worth waiting for."""
+FAR_WRITES, FAR_S = (6000, 11_000), 25.0
+"""A follower that is far behind has missed so many writes, or those of so long a time. Logs are
+commonly kept for 1,000 to 10,000 entries."""
 _LONGEST_TRAP_S = 15.0
 _DAMAGES = 3
 
@@ -66,14 +70,17 @@ class Times:
     failover_limit_s: float
     """After this time none is expected any more."""
     restart_s: float
-    lag_s: tuple[float, float]
-    """The shortest and longest time for which a follower misses writes."""
-    observed_s: float = 0.0
-    """For how long file operations have been counted, converted to the rate of this run."""
+    writes_hz: float = 1.0
+    """As expected in this run."""
+    observed_writes: int = 0
+    """During so many writes file operations have been counted."""
+
+    def every(self, operation: FileOperation) -> float:
+        """Return the expected number of writes from one such operation on a node to the next."""
+        return 0.0 if operation.at_start else self.observed_writes / max(1, operation.count)
 
     def every_s(self, operation: FileOperation) -> float:
-        """Return the expected time from one such operation on a node to the next."""
-        return 0.0 if operation.at_start else self.observed_s / max(1, operation.count)
+        return self.every(operation) / self.writes_hz
 
 
 @dataclass(slots=True)
@@ -81,6 +88,7 @@ class ScenarioWriter:
     """Writes one scenario. kinds: those of its role. numbers: for the ids of the run's faults."""
 
     kinds: Sequence[FaultKind]
+    operations: Sequence[FileOperation]
     times: Times
     rng: Keyed
     numbers: Iterator[int]
@@ -93,13 +101,14 @@ class ScenarioWriter:
         if kind.effect == CORRUPTION and situation.who == FOLLOWER:
             self._damage(kind)
         elif situation.beside is not None:
-            self._beside(kind, situation.who, plainest(self.kinds, situation.beside)[0])
+            self._beside(kind, situation, plainest(self.kinds, situation.beside)[0])
         else:
             by_state = {
                 SERVING: self._serving,
                 ELECTED: self._elected,
                 LAGGING: self._lagging,
                 CATCHING_UP: self._catching_up,
+                FAR_BEHIND: self._far_behind,
                 STARTING: self._starting,
                 ELECTION: self._election,
             }
@@ -140,11 +149,13 @@ class ScenarioWriter:
     def _serving(self, kind: FaultKind, who: str) -> None:
         self._let_work(kind, who, self._inject(kind, who))
 
-    def _beside(self, kind: FaultKind, who: str, other: FaultKind) -> None:
+    def _beside(self, kind: FaultKind, situation: Situation, other: FaultKind) -> None:
         """A node that was paused or down comes back while it still has the other fault."""
         # A node whose disk refuses writes may exit, and leave nothing to hit.
-        slows = other.effect == DISK and kind.effect == CRASH
+        who, slows = situation.who, other.effect == DISK and kind.effect == CRASH
         first = self._inject(other, who, params=other.mild(self._rng()) if slows else None)
+        if situation.meets_snapshots:
+            self._await_snapshot()
         if other.effect != PARTITION:
             self._sleep(0.05, 1.0)
         second = self._inject(kind, who, {"same": first})
@@ -181,6 +192,13 @@ class ScenarioWriter:
             self._steps.append(Heal(away, 2 * self.times.restart_s))
         self._let_work(kind, who, fault)
 
+    def _far_behind(self, kind: FaultKind, who: str) -> None:
+        """The follower returns when the others no longer have the log that it lacks."""
+        away = self._inject(kind, who, params={} if isinstance(kind.nemesis, Aims) else None)
+        self._steps.append(AwaitWrites(self._rng().choice(FAR_WRITES), FAR_S))
+        self._steps.append(Heal(away, 2 * self.times.restart_s))
+        self._sleep(1.5, 3.0)
+
     def _starting(self, kind: FaultKind, who: str) -> None:
         crash = plainest(self.kinds, CRASH)[0]
         first = self._inject(crash, who if who in crash.victims else crash.victims[0])
@@ -200,7 +218,7 @@ class ScenarioWriter:
 
     def _damage(self, kind: FaultKind) -> None:
         """Damage a follower, at rest if it can be stopped. It shows once that node leads."""
-        self._steps.append(Sleep(self.times.lag_s[1]))
+        self._sleep(3.0, 10.0)
         stops = [one for one in self.kinds if one.effect == CRASH]
         first = self._inject(stops[0] if stops else kind, FOLLOWER)
         for _ in range(_DAMAGES):
@@ -208,8 +226,21 @@ class ScenarioWriter:
 
     def _lag(self) -> str:
         away = self._silence(FOLLOWER)
-        self._sleep(*self.times.lag_s)
+        self._sleep(0.3, 1.0 if self._await_snapshot() else 3.0)
         return away
+
+    def _await_snapshot(self) -> bool:
+        """Wait until files have been replaced, if that is frequent enough; return whether it is."""
+        times, rng = self.times, self._rng()
+        frequent = [
+            one
+            for one in self.operations
+            if one.call != "write" and 0 < times.every_s(one) <= RARE_S
+        ]
+        if frequent:
+            writes = times.every(rng.choice(frequent)) * rng.uniform(1, 2, 1)
+            self._steps.append(AwaitWrites(round(writes), round(1.5 * writes / times.writes_hz, 3)))
+        return bool(frequent)
 
     def _silence(self, who: str) -> str:
         """Take a node out altogether. A paused follower would still have all messages."""
@@ -221,8 +252,8 @@ class ScenarioWriter:
     def _let_work(self, kind: FaultKind, who: str, fault: str) -> None:
         """Keep a fault for as long as the system needs to react to it."""
         deposes = kind.effect in (*SILENCING, PACKETS, MEMBERS) or Effect.UNKNOWN in kind.effects
-        if Effect.REBOOTS in kind.effects or kind.runs_alone:
-            return  # it has taken hold only once its nodes are back
+        if kind.ends_by_itself:
+            return
         if who == LEADER and deposes:
             self._await_failover(fault)
             self._sleep(0.3, 1.0)  # the old leader is asked for what the new one has written

@@ -64,6 +64,12 @@ def plan_of_seed(
     return replace(plan, node_count=nodes_of_roles(plan) or plan.node_count)
 
 
+def with_few_reads(plan: Plan) -> Plan:
+    """Return a plan that mostly writes, if its workload lets the weight of reads vary."""
+    weights = getattr(catalog.workload(plan.workload), "drawable_parameters", {}).get("reads", ())
+    return replace(plan, parameters={"reads": 1, **plan.parameters}) if 1 in weights else plan
+
+
 def _near(usual: float, factor: float, name: str) -> float:
     least, most = LIMITS[name]
     found = min(max(usual * factor, least), most)

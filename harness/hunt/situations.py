@@ -20,6 +20,7 @@ from splitbrain.hunt.fault_kinds import (
     DNS,
     FOLLOWER,
     LEADER,
+    MEMBERS,
     PACKETS,
     PARTITION,
     PAUSE,
@@ -32,7 +33,7 @@ from splitbrain.hunt.fault_kinds import (
 )
 
 SERVING, ELECTED, CATCHING_UP, STARTING = "serving", "just elected", "catching up", "starting"
-ELECTION, LAGGING = "in an election", "a follower lags"
+ELECTION, LAGGING, FAR_BEHIND = "in an election", "a follower lags", "far behind"
 SILENCING = (CRASH, PAUSE, PARTITION)
 """The effects that keep a node from taking part for as long as they last."""
 _ENDING = (CRASH, POWER_CUT)
@@ -74,6 +75,12 @@ class Situation(NamedTuple):
         return self.state.removeprefix("with ") if self.state.startswith("with ") else None
 
     @property
+    def meets_snapshots(self) -> bool:
+        """Whether it reaches other code if a snapshot is taken or sent meanwhile."""
+        is_stored = self.effect in _ENDING and self.beside in (CLOCK, DISK)
+        return is_stored or self.state in (CATCHING_UP, LAGGING)
+
+    @property
     def operation(self) -> str | None:
         return self.state.removeprefix("at ") if self.state.startswith("at ") else None
 
@@ -112,6 +119,8 @@ def _states(kind: FaultKind, who: str, kinds: Sequence[FaultKind]) -> Iterator[t
     if len(kind.context.nodes) >= 3 and plainest(kinds, *SILENCING):
         if who == FOLLOWER and (is_grave or effect in (DISK, PACKETS, REQUESTS)):
             yield CATCHING_UP, 2.0 if effect in _ENDING else 1.0
+        if who == FOLLOWER and kind in plainest(kinds, CRASH, PARTITION, MEMBERS):
+            yield FAR_BEHIND, 1.0
         if who == FOLLOWER and effect in _ENDING:
             yield ELECTION, 2.0
         if who != FOLLOWER and is_grave and (who == LEADER or effect in _ENDING):

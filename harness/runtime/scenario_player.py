@@ -72,6 +72,7 @@ class ScenarioPlayer:
         self._scheduler = scheduler
         self._playing = self._playing or self._play_all()
         self.service.look()
+        self.played.writes = self.service.all_writes
         next(self._playing, None)
 
     def goes_on(self, now_s: float) -> bool:

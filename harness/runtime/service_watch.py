@@ -19,6 +19,7 @@ class ServiceWatch:
     """The operations that began after `restart`, and succeeded."""
     writes: int = 0
     """Those of them that are no reads."""
+    all_writes: int = 0
     during_faults: int = 0
     """All operations that began and succeeded while faults were active."""
     outage_s: float = 0.0
@@ -54,6 +55,7 @@ class ServiceWatch:
         self.replies += reply.invoke >= self._since
         self.during_faults += bool(self._active) and reply.invoke > self._active_since
         if reply.invoke not in self._reading:
+            self.all_writes += 1
             self.writes += reply.invoke >= self._since
             gap_s = (reply.time_ns - (self._written_ns or reply.time_ns)) / 1e9
             self.outage_s, self._written_ns = max(self.outage_s, gap_s), reply.time_ns

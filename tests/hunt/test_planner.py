@@ -16,7 +16,7 @@ from splitbrain.cluster.embedded import disk
 from splitbrain.core.fault import Schedule
 from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.run import Plan
-from splitbrain.core.scenario import AwaitFailover, Played
+from splitbrain.core.scenario import AwaitFailover, AwaitWrites, Played
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.hunt.planner import Planner
 from splitbrain.hunt.plans import plans_of
@@ -143,6 +143,32 @@ def test_a_declared_failover_wins_over_the_observed_one(tmp_path):
         return {step.usual_s for step in steps if isinstance(step, AwaitFailover)}
 
     assert (usual_s("redis"), usual_s("nats")) == ({0.7}, {9.0})
+
+
+def test_heavy_runs_mostly_write_and_get_what_needs_many_writes(tmp_path):
+    def result(plan):
+        valid, writes = result_of(plan), round(plan.rate_hz * plan.time_limit_s / 2)
+        valid.played.writes = writes
+        snapshot = FileOperation("redis", "rename", "*.tmp", 3 * writes // 3000)
+        return replace(valid, observed=Observed(file_operations=(snapshot,)))
+
+    def waits(plans):
+        steps = [step for plan in plans for one in plan.scenarios[:PLAYED] for step in one.steps]
+        return [step.count for step in steps if isinstance(step, AwaitWrites) and step.count > 1]
+
+    plans = hunted(Planner(planned(workloads=("register",)), tmp_path, ("node_count",)), 16, result)
+    heavy = [plan for plan in plans if plan.rate_hz > 1000]
+    assert [plan.parameters["reads"] for plan in heavy] == [1] * 4
+    assert len(waits(heavy)) > 2 * len(heavy)
+    assert min(waits(heavy)) >= 3000
+    assert not waits(plan for plan in plans if plan not in heavy)
+
+
+def test_workloads_that_a_register_implies_get_few_runs(tmp_path):
+    planner = Planner(planned(workloads=("register", "sessions", "causal-chains")), tmp_path)
+    runs = Counter(planner.plan_of(seed).workload for seed in range(20))
+    assert runs["register"] > 15
+    assert len(runs) == 3
 
 
 def test_a_users_nemesis_is_aimed_at_single_nodes_beside_the_others(tmp_path):

@@ -15,7 +15,7 @@ KIND = ClusterKind(
         "file-power": "root, `--disk ext4`",
     },
     hunt_time_limit_s=12.0,
-    hunt_rate_hz=2000.0,
+    hunt_rate_hz=1500.0,
     options_for=Lazy("splitbrain.cluster.embedded.disk:options_for"),
     examine=lambda name: [(name, *Lazy("splitbrain.cluster.embedded.preflight:status")())],
     cleanup=lambda _: Lazy("splitbrain.cluster.embedded.state:sweep")(),

@@ -1,0 +1,49 @@
+"""Chooses the workload of each run of a hunt, so that each operation gets the same time."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping
+
+from splitbrain.core.operation import TXN
+from splitbrain.core.randomness import Keyed
+
+REGISTER, TRANSACTIONS = "register", "list-append"
+ACCUMULATING = ("set", TRANSACTIONS, "log")
+"""Workloads that show every lost write; in a register a later write hides it."""
+STRONG, IMPLIED = 2.0, 0.25
+"""Factors for those whose checkers see the most, and for those with only a register's operations:
+linearizability implies their guarantees."""
+_TXN_OPERATIONS = 3
+"""As how many operations a transaction counts: it reads, writes and commits."""
+
+
+class WorkloadTurns:
+    """functions: those of each workload. Five that only read and write test much the same code."""
+
+    def __init__(self, functions: Mapping[str, Collection[str]]) -> None:
+        users = Counter(name for names in functions.values() for name in names)
+        shares = {f: (_TXN_OPERATIONS if f == TXN.name else 1) / users[f] for f in users}
+        self._weights = {name: sum(shares[f] for f in functions[name]) for name in functions}
+        for name, used in functions.items():
+            if name in (REGISTER, *ACCUMULATING):
+                self._weights[name] *= STRONG
+            elif {*used} <= {*functions.get(REGISTER, ())}:
+                self._weights[name] *= IMPLIED
+        self.runs: Counter[str] = Counter()
+        self._by_load: Counter[tuple[str, bool]] = Counter()
+
+    def take(
+        self, rng: Keyed, avoided: Collection[str], preferred: Collection[str], *, is_heavy: bool
+    ) -> str:
+        """Return the workload that is furthest behind its share of such loads, and count it."""
+
+        def due(name: str) -> float:
+            turns = self._by_load[name, is_heavy] + rng.child(name).uniform(0.2, 0.5)
+            return turns / self._weights[name]
+
+        names = [name for name in self._weights if name not in avoided] or [*self._weights]
+        name = min([name for name in names if name in preferred] or names, key=due)
+        self.runs[name] += 1
+        self._by_load[name, is_heavy] += 1
+        return name
