@@ -11,10 +11,13 @@ import pytest
 from splitbrain.checking.judge import judge_all
 from splitbrain.core.controller_pause import NS, overload_note, pause_note
 from splitbrain.core.evidence import Evidence
+from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Phase
 from splitbrain.core.verdict import Anomaly, invalid
 from splitbrain.machine_load import Sample
 from splitbrain.runtime.stall_detector import detecting_overload
+
+EXITED = Gap(GapKind.DOWN_DAEMON, "it has exited", "n1", "own").to_note(20 * NS)
 
 
 @pytest.mark.parametrize(
@@ -24,6 +27,7 @@ from splitbrain.runtime.stall_detector import detecting_overload
         ("no-recovery", [pause_note(11 * NS, 15 * NS)], "unknown"),
         ("no-recovery", [overload_note(11 * NS, 13 * NS), pause_note(11 * NS, 13 * NS)], "invalid"),
         ("no-recovery", [overload_note(0, 10 * NS), overload_note(20 * NS, 40 * NS)], "invalid"),
+        ("no-recovery", [overload_note(11 * NS, 15 * NS), EXITED], "invalid"),
         ("undetected-crash", [overload_note(30 * NS, 32 * NS)], "unknown"),
         ("lost-write", [overload_note(0, 40 * NS)], "invalid"),
     ],
