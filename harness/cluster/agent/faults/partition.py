@@ -70,7 +70,7 @@ def felt(request: dict[str, Any]) -> dict[str, Any]:
             return found
         if time.monotonic() > deadline:
             return {**found, "unproved": "; ".join(missing)}
-        time.sleep(0.01)
+        time.sleep(0.05)  # each look starts a program
 
 
 COMMANDS = {
