@@ -22,6 +22,7 @@ from splitbrain.hunt.fault_kinds import (
     FaultKind,
     plainest,
 )
+from splitbrain.hunt.loads import RunLoad
 from splitbrain.hunt.scenario_writer import INJECT_S, RARE_S, ScenarioWriter, Times
 from splitbrain.hunt.situations import FAR_BEHIND, SERVING, SILENCING, Situation, situations_of
 
@@ -46,7 +47,7 @@ class Dealer:
     """How often a situation did not come about; each counts half, or it would take all time."""
     had: Counter[str]
     """How often each kind has come."""
-    is_heavy: bool
+    load: RunLoad
     may_cut_power: bool
     """At the end. Not in a workload's first run: what a power cut loses would hide all else."""
     _numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
@@ -70,8 +71,10 @@ class Dealer:
                 for one in weights
                 if one.state == SERVING and one.who != ALL and one.effect != CORRUPTION
             }
+        far = {one: weights.pop(one) for one in [*weights] if one.state == FAR_BEHIND}
+        first += itertools.islice(self._rarest(far), self.load.lags_far)
         found = [*first, *itertools.islice(self._rarest(weights), count)]
-        slow = () if self.is_heavy or first else self._slow()
+        slow = () if self.load.is_heavy or first else self._slow()
         return (*slow, *found, *(() if damaging else self._last()))
 
     def _for_load(self, situation: Situation) -> float:
@@ -79,11 +82,9 @@ class Dealer:
         if situation.operation is not None:
             operation = self._operation_of(situation)
             if self.times.every_s(operation) > RARE_S:
-                return 1.0 if self.is_heavy else RARE_WEIGHT
-            return HEAVY_WEIGHT / 2 if self.is_heavy else 1.0
-        if situation.state == FAR_BEHIND:
-            return HEAVY_WEIGHT if self.is_heavy else RARE_WEIGHT**2
-        return HEAVY_WEIGHT if self.is_heavy and situation.meets_snapshots else 1.0
+                return 1.0 if self.load.is_heavy else RARE_WEIGHT
+            return HEAVY_WEIGHT / 2 if self.load.is_heavy else 1.0
+        return HEAVY_WEIGHT if self.load.is_heavy and situation.meets_snapshots else 1.0
 
     def _operation_of(self, situation: Situation) -> FileOperation:
         return next(one for one in self.operations if one.name == situation.operation)

@@ -34,14 +34,16 @@ class Experience(msgspec.Struct, kw_only=True):
     restarts_s: list[float] = []
     observed: Observed = Observed()
     writes: int = 0
-    """Of clients, times the nodes: the measure for how rare a file operation is."""
+    """Of clients, times the nodes: the measure for how rare a file operation is. Runs that were too
+    short to replace any file do not count."""
 
     def add(self, result: TrialResult) -> None:
         played = result.played
         self.observed = self.observed.merged(result.observed)
         self.failovers_s = [*self.failovers_s, *played.failovers_s][-_RECENT:]
         self.restarts_s = [*self.restarts_s, *played.restarts_s][-_RECENT:]
-        self.writes += played.writes * result.plan.node_count
+        if any(one.call != "write" and not one.at_start for one in result.observed.file_operations):
+            self.writes += played.writes * result.plan.node_count
         self.no_failovers += played.no_failovers
         if result.status is not Status.UNKNOWN:
             held = (result.plan.scenarios[at] for at, has in played.took_hold.items() if has)

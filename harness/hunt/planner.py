@@ -39,6 +39,7 @@ from splitbrain.hunt.fault_kinds import (
     experiment_of,
     kinds_of,
 )
+from splitbrain.hunt.loads import LIGHT, RunLoad, load_of
 from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.scenario_writer import Times
 from splitbrain.hunt.seeded_plan import plan_of_seed, with_few_reads
@@ -51,14 +52,10 @@ LOAD_PER_OVERHEAD, LOAD_FAILOVERS = 4.0, 5.0
 """A load lasts at least so many times what else a run takes, and so many failovers."""
 LONGEST_SHARE, SHORTEST_S = 0.25, 4.0
 """A load lasts at most this share of the hunt, and at least so long."""
-HEAVY_EVERY, LIGHT_RATE = 4, 0.13
-"""One in so many runs has the cluster's full rate. The others leave room for more clusters."""
-SLOW_FAILOVER_S = 5.0
+LIGHT_RATE = 0.13
+"""The rate of a light load, as a share of the cluster's."""
 FEW_CLIENTS = 12
 """Enough for a light load, and for one key: with more, the search for an order takes minutes."""
-SINGLE_EVERY, GENTLE_EVERY = 5, 9
-"""One in so many runs has a single node, whose losses no other repairs, or no fault that stops
-clients: races between transactions need many operations."""
 DAMAGING_SHARES: Mapping[str, float] = {POWER_CUT: 0.65, CLOCK: 0.65, CORRUPTION: 0.15}
 DAMAGING_SHARE = 0.35
 """The shares of runs with effects that may leave damage, which would hide what others do."""
@@ -103,7 +100,7 @@ class Planner:
         self._under_way: dict[int, Plan] = {}
         self._overheads_s: deque[float] = deque(maxlen=7)
         self._scenarios_s: deque[float] = deque(maxlen=40)
-        self._write_shares: deque[float] = deque(maxlen=2 * HEAVY_EVERY)
+        self._write_shares: deque[float] = deque(maxlen=8)
         """The successful writes of runs, as shares of their rates."""
         has_choice = first.node_count > 1 and "node_count" not in self._fixed
         has_crashes = any(kind.effect == CRASH for kind in self._kinds)
@@ -164,36 +161,39 @@ class Planner:
     def _planned(self, seed: int, left_s: float) -> Plan:
         rng, number = Keyed.of(seed, "planner"), self._turns.runs.total() + 1
         avoided = self._repeats.avoided(rng.child("avoided"))
-        # A system that fails over slowly gets few runs, so its heavy one comes first.
-        is_slow = failover_of(self._usual.system) > SLOW_FAILOVER_S
-        is_gentle = number % GENTLE_EVERY == 0 and TRANSACTIONS in self._plans
-        is_heavy = is_gentle or number % HEAVY_EVERY == (1 if is_slow else 3)
-        is_single = self._tries_single and number % SINGLE_EVERY == 0 and SINGLE not in avoided
-        only = _ON_SINGLE if is_single else _GENTLE if is_gentle else ()
-        preferred = ACCUMULATING if is_single else [TRANSACTIONS] * is_gentle
+        load = load_of(number, failover_of(self._usual.system))
+        if (load.is_gentle and TRANSACTIONS not in self._plans) or (
+            load.is_single and (SINGLE in avoided or not self._tries_single)
+        ):
+            load = LIGHT
+        preferred = ACCUMULATING if load.is_single else [TRANSACTIONS] * load.is_gentle
         preferred = preferred if number > 1 else [REGISTER]
-        base = self._plans[self._turns.take(rng, avoided, preferred, is_heavy=is_heavy)]
-        fixed = self._fixed | ({"rate_hz"} if is_heavy else set())
-        if number == 1:
-            fixed.add("parameters")
-        elif is_heavy and not is_gentle:
-            base = with_few_reads(base)
-        # Some bugs need several options together.
-        plan = plan_of_seed(base, seed, fixed, all_options=number % 3 != 2)
-        if is_single or (number <= SMALL_RUNS and not self._usual.roles):
-            plan = replace(plan, node_count=1 if is_single else base.node_count)
-        times = self._times()
-        plan = self._with_load(plan, times, left_s, is_heavy=is_heavy or not self._kinds)
+        workload = self._turns.take(rng, avoided, preferred, is_heavy=load.is_heavy)
+        plan, times = self._varied(self._plans[workload], seed, number, load), self._times()
+        plan = self._with_load(plan, times, left_s, is_heavy=load.is_heavy or not self._kinds)
         writes_hz = max(1.0, (plan.rate_hz or 1) * median(self._write_shares or [0.0]))
         times = replace(times, writes_hz=writes_hz)
         try:
             kinds = self._kinds_for(plan, times)
         except UsageError:
             return plan  # its run says why it cannot start
+        only = _ON_SINGLE if load.is_single else _GENTLE if load.is_gentle else ()
         kinds = [kind for kind in kinds if self._may_work(kind)] or kinds
         kinds = [kind for kind in kinds if kind.effect in only] or kinds
         kinds = [kind for kind in kinds if kind.effect not in avoided] or kinds
-        return self._with_faults(plan, kinds, times, rng, is_heavy=is_heavy) if kinds else plan
+        return self._with_faults(plan, kinds, times, rng, load) if kinds else plan
+
+    def _varied(self, base: Plan, seed: int, number: int, load: RunLoad) -> Plan:
+        fixed = self._fixed | ({"rate_hz"} if load.is_heavy else set())
+        if number == 1:
+            fixed.add("parameters")
+        elif load.mostly_writes:
+            base = with_few_reads(base)
+        # Some bugs need several options together.
+        plan = plan_of_seed(base, seed, fixed, all_options=number % 3 > 0)
+        if load.is_single or ((load.is_heavy or number <= SMALL_RUNS) and not self._usual.roles):
+            return replace(plan, node_count=1 if load.is_single else base.node_count)
+        return plan
 
     def _kinds_for(self, plan: Plan, times: Times) -> Sequence[FaultKind]:
         """What a system survives depends on its options and nodes; finding that out is slow."""
@@ -258,7 +258,7 @@ class Planner:
         return not (is_left_out or kind.lacks_files(self.experience.observed))
 
     def _with_faults(
-        self, plan: Plan, kinds: Sequence[FaultKind], times: Times, rng: Keyed, *, is_heavy: bool
+        self, plan: Plan, kinds: Sequence[FaultKind], times: Times, rng: Keyed, load: RunLoad
     ) -> Plan:
         each_s = self._scenario_s(times)
         expected = [
@@ -278,7 +278,7 @@ class Planner:
             + Counter(one.situation for one in expected),
             misses=self._misses,
             had=had,
-            is_heavy=is_heavy,
+            load=load,
             may_cut_power=self._turns.runs[plan.workload] > 1,
         )
         count = min(_MOST_SCENARIOS, 8 + round(2 * plan.time_limit_s / min(each_s, 2.0)))

@@ -53,9 +53,9 @@ from splitbrain.hunt.situations import (
 
 INJECT_S, TRAP_S = 3.0, 2.5
 """How long a fault may take to take hold, beyond a failover, and a trap to spring."""
-RARE_S = 6.0
+RARE_S = 8.0
 """A file operation that comes less often is hardly worth waiting for."""
-FAR_WRITES, FAR_S = (6000, 11_000), 25.0
+FAR_WRITES, FAR_S = (6000, 6000, 11_000), 35.0
 """A follower that is far behind has missed so many writes, or those of so long a time. Logs are
 commonly kept for 1,000 to 10,000 entries."""
 _LONGEST_TRAP_S = 15.0
@@ -186,7 +186,7 @@ class ScenarioWriter:
         is_grave = kind.effect not in (DISK, PACKETS)
         if is_grave:
             self._steps.append(Heal(away, 2 * self.times.restart_s))
-            self._sleep(0.02, 1.0)
+            self._sleep(0.05, 2.0)
         fault = self._inject(kind, who, {"same": away})
         if not is_grave:
             self._steps.append(Heal(away, 2 * self.times.restart_s))
@@ -197,7 +197,9 @@ class ScenarioWriter:
         away = self._inject(kind, who, params={} if isinstance(kind.nemesis, Aims) else None)
         self._steps.append(AwaitWrites(self._rng().choice(FAR_WRITES), FAR_S))
         self._steps.append(Heal(away, 2 * self.times.restart_s))
-        self._sleep(1.5, 3.0)
+        self._sleep(1.0, 3.0)
+        if kind.effect == CRASH:  # it must start from what it has received
+            self._inject(kind, who, {"same": away})
 
     def _starting(self, kind: FaultKind, who: str) -> None:
         crash = plainest(self.kinds, CRASH)[0]
@@ -238,7 +240,7 @@ class ScenarioWriter:
             if one.call != "write" and 0 < times.every_s(one) <= RARE_S
         ]
         if frequent:
-            writes = times.every(rng.choice(frequent)) * rng.uniform(1, 2, 1)
+            writes = times.every(rng.choice(frequent)) * rng.uniform(1, 1.5, 1)
             self._steps.append(AwaitWrites(round(writes), round(1.5 * writes / times.writes_hz, 3)))
         return bool(frequent)
 

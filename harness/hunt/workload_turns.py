@@ -39,7 +39,7 @@ class WorkloadTurns:
         """Return the workload that is furthest behind its share of such loads, and count it."""
 
         def due(name: str) -> float:
-            turns = self._by_load[name, is_heavy] + rng.child(name).uniform(0.2, 0.5)
+            turns = self._by_load[name, is_heavy] + rng.child(name).uniform(0.3, 0.7)
             return turns / self._weights[name]
 
         names = [name for name in self._weights if name not in avoided] or [*self._weights]

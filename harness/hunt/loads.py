@@ -1,0 +1,36 @@
+"""The loads that the runs of a hunt on real nodes have in turn."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class RunLoad(NamedTuple):
+    """By default it is light, which leaves room for more clusters."""
+
+    mostly_writes: bool = False
+    is_heavy: bool = False
+    """It has the cluster's full rate."""
+    lags_far: bool = False
+    """A follower misses most of it."""
+    is_single: bool = False
+    """It is on a single node, whose losses no other repairs."""
+    is_gentle: bool = False
+    """It has transactions, and no fault stops them: their races need many operations."""
+
+
+LIGHT, _WRITES = RunLoad(), RunLoad(mostly_writes=True)
+_HEAVY, _SINGLE = _WRITES._replace(is_heavy=True), _WRITES._replace(is_single=True)
+_FAR, _GENTLE = _HEAVY._replace(lags_far=True), RunLoad(is_heavy=True, is_gentle=True)
+_IN_TURN = (
+    *(LIGHT, _WRITES, _HEAVY, _WRITES, _SINGLE, LIGHT, _HEAVY, _WRITES),
+    *(_GENTLE, _SINGLE, _FAR, _WRITES, LIGHT, _WRITES, _SINGLE, _FAR),
+)
+SLOW_FAILOVER_S = 5.0
+
+
+def load_of(number: int, failover_s: float) -> RunLoad:
+    """Return that of a run, from 1. A slow system gets few runs, so its heavy one comes first."""
+    if failover_s > SLOW_FAILOVER_S:
+        number = {1: 3, 3: 1}.get(number, number)
+    return _IN_TURN[(number - 1) % len(_IN_TURN)]
