@@ -6,11 +6,16 @@ import hashlib
 import importlib
 import importlib.util
 import sys
+from functools import cache
 from pathlib import Path
 from types import ModuleType
+from typing import TYPE_CHECKING
 
 from splitbrain.core.crash import located_error
 from splitbrain.core.errors import UsageError
+
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoints
 
 NAMES_SHOWN = 12
 
@@ -55,9 +60,7 @@ def references_into(file: str) -> tuple[str, ...]:
 
 def load_installed(group: str, name: str) -> object | None:
     """Return the entry point of this name, loaded, or None if no installed package has it."""
-    from importlib.metadata import entry_points  # noqa: PLC0415 - slow to import
-
-    for entry in entry_points(group=group, name=name):
+    for entry in _entry_points(group, tuple(sys.path)).select(name=name):
         try:
             loaded: object = entry.load()
             return loaded
@@ -70,9 +73,15 @@ def load_installed(group: str, name: str) -> object | None:
 
 def installed_names(group: str) -> tuple[str, ...]:
     """Return the names of the entry points in a group."""
-    from importlib.metadata import entry_points  # noqa: PLC0415
+    return tuple(sorted(entry.name for entry in _entry_points(group, tuple(sys.path))))
 
-    return tuple(sorted(entry.name for entry in entry_points(group=group)))
+
+@cache
+def _entry_points(group: str, _search_path: tuple[str, ...]) -> EntryPoints:
+    """Look once for each search path, since this reads a file of every installed package."""
+    from importlib.metadata import entry_points  # noqa: PLC0415 - slow to import
+
+    return entry_points(group=group)
 
 
 def _defined(module: ModuleType) -> list[str]:
