@@ -5,7 +5,7 @@
 ## make format              formats the sources
 ##
 ## make check               format, lint, types, import contracts, and the quick tests without hosts
-## make test                make check, and the quick tests on embedded hosts: 5 minutes on two cores
+## make test                make check without types, and the quick tests on embedded hosts: 5 minutes
 ## make test-all            every test but the slow ones, with all examples: 20 minutes
 ## make test-rest           of those, what make test leaves out or shortens
 ## make test-slow           twenty seeds and other long ones
@@ -57,7 +57,7 @@ FINDINGS ?=
 RECALL ?=
 BLIND ?=
 
-.PHONY: install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint format test test-all test-rest test-judging test-commands test-running test-embedded test-wheel test-slow test-seeds test-long test-defaults constraints clean
+.PHONY: install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-embedded test-wheel test-slow test-seeds test-long test-defaults constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
 
@@ -144,11 +144,15 @@ docs: install
 format: install
 	@$(BIN)/ruff format . && $(BIN)/ruff check --fix .
 
-lint: install
+lint: style types
+
+style: install
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	$(BIN)/mypy -p splitbrain
 	$(BIN)/lint-imports
+
+types: install
+	$(BIN)/mypy -p splitbrain
 
 # Four at a time, since most tests of commands wait. QUICK is --quick, --after-quick or nothing.
 SIDE_BY_SIDE := $(MAKE) --no-print-directory -j4 --output-sync=target
@@ -166,20 +170,23 @@ check: install
 	$(call quickly,lint test-commands test-running test-judging)
 
 test: install
-	$(call quickly,lint test-embedded test-commands test-running test-judging)
+	$(call quickly,style test-embedded test-commands test-running test-judging)
 
 test-all: install
 	@$(SIDE_BY_SIDE) lint test-commands test-running test-judging
 	@$(MAKE) --no-print-directory test-embedded test-wheel
 
 test-rest: install
-	@$(SIDE_BY_SIDE) test-commands test-running test-judging QUICK=--after-quick
+	@$(SIDE_BY_SIDE) types test-commands test-running test-judging QUICK=--after-quick
 	@$(MAKE) --no-print-directory test-embedded QUICK=--after-quick
 	$(ON_HOSTS) $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS))
 	@$(MAKE) --no-print-directory test-wheel
 
+# Of a plug-in that pytest finds by itself, it compiles the whole package anew to rewrite assertions.
+PLUGINS := --disable-plugin-autoload -p splitbrain.pytest_plugin -p timeout -p hypothesispytest
+
 # The tests that need no hosts, in three parts.
-FAST := -q $(QUICK) -p no:cacheprovider -m 'not slow and not embedded and not browser and not wheel and not vagrant and not containers and not kubernetes and not replay'
+FAST := -q $(PLUGINS) $(QUICK) -p no:cacheprovider -m 'not slow and not embedded and not browser and not wheel and not vagrant and not containers and not kubernetes and not replay'
 JUDGING := tests/checkers tests/system_under_test
 COMMANDS := $(addprefix tests/,catalog checking cli demos docs executors hunt project releases runs shrinking)
 test-judging: install
@@ -194,7 +201,7 @@ test-running: install
 QUICK_HOSTS := tests/runs/test_embedded_runs.py \
     $(patsubst %,tests/cluster/test_embedded_%.py,network daemons disks clocks)
 ALL_HOSTS := tests 'system_under_test/suites/test_reference_systems.py::test_raft[register]'
-ON_HOSTS := $(AS_ROOT) $(BIN)/python -m pytest -q -m '(embedded or browser) and not slow' --cluster embedded
+ON_HOSTS := $(AS_ROOT) $(BIN)/python -m pytest -q $(PLUGINS) -m '(embedded or browser) and not slow' --cluster embedded
 test-embedded: install
 	$(ON_HOSTS) $(if $(QUICK),$(QUICK) $(QUICK_HOSTS),$(ALL_HOSTS))
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import shutil
+from collections import defaultdict
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -17,6 +20,10 @@ pytest_plugins = ["headless_browser"]
 
 IN_CI = "SPLITBRAIN_CI" in os.environ
 REPOSITORY = Path(__file__).parent.parent
+
+# As the command does for itself: see `splitbrain.__main__`.
+os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+gc.set_threshold(50_000)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -51,14 +58,22 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Skip embedded tests if root or a program is missing. In CI they fail."""
-    config.hook.pytest_deselected(items=[item for item in items if not _is_selected(item)])
-    items[:] = filter(_is_selected, items)
+    cases = defaultdict(count)
+    selected = {
+        item: _is_selected(item, next(cases[item.parent, item.originalname])) for item in items
+    }
+    config.hook.pytest_deselected(items=[item for item in items if not selected[item]])
+    items[:] = filter(selected.get, items)
     reason = _no_embedded_hosts()
     if reason is None or IN_CI:
         return
     for item in items:
         if item.get_closest_marker("embedded"):
             item.add_marker(pytest.mark.skip(reason=reason))
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # modules and tests stay until the end, so the collector need not visit them
 
 
 def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
@@ -69,8 +84,9 @@ def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
             print(*(sum(len(stats.get(n, ())) for n in names) for names in columns), file=file)
 
 
-def _is_selected(item: pytest.Item) -> bool:
-    if item.get_closest_marker("thorough"):
+def _is_selected(item: pytest.Item, case: int) -> bool:
+    """case: how many cases of the same test come before it."""
+    if any(case >= mark.kwargs.get("after", 0) for mark in item.iter_markers("thorough")):
         return not item.config.getoption("--quick")
     return not item.config.getoption("--after-quick") or is_scaled(item.path, item.originalname)
 

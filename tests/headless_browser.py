@@ -9,8 +9,6 @@ from contextlib import contextmanager
 
 import pytest
 from selenium import webdriver
-from selenium.webdriver.chrome.service import Service
-from selenium.webdriver.support.wait import WebDriverWait
 
 from splitbrain.cluster.embedded.network_namespace import PrivateNetwork, loopback_up
 
@@ -50,6 +48,8 @@ class Browser:
 
     def until(self, condition: str) -> None:
         """Wait until an expression is true."""
+        from selenium.webdriver.support.wait import WebDriverWait  # slow to import
+
         WebDriverWait(self.driver, PATIENCE_S, 0.05).until(
             lambda driver: driver.execute_script(f"return Boolean({condition})"), condition
         )
@@ -74,7 +74,7 @@ def open_browser() -> Iterator[Browser]:
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
     with PrivateNetwork().entered():
         loopback_up()
-        service = Service(shutil.which("chromedriver") or "chromedriver")
+        service = webdriver.ChromeService(shutil.which("chromedriver") or "chromedriver")
         driver = webdriver.Chrome(options=options, service=service)
         try:
             yield Browser(driver)

@@ -12,7 +12,7 @@ from pathlib import Path
 from hypothesis import settings
 
 EXAMPLES = 60  # default
-SCALING = {"scaled", "given", "RuleBasedStateMachine"}
+HYPOTHESIS = {"given", "RuleBasedStateMachine"}
 
 
 def scaled(count: int) -> int:
@@ -27,9 +27,15 @@ def is_scaled(path: Path, test: str) -> bool:
 
 @cache
 def _scaling_parts(path: Path) -> set[str]:
-    return {
-        getattr(part, "name", "")
-        for part in ast.parse(path.read_bytes()).body
-        for node in ast.walk(part)
-        if getattr(node, "id", getattr(node, "attr", None)) in SCALING
-    }
+    parts = ast.parse(path.read_bytes()).body
+    return {getattr(part, "name", "") for part in parts if _scales(part)}
+
+
+def _scales(part: ast.stmt) -> bool:
+    """Return whether it calls `scaled`, or leaves the number of examples to the profile."""
+    nodes = list(ast.walk(part))
+    used = [node.func for node in nodes if isinstance(node, ast.Call)]
+    used += [base for node in nodes if isinstance(node, ast.ClassDef) for base in node.bases]
+    names = [getattr(node, "id", getattr(node, "attr", None)) for node in used]
+    numbered = sum(isinstance(node, ast.keyword) and node.arg == "max_examples" for node in nodes)
+    return "scaled" in names or sum(name in HYPOTHESIS for name in names) > numbered

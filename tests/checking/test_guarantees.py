@@ -164,7 +164,9 @@ def test_registers_are_judged_by_the_checker_of_the_level(level: str) -> None:
 
 
 def test_reports_name_the_level(tmp_path: Path) -> None:
-    plan = Plan(system="raft", workload="queue", cluster="sim", node_count=3, time_limit_s=3.0)
+    plan = Plan(
+        system="raft", workload="queue", cluster="sim", node_count=3, time_limit_s=3.0, rate_hz=50.0
+    )
     result = execute(plan, store=tmp_path, monitor=NullMonitor())
     text = "checked for FIFO queues, as the system promises"
     assert result_as_json(result)["guarantee"] == {
@@ -181,7 +183,12 @@ def test_reports_name_the_level(tmp_path: Path) -> None:
 
 def test_judging_a_run_anew_for_another_level_names_that_one(tmp_path: Path) -> None:
     plan = Plan(
-        system="raft", workload="list-append", cluster="sim", node_count=3, time_limit_s=3.0
+        system="raft",
+        workload="list-append",
+        cluster="sim",
+        node_count=3,
+        time_limit_s=3.0,
+        rate_hz=50.0,
     )
     path = execute(plan, store=tmp_path, monitor=NullMonitor()).path
 
@@ -212,6 +219,7 @@ def test_an_exported_history_is_checked_for_the_level_of_its_run(
         cluster="sim",
         node_count=3,
         time_limit_s=3.0,
+        rate_hz=50.0,
         parameters={"consistency": level},
     )
     path = execute(plan, store=tmp_path, monitor=NullMonitor()).path

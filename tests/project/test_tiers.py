@@ -18,13 +18,17 @@ def test_plain(): pytest.skip()
 @pytest.mark.thorough
 def test_thorough(): assert False
 
+@pytest.mark.thorough(after=2)
+@pytest.mark.parametrize("case", range(5))
+def test_cases(case): assert case < 2
+
 @pytest.mark.parametrize("seed", range(scaled(20)))
 def test_seeds(seed): pass
 """
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("option", "totals"), [("--quick", "2 0 1"), ("--after-quick", "20 1 0")])
+@pytest.mark.parametrize(("option", "totals"), [("--quick", "4 0 1"), ("--after-quick", "20 4 0")])
 def test_only_shortened_tests_come_again(repository, tmp_path, option, totals):
     (tmp_path / "test_some.py").write_text(TESTS)
     done = subprocess.run(
@@ -43,6 +47,10 @@ def test_only_shortened_tests_come_again(repository, tmp_path, option, totals):
         ("@given(x)\ndef test_a(): ...", True),
         ("@hypothesis.given(x)\ndef test_a(): ...", True),
         ("@given(x)\ndef test_b(): ...", False),
+        ("@settings(max_examples=9)\n@given(x)\ndef test_a(): ...", False),
+        ("@settings(max_examples=scaled(90))\n@given(x)\ndef test_a(): ...", True),
+        ("class Machine(RuleBasedStateMachine): ...", True),
+        ("def options(**given): return given", False),
         ("SEEDS = scaled(10)", True),
         ("def seeds(): return scaled(10)", True),
     ],

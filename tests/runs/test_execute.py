@@ -37,6 +37,7 @@ PLAN = Plan(
     cluster=f"{MEMORY}:MemoryCluster",
     node_count=3,
     concurrency=6,
+    rate_hz=200.0,
     time_limit_s=1.5,
     interval_s=0.6,
     seed=3,

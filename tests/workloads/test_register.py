@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import replace
+from functools import cache
 from typing import Any
 
 import pytest
@@ -63,6 +64,11 @@ def run(load: Load, lost: int = 0) -> Simulated:
     )
 
 
+@cache
+def usual_run() -> Simulated:
+    return run(LOAD)
+
+
 def by_key(done: Simulated) -> dict[Any, list[Operation]]:
     table: dict[Any, list[Operation]] = {}
     for op in done.operations:
@@ -71,7 +77,7 @@ def by_key(done: Simulated) -> dict[Any, list[Operation]]:
 
 
 def test_it_uses_its_vocabulary_with_the_right_arguments():
-    done = run(LOAD)
+    done = usual_run()
     assert Register().vocabulary is REGISTER
     assert {op.f for op in done.operations} == {function.name for function in REGISTER}
     for op in done.operations:
@@ -85,7 +91,7 @@ def test_it_uses_its_vocabulary_with_the_right_arguments():
 
 
 def test_it_keeps_its_rate_and_its_time_limit():
-    done = run(LOAD)
+    done = usual_run()
     assert done.ending is Ending.EXHAUSTED
     assert 3700 < len(done.operations) < 4300
     assert max(op.start_ns for op in done.operations) < 4_000_000_000
@@ -107,7 +113,7 @@ def test_every_value_is_written_once_to_its_key():
 
 
 def test_some_compare_and_sets_match_and_some_are_refused():
-    swaps = [op for op in run(LOAD).operations if op.f == "cas"]
+    swaps = [op for op in usual_run().operations if op.f == "cas"]
     share = sum(op.applied for op in swaps) / len(swaps)
     assert 0.2 < share < 0.9
     for op in swaps:
@@ -116,7 +122,7 @@ def test_some_compare_and_sets_match_and_some_are_refused():
 
 
 def test_a_key_is_used_by_one_group_with_a_worker_at_every_node():
-    keys = by_key(run(LOAD))
+    keys = by_key(usual_run())
     used = {frozenset(op.process % 10 for op in ops) for ops in keys.values() if len(ops) > 90}
     assert used == {frozenset(range(5)), frozenset(range(5, 10))}
     assert all(len(ops) <= 100 for ops in keys.values())
