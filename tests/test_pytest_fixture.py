@@ -18,6 +18,7 @@ def runner(tmp_path: Path) -> Runner:
     return Runner(cluster="sim", store=tmp_path / "store", seed=3)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("form", ["value", "file", "text"])
 def test_a_schedule_is_followed_in_whatever_form_it_comes(
     runner: Runner, tmp_path: Path, form: str
@@ -33,6 +34,7 @@ def test_a_schedule_is_followed_in_whatever_form_it_comes(
     assert {fault for fault, _ in events} == {"cut"}
 
 
+@pytest.mark.thorough
 def test_a_stored_run_is_a_schedule(runner: Runner) -> None:
     first = runner.run(nemeses=["kill"], time_limit_s=5.0, interval_s=2.0, rate_hz=50.0)
     assert first.result.path is not None
@@ -60,6 +62,7 @@ def test_a_schedule_that_is_not_there_fails_the_test_with_one_line(
     assert "\n" not in str(caught.value)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("nemeses", ["partition, kill", ["partition", "kill"], ["partition,kill"]])
 def test_names_come_as_a_list_or_by_comma(runner: Runner, nemeses: str | list[str]) -> None:
     run = runner.run(nemeses=nemeses, checkers="regular,staleness", time_limit_s=4.0, rate_hz=50.0)
@@ -104,12 +107,14 @@ def test_options_reach_the_run_and_variables_do_not(
     assert runner.run(replay=run.result.path).result.trace_hash == run.result.trace_hash
 
 
+@pytest.mark.thorough
 def test_several_runs_give_one_verdict(runner: Runner) -> None:
     run = runner.run(bug="stale-read", test_count=2, workers=1)
     assert [result.plan.seed for result in run.results] == [3, 4]
     assert "stale-read" in run.anomalies
 
 
+@pytest.mark.thorough(after=4)
 @pytest.mark.parametrize(
     ("arguments", "line"),
     [

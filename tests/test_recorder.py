@@ -32,6 +32,7 @@ def history_of(path: Path) -> History:
     return history
 
 
+@pytest.mark.thorough
 def test_the_page_shows_what_the_command_says(
     repository: Path,
     tmp_path: Path,

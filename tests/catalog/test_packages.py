@@ -66,6 +66,7 @@ def test_names_and_packages_are_put_together() -> None:
     assert catalog.expanded(["all", "corruption"])[1] == set(catalog.PACKAGES["all"])
 
 
+@pytest.mark.thorough
 def test_what_a_cluster_cannot_have_is_left_out_of_a_package_and_noted(tmp_path: Path) -> None:
     result = carry_out(PLAN, tmp_path)
     assert result.failure is None
@@ -113,6 +114,7 @@ def test_a_plan_from_before_a_package_grew_keeps_its_faults() -> None:
     assert schedule != prepare(plan).experiment.schedule
 
 
+@pytest.mark.thorough
 def test_a_nemesis_prepares_before_the_daemons_start(tmp_path: Path, control: Any) -> None:
     file = tmp_path / "ready.py"
     file.write_text(
@@ -130,6 +132,7 @@ def test_a_nemesis_prepares_before_the_daemons_start(tmp_path: Path, control: An
     assert steps[:3] == ["prepare", "start", "inject"]
 
 
+@pytest.mark.thorough
 def test_a_lease_that_ran_out_is_recorded_once_and_makes_the_run_unknown(
     tmp_path: Path, control: Any
 ) -> None:

@@ -200,6 +200,7 @@ def named_rightly(batch: list[list[Operation]], explained: Any, names: Counter[s
             assert thin_air(rows, None)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("functions", [("read", "read", "write"), ("read", "read", "write", "cas")])
 def test_linearizable_names_each_key_by_its_definition(explained, functions):
     names: Counter[str] = Counter()
@@ -214,6 +215,7 @@ def test_linearizable_names_each_key_by_its_definition(explained, functions):
     assert ("lost-update" in names) is ("cas" in functions)
 
 
+@pytest.mark.thorough
 @given(batches("read", "read", "write"))
 def test_regular_names_lost_writes_by_their_definition(batch):
     for rows in batch:

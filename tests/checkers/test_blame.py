@@ -73,6 +73,7 @@ def lagging_reads(rng: random.Random) -> list[Operation]:
     return history(*rows)
 
 
+@pytest.mark.thorough
 def test_correct_updates_are_never_blamed(explained):
     names: Counter[str] = Counter()
     for seed in range(400):
@@ -84,6 +85,7 @@ def test_correct_updates_are_never_blamed(explained):
     assert names.keys() <= {"stale-read", "lost-write"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("bug", ["stale-read", "unconfirmed-read-index", "early-read-index"])
 def test_planted_bugs_of_the_read_path_are_stale_reads(bug: str):
     plan = catalog.plan_of_bug(catalog.bug(bug), seed=1, cluster="sim")

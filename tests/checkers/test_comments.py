@@ -77,6 +77,7 @@ def is_reversed(rows: list[Operation]) -> bool:
     )  # fmt: skip
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(200))
 @given(st.integers(0, 2**40))
 def test_comments_match_definition(seed: int) -> None:

@@ -72,6 +72,7 @@ def judged(rows, name, initial=None):
     return verdict.status, sorted(anomaly.name for anomaly in verdict.anomalies)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", CHECKERS)
 def test_renamed_values_do_not_change_verdict(name):
     seen = set()

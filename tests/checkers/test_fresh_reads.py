@@ -199,6 +199,7 @@ def _without_stale(world):
     return bare
 
 
+@pytest.mark.thorough
 def test_regular_agrees_with_the_definition():
     statuses = set()
 
@@ -211,6 +212,7 @@ def test_regular_agrees_with_the_definition():
     assert statuses == set(Status)
 
 
+@pytest.mark.thorough
 def test_staleness_agrees_with_the_definitions():
     statuses = set()
 

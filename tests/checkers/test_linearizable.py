@@ -261,6 +261,7 @@ def test_timeout_is_unknown_and_reports_the_checked_prefix():
     assert verdict.reasons[0].endswith(" of 55 completed operations are linearizable")
 
 
+@pytest.mark.thorough
 def test_out_of_memory_is_unknown():
     verdict = check(*hard(1), checker=Linearizable(time_limit_s=30, memory_mb=24))
     assert verdict.status is Status.UNKNOWN
@@ -278,6 +279,7 @@ def test_key_that_exceeds_the_memory_limit_is_rejected_immediately():
     assert "first 0 of" not in verdict.reasons[0]
 
 
+@pytest.mark.thorough
 def test_illegal_key_is_reported_together_with_unknown_keys():
     rows = [*hard(1), *hard(2), operation(9999, "read", 1, 2, result="?", key="bad")]
     fine = operation(9998, "read", 3, 4, result=None, key="fine")

@@ -141,6 +141,7 @@ MODELS = [
 ]
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("model_name", "functions", "initial"), MODELS)
 def test_porcupine_agrees_with_brute_force(explained, model_name, functions, initial):
     seen = set()
@@ -156,6 +157,7 @@ def test_porcupine_agrees_with_brute_force(explained, model_name, functions, ini
     assert seen == {True, False}
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("model_name", "functions", "initial"), MODELS)
 def test_python_search_agrees_with_brute_force(explained, model_name, functions, initial):
     @given(batches(functions, initial))
@@ -168,6 +170,7 @@ def test_python_search_agrees_with_brute_force(explained, model_name, functions,
     agree()
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("model_name", "functions", "initial"), MODELS)
 def test_operations_of_an_anomaly_have_no_linearization(explained, model_name, functions, initial):
     names = set()
@@ -267,6 +270,7 @@ def drawn(seed: int, functions: tuple[str, ...], initial: Any) -> list[Operation
     return rows
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize(("model_name", "functions", "initial"), MODELS)
 def test_many_histories_of_few_values(model_name, functions, initial):
     batch = [drawn(seed, functions, initial) for seed in range(scaled(2000))]

@@ -128,6 +128,7 @@ def agree(explained: Any, initial: Any, batch: list[list[Operation]], seen: Coun
             seen[anomaly.name] += 1
 
 
+@pytest.mark.thorough
 def test_clusters_agree_with_brute_force(explained):
     seen: Counter[Any] = Counter()
 

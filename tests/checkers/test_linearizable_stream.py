@@ -111,6 +111,7 @@ def follows(operations: Sequence[Operation], seen: Counter[bool]) -> None:
     seen[False] += 1
 
 
+@pytest.mark.thorough
 def test_violation_is_reported_at_the_earliest_completion():
     seen: Counter[bool] = Counter()
 

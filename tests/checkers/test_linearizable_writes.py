@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 
+import pytest
 from scaling import scaled
 
 from splitbrain import judge
@@ -47,6 +48,7 @@ def drawn(rng: random.Random, *, is_correct: bool) -> list[Operation]:
     return rows
 
 
+@pytest.mark.thorough
 def test_it_agrees_with_a_search_of_all_orders_of_the_changes(explained):
     seen = Counter()
     for seed in range(scaled(1500)):

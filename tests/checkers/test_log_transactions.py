@@ -151,6 +151,7 @@ def _interleaves(whole: list[dict], done: tuple[int, ...], tried: set) -> bool:
     return not left
 
 
+@pytest.mark.thorough
 def test_transactions_match_brute_force(tmp_path):
     seen = set()
     for seed in range(scaled(400)):

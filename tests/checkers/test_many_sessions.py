@@ -37,6 +37,7 @@ def closure(size, tail, head):
     return leads
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("bits", [1, 3, 64])
 def test_ancestry_agrees_with_the_transitive_closure(bits, monkeypatch):
     monkeypatch.setattr(ancestry, "BITS", bits)
@@ -110,6 +111,7 @@ def with_timeouts(size: int) -> list[Operation]:
     ]
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("checker", ["causal", *test_session_guarantees.GUARANTEES])
 def test_memory_is_linear_with_timeouts(checker, monkeypatch):
     monkeypatch.setattr(ancestry, "BITS", 256)

@@ -318,6 +318,7 @@ def test_timeout_returns_the_smallest_history_so_far():
     assert minimum.calls == checker.calls <= 8
 
 
+@pytest.mark.thorough
 def test_checker_calls_are_limited():
     class Never(Counting):
         def check(self, evidence):

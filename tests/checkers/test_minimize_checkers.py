@@ -101,6 +101,7 @@ def same_operation(one, other):
     return one.invoke_index == other.invoke_index and same(one.argument, other.argument)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("name", CHECKERS)
 def test_every_checker_is_minimized(name):
     found = Counter()

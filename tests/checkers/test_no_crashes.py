@@ -74,6 +74,7 @@ def odd_history(rng: random.Random, checker: str) -> History:
     return History.of(rows)
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize("checker", FUNCTIONS)
 def test_odd_values_get_a_verdict(checker):
     for seed in range(scaled(200)):
@@ -106,6 +107,7 @@ def numeric_history(rng: random.Random, checker: str) -> History:
     return History.of(map(with_numbers, odd_history(rng, checker)))
 
 
+@pytest.mark.thorough(after=13)
 @pytest.mark.parametrize("checker", [name for name, f in FUNCTIONS.items() if f != "txn"])
 def test_odd_numbers_get_a_verdict(checker):
     for seed in range(scaled(50)):

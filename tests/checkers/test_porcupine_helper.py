@@ -46,6 +46,7 @@ def request(*partitions, **limits):
     return Request(partitions=list(partitions), **limits)
 
 
+@pytest.mark.thorough
 def test_helper_is_compiled_once(empty_cache):
     if helper_status() is not None:
         pytest.skip(helper_status())

@@ -651,6 +651,7 @@ def test_gap_never_creates_anomalies(count, moves, bugs, position, at, length, i
         assert torn.reasons
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(300))
 @given(
     st.integers(3, 5), steps, st.sets(st.sampled_from(KEEPING), max_size=2),

@@ -558,6 +558,7 @@ anything = st.recursive(
 )
 
 
+@pytest.mark.thorough
 @given(anything)
 def test_malformed_dumps_never_crash_checkers(value):
     evidence = correct_evidence(1).evidence()
@@ -565,6 +566,7 @@ def test_malformed_dumps_never_crash_checkers(value):
         checker.check(replace(evidence, dumps={**evidence.dumps, "n1": value}))
 
 
+@pytest.mark.thorough
 @given(st.integers(0, 10**6), anything, st.sampled_from(["dot", "seen", "versions", "acks", "for"]))
 def test_malformed_records_never_crash_checkers(seed, value, name):
     store = correct_evidence(1, writes=5)
@@ -589,6 +591,7 @@ def ring_dumps(names, vnodes, bits=32, n=3, points=None):
     return dict.fromkeys(names, dump)
 
 
+@pytest.mark.thorough
 def test_correct_points_are_never_unbalanced():
     """They depend only on names, so their shares are reported but not judged."""
     for count in range(1, 51):

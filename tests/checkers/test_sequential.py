@@ -186,5 +186,6 @@ def search_alone(seed):
     return decided
 
 
+@pytest.mark.thorough
 def test_search_agrees_with_brute_force():
     assert {search_alone(seed) for seed in range(250)} == {True, False, None}

@@ -126,6 +126,7 @@ def agree(seed):
     return verdict.stats["route"]
 
 
+@pytest.mark.thorough
 def test_agrees_with_brute_force():
     seen = {agree(seed) for seed in range(400)}
     assert {"a guess by real time", "a guess by schedule", "causal order"} <= seen

@@ -60,6 +60,7 @@ def test_impossible_operation_is_shown_with_the_possible_states() -> None:
     assert judge(Ticket(), first, at(2, None, "release"), second).valid
 
 
+@pytest.mark.thorough
 def test_exceeded_limit_is_unknown_and_reports_progress() -> None:
     beginning = [at(2 * n, 2 * n + 1, "enqueue", argument=n) for n in range(5)]
     crowd = [at(10 + n, None, "enqueue", argument=100 + n) for n in range(30)]
@@ -74,6 +75,7 @@ def test_exceeded_limit_is_unknown_and_reports_progress() -> None:
         assert verdict.reasons == (f"the history: the {why} ran out; {progress}",)
 
 
+@pytest.mark.thorough
 def test_hard_key_does_not_delay_easy_keys() -> None:
     crowd = [at(n, None, "enqueue", argument=n, key="hard") for n in range(30)]
     hard = at(40, 41, "dequeue", result=99, key="hard")

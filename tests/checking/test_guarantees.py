@@ -112,6 +112,7 @@ def with_stale_reads(tmp_path: Path, name: str, **changes: Any) -> RunResult:
     return execute(plan, store=tmp_path, monitor=NullMonitor())
 
 
+@pytest.mark.thorough
 def test_what_is_not_promised_is_shown_and_does_not_count(tmp_path: Path) -> None:
     result = with_stale_reads(tmp_path, "Modest")
     assert result.status is Status.UNKNOWN
@@ -127,10 +128,12 @@ def test_what_is_not_promised_is_shown_and_does_not_count(tmp_path: Path) -> Non
     )
 
 
+@pytest.mark.thorough
 def test_what_is_not_promised_and_holds_is_valid(tmp_path: Path) -> None:
     assert with_stale_reads(tmp_path, "Modest", bug=None, options={}).valid
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "asked", [{"checkers": ("linearizable",)}, {"parameters": {"consistency": "linearizable"}}]
 )
@@ -138,6 +141,7 @@ def test_what_is_not_promised_counts_if_the_user_names_it(tmp_path: Path, asked:
     assert with_stale_reads(tmp_path, "Modest", **asked).status is Status.INVALID
 
 
+@pytest.mark.thorough
 def test_stale_reads_leave_writes_linearizable(tmp_path: Path) -> None:
     result = with_stale_reads(tmp_path, "Ordered", parameters={})
     assert result.valid
@@ -181,6 +185,7 @@ def test_reports_name_the_level(tmp_path: Path) -> None:
     assert text in console.export_text()
 
 
+@pytest.mark.thorough
 def test_judging_a_run_anew_for_another_level_names_that_one(tmp_path: Path) -> None:
     plan = Plan(
         system="raft",
@@ -202,6 +207,7 @@ def test_judging_a_run_anew_for_another_level_names_that_one(tmp_path: Path) -> 
     assert level(CheckOptions(checkers=("stats",))) is None
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("system", "workload", "level", "checker", "parameter"),
     [

@@ -74,6 +74,7 @@ def make_pieces_small(monkeypatch):
 # The history.
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("workload", ["register", "set", "list-append"])
 def test_a_mapped_history_has_the_same_operations(tmp_path, make_pieces_small, workload):
     plan = replace(SIMULATED, workload=workload, time_limit_s=1.0, rate_hz=100.0)
@@ -146,6 +147,7 @@ def gist(verdict):
     return verdict.status, verdict.stats, Counter(item.name for item in verdict.anomalies)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("checker", [Linearizable(), Regular()], ids=lambda one: one.name)
 def test_batches_of_keys_give_the_same_verdict(make_pieces_small, checker):
     histories = [registers(random.Random(seed), seed % 3 / 20) for seed in range(scaled(200))]
@@ -180,6 +182,7 @@ IN_BUCKETS = ("convergence", "durability", "quorum", "ring", "siblings", "vector
 STORE_BUGS = [bug for bug in catalog.bugs() if bug.checker in IN_BUCKETS]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "bug",
     [
@@ -201,6 +204,7 @@ def test_buckets_give_the_same_verdicts_on_planted_bugs(make_pieces_small, bug):
 # Traces in reports and coverage.
 
 
+@pytest.mark.thorough
 def test_stored_traces_in_pieces_show_the_same(tmp_path, make_pieces_small):
     plan = replace(SIMULATED, nemeses=("kill", "clock"), time_limit_s=10.0, rate_hz=20.0)
     result = execute(plan, store=tmp_path, monitor=NullMonitor())
@@ -225,6 +229,7 @@ def test_stored_traces_in_pieces_show_the_same(tmp_path, make_pieces_small):
     assert shown(load_run(result.path).evidence) == plain
 
 
+@pytest.mark.thorough
 def test_long_dumps_stay_encoded_and_are_judged_alike(tmp_path, monkeypatch):
     plain = simulate(STORE)
     monkeypatch.setattr(dump_file, "SHORT_BYTES", 10)
@@ -236,6 +241,7 @@ def test_long_dumps_stay_encoded_and_are_judged_alike(tmp_path, monkeypatch):
         assert pickle.loads(pickle.dumps(evidence.dumps)) == plain.evidence.dumps
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("dump", [b"[" * 2000 + b"]" * 2000, b'{"cells": [["\xff"]]}', b'{"a": [1'])
 def test_malformed_long_dumps_are_refused(tmp_path, monkeypatch, dump):
     monkeypatch.setattr(dump_file, "SHORT_BYTES", 10)
@@ -245,6 +251,7 @@ def test_malformed_long_dumps_are_refused(tmp_path, monkeypatch, dump):
         load_run(path)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("junk", [None, [], {"cells": [{"key": 1}], "hints": [], "members": []}])
 def test_long_dump_in_unknown_format_is_unknown(junk):
     evidence = simulate(STORE).evidence
@@ -253,6 +260,7 @@ def test_long_dump_in_unknown_format_is_unknown(junk):
     assert "n1" in verdict.reasons[0]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("level", ["strong", "causal"])
 def test_store_sends_many_cells_in_parts(monkeypatch, level):
     def in_order(dump):
@@ -282,6 +290,7 @@ def test_dump_that_lacks_a_part_is_missing(monkeypatch):
     assert "n1 left no dump" in result.verdicts["convergence"].reasons
 
 
+@pytest.mark.thorough
 def test_cells_of_long_dumps_are_not_held_as_objects():
     dumps = simulate(STORE).evidence.dumps
     dump = next(dump for dump in dumps.values() if dump["cells"])
@@ -296,6 +305,7 @@ def test_cells_of_long_dumps_are_not_held_as_objects():
     assert peak < sum(map(len, long.encoded.values()))
 
 
+@pytest.mark.thorough
 def test_goals_keep_no_records(tmp_path):
     records = ({"event": "commit", "index": number} for number in range(50_000))
     stored = RunDirectory(tmp_path).keep_trace("n1", records)

@@ -69,6 +69,7 @@ def copy_without(run: Path, target: Path, *removed: str) -> Path:
     return target
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", PLANS)
 def test_removing_a_file_never_makes_the_verdict_better(
     stored: Callable[[str], RunResult], tmp_path: Path, name: str
@@ -101,6 +102,7 @@ def test_removing_a_file_never_makes_the_verdict_better(
             assert check_path(run, CheckOptions()).status is Status.UNKNOWN, file
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize("share", [0.2, 0.5, 0.99])
 @pytest.mark.parametrize("name", ["store", "stale-read"])
 def test_a_journal_that_was_cut_is_never_shown_as_valid(
@@ -130,6 +132,7 @@ def test_the_list_of_runs_never_shows_a_cut_journal_as_valid(
     assert row["found"] == ["missing: the end of the journal"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("share", [0.3, 0.99])
 @pytest.mark.parametrize("name", ["traces/n2.jsonl", "logs/n3/raft.log"])
 def test_a_file_that_was_cut_between_two_lines_is_noticed(
@@ -219,6 +222,7 @@ def test_a_run_that_cannot_be_stored_is_not_valid_anywhere(
     assert {row["verdict"] for row in Listing(tmp_path).rows()} == {"unknown"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("bug", [None, "stale-read"])
 def test_a_journal_at_its_limit_is_judged_up_to_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bug: str | None

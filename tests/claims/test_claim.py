@@ -26,6 +26,7 @@ def stale(tmp_path_factory):
     return run, Failure(bug.checker, bug.anomaly)
 
 
+@pytest.mark.thorough
 def test_claim_has_repetitions_and_a_valid_control(stale, tmp_path):
     run, failure = stale
     claim = examine(failure, [run.path], 60.0)
@@ -50,6 +51,7 @@ def test_claim_links_to_the_guarantees_of_a_database(stale, tmp_path):
     assert "Its documentation: <https://etcd.io/" in (tmp_path / "README.md").read_text()
 
 
+@pytest.mark.thorough
 def test_claim_says_what_the_evidence_does_not_show(stale, tmp_path):
     run, failure = stale
     folder = document(failure, [run.path], tmp_path / "claim", 0.0)
@@ -94,6 +96,7 @@ def talkative(tmp_path):
     return Plan(**names, workload="register", nemeses=(), time_limit_s=1, rate_hz=300)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("password", ['a_"marlin\\é', "register", 4711, "ok"])
 def test_claim_has_no_password_and_can_be_checked(talkative, password, tmp_path):
     login = ["redis://:marlin%21@db", "host=db password=marlin2", "--token", "marlin3"]

@@ -39,6 +39,7 @@ def files(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     ("names", "code"),
     [
@@ -115,6 +116,7 @@ def test_show_takes_a_history_file(files, capsys):
     assert "INVALID" in capsys.readouterr().out
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize(
     ("arguments", "printed"),
     [
@@ -208,6 +210,7 @@ def test_bad_usage_is_one_line_and_254(tmp_path: Path, arguments: list[str], pri
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 
 
+@pytest.mark.thorough
 def test_unsupported_requests_are_usage_errors(tmp_path: Path) -> None:
     position = ["--system", f"{MEMORY}:MemorySystem", "--cluster", f"{MEMORY}:MemoryCluster"]
     done = run_cli("run", *position, "--nemesis", "partition", cwd=tmp_path)
@@ -251,6 +254,7 @@ def test_unsupported_simulator_options_are_refused_before_the_start(
     assert not store.exists()
 
 
+@pytest.mark.thorough
 def test_diagram_prints_its_path(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     store, file = ["--store", str(tmp_path)], tmp_path / "d.svg"
     load = ["--cluster", "sim", "--messages", "--nemesis", "none", "--time-limit", "0.5"]
@@ -261,6 +265,7 @@ def test_diagram_prints_its_path(tmp_path: Path, capsys: pytest.CaptureFixture[s
     assert file.read_text().startswith("<")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("file", [[], ["d.svg"]])
 def test_diagram_of_a_run_without_messages(
     tmp_path: Path,
@@ -292,6 +297,7 @@ def test_a_schedule_with_a_mistake_is_named_with_its_fault_and_field(tmp_path: P
 _TRACED = {"source": "trace", "match": {"event": "lead"}}
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize(
     ("fields", "printed"),
     [
@@ -330,6 +336,7 @@ def test_a_fault_that_cannot_be_used_is_named_before_anything_starts(
     assert not store.exists()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("redirection", "code"),
     [
@@ -403,6 +410,7 @@ def test_several_paths_have_a_summary_except_in_json(files: Path) -> None:
     assert "in all" not in run_cli("check", "valid.jsonl", cwd=files).stdout
 
 
+@pytest.mark.thorough
 def test_several_seeds_have_a_summary(tmp_path: Path) -> None:
     position = ["--system", f"{MEMORY}:MemorySystem", "--cluster", f"{MEMORY}:MemoryCluster"]
     load = ["--nodes", "3", "--nemesis", "none", "--time-limit", "0.3", "--seed", "5"]
@@ -561,6 +569,7 @@ def test_the_worst_of_several_codes(codes: list[int], worst: int) -> None:
     assert exit_code.worst_code(codes) == worst
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "given",
     [

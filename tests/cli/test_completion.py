@@ -86,6 +86,7 @@ def test_completion_ignores_a_broken_settings_file(store):
     assert values("run", "--system", "raf") == {"raft"}
 
 
+@pytest.mark.thorough
 def test_completion_imports_no_large_library():
     code = (
         "import sys; from splitbrain import cli, catalog; catalog.bugs(); catalog.names('checker');"

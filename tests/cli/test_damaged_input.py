@@ -15,6 +15,7 @@ STORED = Path(__file__).parents[1] / "releases" / "7b69181" / "runs" / "valid"
 DEEP = "[" * 5000 + "]" * 5000
 
 
+@pytest.mark.thorough
 def test_a_trace_cut_anywhere_keeps_its_whole_records(tmp_path, monkeypatch):
     monkeypatch.setattr("splitbrain.store.trace_file.BLOCK_BYTES", 40)
     path, records = tmp_path / "n1.jsonl", [{"event": "é", "n": {"a": n}} for n in range(5)]

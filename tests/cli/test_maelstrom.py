@@ -63,6 +63,7 @@ def test_nodes_are_named_as_in_maelstrom(plan_of, options, first, count):
     assert (plan.options["first_id"], plan.node_count) == (first, count)
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     "options",
     [

@@ -35,6 +35,7 @@ def requested(capsys, *arguments):
     return code, json.loads(capsys.readouterr().out)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("specimen", sorted(SPECIMENS.glob("*.jsonl")), ids=lambda path: path.name)
 def test_the_minimal_history_of_a_specimen_has_its_verdict(specimen, tmp_path, capsys):
     path = tmp_path / specimen.name

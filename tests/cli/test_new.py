@@ -32,6 +32,7 @@ def pass_with(*options: str) -> None:
     assert done.returncode == 0, done.stdout
 
 
+@pytest.mark.thorough
 def test_new_plugins_run_and_their_tests_pass(folder: Path) -> None:
     for role in ("workload", "nemesis", "checker"):
         assert run_command(["new", role, f"my-{role}"]) == VALID
@@ -47,6 +48,7 @@ def test_the_test_of_a_new_system_passes() -> None:
     pass_with()
 
 
+@pytest.mark.thorough
 def test_new_system_uses_the_given_daemon(folder: Path) -> None:
     (folder / "server.py").write_text(SERVICE)
     (folder / "bin").mkdir()
@@ -62,6 +64,7 @@ def test_new_system_uses_the_given_daemon(folder: Path) -> None:
     assert not list(folder.glob("*_server.py"))
 
 
+@pytest.mark.thorough
 def test_a_new_compose_file_names_its_system(
     folder: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -73,6 +76,7 @@ def test_a_new_compose_file_names_its_system(
     assert "compose.yaml already exists" in capsys.readouterr().err
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("arguments", "printed"),
     [

@@ -49,6 +49,7 @@ def test_help_imports_no_command_and_no_large_library(tmp_path: Path) -> None:
     }
 
 
+@pytest.mark.thorough
 def test_check_of_a_small_file_imports_no_runtime_and_no_other_large_library(
     tmp_path: Path,
 ) -> None:

@@ -33,6 +33,7 @@ def change(run: Path, **fields: object) -> None:
     plan.write_text(json.dumps(json.loads(plan.read_text()) | fields))
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize("command", ["run --replay", "run --system raft --replay", "shrink"])
 @pytest.mark.parametrize(
     ("fields", "named"),
@@ -122,6 +123,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.thorough
 def test_outside_the_private_network_a_system_sees_only_loopback(tmp_path):
     (tmp_path / "seen.py").write_text(SEEN)
     seen = subprocess.check_output([sys.executable, "seen.py"], cwd=tmp_path, text=True).split()

@@ -149,6 +149,7 @@ def test_layers_add_up_as_in_python(reader):
     assert strobed >= 2
 
 
+@pytest.mark.thorough
 def test_readers_continue_after_a_writer_died(reader):
     write_skew({"offset_ns": 5 * SECOND})
     with paths.SKEW.open("r+b") as file:
@@ -289,6 +290,7 @@ def test_missing_compiler_is_reported_with_a_fix(monkeypatch, tmp_path):
         clock_libraries.clock_libraries()
 
 
+@pytest.mark.thorough
 def test_library_is_compiled_once(monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     first = clock_libraries.clock_libraries()

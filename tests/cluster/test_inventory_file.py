@@ -204,6 +204,7 @@ def test_unusable_key_is_an_error(tmp_path):
         read_key(tmp_path / "text", None)
 
 
+@pytest.mark.thorough
 def test_key_with_passphrase(tmp_path):
     from cryptography.hazmat.primitives import serialization
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey

@@ -70,6 +70,7 @@ def test_a_plugin_has_its_own_files_and_defaults(capsys):
     assert catalog.cluster_kind("other.yaml") is catalog.cluster_kind("compose")
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("lab")
 @pytest.mark.parametrize(
     ("command", "code", "said"),

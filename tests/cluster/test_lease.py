@@ -6,10 +6,13 @@ import subprocess
 import threading
 from types import SimpleNamespace
 
+import pytest
+
 from splitbrain.cluster import lease
 from splitbrain.cluster.agent import host_lock, paths, watchdog
 
 
+@pytest.mark.thorough
 def test_lease_can_be_read_during_renewal(tmp_path, monkeypatch):
     """An empty lease file would never expire, and the node would not be healed."""
     file = tmp_path / "lease"

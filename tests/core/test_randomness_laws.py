@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ SEEDS = st.integers(0, 2**64 - 1)
 PATHS = st.lists(st.text(max_size=5) | st.integers(0, 100), max_size=4)
 
 
+@pytest.mark.thorough
 @given(SEEDS, PATHS, st.integers(0, 1000))
 def test_equal_keys_give_equal_numbers(seed: int, path: list[str | int], number: int):
     here, there = Keyed.of(seed, *path), Keyed.of(seed).child(*path)

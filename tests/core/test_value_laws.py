@@ -52,6 +52,7 @@ def test_a_value_survives_its_canonical_text_and_json(value: Value):
     assert exact(require_value(value)) == exact(value)
 
 
+@pytest.mark.thorough
 @given(VALUES, VALUES)
 def test_canonical_texts_are_equal_for_equal_values_alone(left: Value, right: Value):
     assert (canonical(left) == canonical(right)) == same(left, right)
@@ -59,6 +60,7 @@ def test_canonical_texts_are_equal_for_equal_values_alone(left: Value, right: Va
         assert same(left, right)
 
 
+@pytest.mark.thorough
 @given(st.dictionaries(TEXTS, st.integers(), min_size=2, max_size=6))
 def test_the_order_of_keys_makes_no_difference(value: dict[str, Value]):
     turned = dict(reversed(list(value.items())))

@@ -32,6 +32,7 @@ def coverage_of(plan):
     return RunCoverage.of(result.evidence, goals)
 
 
+@pytest.mark.thorough
 def test_without_faults_nobody_replaces_the_leader():
     run = coverage_of(QUIET)
     assert run.reached == ()

@@ -63,6 +63,7 @@ def test_the_schema_is_one_and_refuses_wrong_output(failed: dict) -> None:
             validate(failed | wrong)
 
 
+@pytest.mark.thorough
 def test_runs_and_histories(failed: dict, tmp_path: Path) -> None:
     assert failed["repetitions"]
     assert output("show", failed["path"])[0]["verdict"] == "invalid"
@@ -106,6 +107,7 @@ def test_lists(failed: dict, store: Path) -> None:
     output("list", "bugs", kind="listed_name")
 
 
+@pytest.mark.thorough
 def test_shrinking(failed: dict, store: Path) -> None:
     assert output("shrink", failed["path"], "--time-limit", 1, "--store", store)[0]["shrunk"]
 

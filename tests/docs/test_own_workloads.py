@@ -53,6 +53,7 @@ def test_a_correct_system_stands_it(workload: str) -> None:
     assert {item.f for item in history} == {"read", "write"}
 
 
+@pytest.mark.thorough
 def test_a_planted_bug_is_found_by_it(workload: str) -> None:
     plan = catalog.plan_of_bug(catalog.bug("stale-read"), seed=3, cluster="sim")
     result = simulate(replace(plan, workload=workload))

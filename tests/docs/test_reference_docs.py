@@ -30,6 +30,7 @@ def reference(repository: Path) -> Path:
     return repository / "docs" / "reference"
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize("name", PAGES)
 def test_generated_pages_are_up_to_date(repository: Path, name: str) -> None:
     assert (repository / "docs" / name).read_text() == PAGES[name](), "run `make docs`"

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from splitbrain.cli.main import run_command
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/shrinking.md").read_text()
@@ -22,6 +24,7 @@ def test_the_minimal_history_of_the_page(tmp_path, monkeypatch, capsys):
     assert Path("stale.minimal.linearizable.jsonl").is_file()
 
 
+@pytest.mark.thorough
 def test_the_diagram_of_the_page(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("COLUMNS", "110")

@@ -51,6 +51,7 @@ def plan(system: str, seed: int, **options: bool) -> Plan:
     )
 
 
+@pytest.mark.thorough
 def test_the_system_is_linearizable_until_copies_answer_reads(system: str) -> None:
     for seed in range(4):
         result = simulate(plan(system, seed))
@@ -89,6 +90,7 @@ def test_a_workload_that_it_does_not_speak_is_refused(system: str) -> None:
         prepare(replace(plan(system, 1), workload="cart"))
 
 
+@pytest.mark.thorough
 def test_a_minimal_case_of_it_is_not_sent_to_hosts(
     system: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -104,6 +106,7 @@ def test_a_minimal_case_of_it_is_not_sent_to_hosts(
         require_hosts(result.path)
 
 
+@pytest.mark.thorough
 def test_equal_seeds_give_equal_runs(system: str) -> None:
     assert simulate(plan(system, 9)).trace_hash == simulate(plan(system, 9)).trace_hash
 

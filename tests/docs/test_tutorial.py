@@ -64,6 +64,7 @@ def test_the_checker_of_the_tutorial_judges_a_new_and_a_stored_run(
     assert run_command(["check", "store/latest", *checker]) == 0
 
 
+@pytest.mark.thorough
 def test_the_sample_report_has_the_parts_of_a_real_one(repository, tmp_path, capsys) -> None:
     text = (repository / "docs/start/tutorial.md").read_text()
     command, sample = re.findall(r"```\n(.*?)```", text.partition("## 2.")[2], re.DOTALL)[:2]

@@ -81,6 +81,7 @@ def test_a_scheduler_without_workers_is_reported(
         open_executor(dask=programs.address).__enter__()
 
 
+@pytest.mark.thorough
 def test_results_and_errors_come_back(cluster: Programs) -> None:
     with open_executor(dask=cluster.address) as workers:
         assert workers.width == 1
@@ -166,6 +167,7 @@ def test_a_scheduler_that_is_lost_while_workers_are_counted_is_reported(
             next(run_calls(workers, double, [(1,)]))
 
 
+@pytest.mark.thorough
 def test_a_worker_with_another_version_is_named(cluster: Programs, tmp_path: Path) -> None:
     old = tmp_path / "sitecustomize.py"  # which every Python program imports when it begins
     old.write_text("import splitbrain.version\nsplitbrain.version.__version__ = '0.0.7'\n")
@@ -215,6 +217,7 @@ def test_an_address_without_a_scheduler_is_reported_in_one_line(
         open_executor(dask="tcp://127.0.0.1:9").__enter__()
 
 
+@pytest.mark.thorough
 def test_a_missing_dask_package_is_reported_with_what_to_install(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -70,6 +70,7 @@ def test_the_exception_of_a_call_is_raised_by_its_result() -> None:
     assert fine.result() == 8
 
 
+@pytest.mark.thorough
 def test_a_call_whose_program_dies_is_tried_once_more(tmp_path: Path) -> None:
     with open_executor(workers=1) as workers:
         workers.submit(pid)

@@ -108,6 +108,7 @@ def test_parquet_keeps_everything(tmp_path_factory, history):
         )
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(40))
 @given(histories())
 def test_json_lines_say_the_same(tmp_path_factory, history):
@@ -117,6 +118,7 @@ def test_json_lines_say_the_same(tmp_path_factory, history):
     assert told(read_history(path, failed_cas="dropped").history) == told(history)
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(20))
 @given(histories())
 @example(
@@ -344,6 +346,7 @@ print(len(os.listdir("/proc/self/task")) - before, "pandas" in sys.modules)
 """
 
 
+@pytest.mark.thorough
 def test_reading_parquet_starts_no_thread_that_could_abort_the_command_and_no_pandas(tmp_path):
     path = tmp_path / "h.parquet"
     row = Operation(

@@ -56,6 +56,7 @@ def _history(*steps: Step) -> History:
     )
 
 
+@pytest.mark.thorough(after=23)
 @pytest.mark.parametrize("checker", REGISTER_CHECKERS)
 @pytest.mark.parametrize("initial", [7, "a", [1], 2.5, True])
 def test_every_register_checker_takes_the_initial_value(checker: str, initial: Value) -> None:

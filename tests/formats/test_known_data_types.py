@@ -28,6 +28,7 @@ needs_data = pytest.mark.skipif(
 )
 
 
+@pytest.mark.thorough
 @needs_data
 @pytest.mark.parametrize("name", KNOWN)
 def test_the_verdict_is_the_known_one(name: str, tmp_path: Path) -> None:

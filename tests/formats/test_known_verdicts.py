@@ -49,6 +49,7 @@ def test_all_the_files_are_known():
     assert files == set(KNOWN)
 
 
+@pytest.mark.thorough(after=12)
 @needs_data
 @pytest.mark.parametrize("name", KNOWN)
 def test_the_verdict_is_the_known_one(name):

@@ -286,6 +286,7 @@ def _long_history(rng):
     return events
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("seed", range(10))
 def test_blocks_of_any_size_and_content(seed, tmp_path, monkeypatch):
     rng, quick = random.Random(seed), 0

@@ -40,6 +40,7 @@ vocabularies = st.sampled_from([REGISTER, ("read", "write"), ("read", "write", "
 initials = st.sampled_from([None, None, 1, "", ":a", [1]])
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(40))
 @given(st.data())
 def test_every_format_keeps_the_verdicts(tmp_path_factory, data):

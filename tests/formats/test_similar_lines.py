@@ -140,6 +140,7 @@ NEMESIS = '{{:type :info, :f :kill, :value {{"n1" #{{:a "n{i}"}}}}, :time {i}, :
 EXCEPTION = ':exception {{:via [{{:type a.B, :at [a.B c "B.java" {i}]}}], :cause "pid {i}"}}'
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("line", "ends"),
     [

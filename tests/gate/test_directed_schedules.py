@@ -26,6 +26,7 @@ def bug(request: pytest.FixtureRequest) -> PlantedBug:
     return found
 
 
+@pytest.mark.thorough(after=34)
 def test_every_bug_is_complete(bug: PlantedBug) -> None:
     assert bug.promise
     assert bug.origin
@@ -41,6 +42,7 @@ def test_names_are_unique() -> None:
     assert sum(bug.system == "raft" for bug in BUGS) >= 12
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", QUICK)
 def test_a_directed_schedule_finds_its_bug(name: str) -> None:
     bug = catalog.bug(name)

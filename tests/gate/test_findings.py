@@ -63,6 +63,7 @@ def test_unknown_outcomes_are_left_out():
     assert result_of(CONTROL, [unclear]) is None
 
 
+@pytest.mark.thorough
 def test_unknown_runs_are_repeated_on_the_given_release(tmp_path, monkeypatch):
     runs = []
 

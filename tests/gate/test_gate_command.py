@@ -26,6 +26,7 @@ def gate(tmp_path: Path, *words: str) -> int:
     return entry([*fixed, "--only", BUG, "--pairs", PAIR, *words])
 
 
+@pytest.mark.thorough
 def test_it_passes_and_does_not_repeat_runs(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -42,6 +43,7 @@ def test_it_passes_and_does_not_repeat_runs(
     assert "not done: correct, 1 runs: raft/register/kill" in output
 
 
+@pytest.mark.thorough
 def test_it_fails_if_a_bug_is_found_under_another_name(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -68,6 +70,7 @@ def test_it_fails_if_a_bug_is_not_found(
     assert "is missed with the seed 0" in capsys.readouterr().out
 
 
+@pytest.mark.thorough
 def test_it_fails_if_a_correct_system_is_invalid(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -81,6 +84,7 @@ def test_it_fails_if_a_correct_system_is_invalid(
     assert "--cluster sim --seed 0" in output
 
 
+@pytest.mark.thorough
 def test_it_fails_if_a_correct_system_is_unknown(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -90,6 +94,7 @@ def test_it_fails_if_a_correct_system_is_unknown(
     assert "is not clean with the seed 0: unknown: " in capsys.readouterr().out
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
@@ -112,6 +117,7 @@ def test_bad_usage_is_one_line(
     assert len(output) < 500
 
 
+@pytest.mark.thorough
 def test_only_bugs_means_no_pairs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     fixed = ("--state", str(tmp_path), "--drawn", "0", "--jobs", "1", "--limit", "0")
     assert entry([*fixed, "--only", BUG, "--bugs", "1", "--embedded", "0"]) == 2
@@ -124,6 +130,7 @@ def test_only_bugs_means_no_pairs(tmp_path: Path, capsys: pytest.CaptureFixture[
     assert "not done: correct, " in capsys.readouterr().out
 
 
+@pytest.mark.thorough
 def test_unfinished_tasks_are_one_line_and_not_in_the_tables(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -135,6 +142,7 @@ def test_unfinished_tasks_are_one_line_and_not_in_the_tables(
     assert not any(" 0/0 " in line or line.startswith(("bug ", "pair ")) for line in lines)
 
 
+@pytest.mark.thorough
 def test_there_is_a_pair_for_each_fault_of_the_simulator() -> None:
     names = {task.name for task in task_lists.correct(1)}
     kinds = ("partition", "packets", "kill", "pause", "clock", "power", "disk", "partition,kill")

@@ -93,6 +93,7 @@ def test_hunts_for_bugs_are_only_reported() -> None:
     assert not drawn().succeeded(CLEAN)
 
 
+@pytest.mark.thorough
 def test_a_hunt_finds_a_bug_without_knowing_its_schedule() -> None:
     bug = catalog.bug("lost-vote")
     (hunt,) = task_lists.drawn([bug], 2, 60.0)
@@ -170,6 +171,7 @@ def test_results_count_only_for_their_sources_and_their_plan(tmp_path: Path) -> 
     assert pair().key != pair(plan=replace(PLAN, options={"bugs": ["lone-commit"]})).key
 
 
+@pytest.mark.thorough
 def test_the_hash_depends_on_the_sources_that_affect_runs(tmp_path: Path) -> None:
     (tmp_path / "core").mkdir()
     (tmp_path / "report").mkdir()

@@ -56,6 +56,7 @@ def carry_out(plan: Plan, count: int, store: Path) -> tuple[Campaign, list[RunRe
     return campaign, list(campaign.run_results)
 
 
+@pytest.mark.thorough
 def test_unreached_goals_of_a_campaign_are_printed(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -91,6 +92,7 @@ def test_failures_are_grouped_stored_and_reproduced_by_their_seed(tmp_path: Path
     assert stored == set(campaign.paths.values())
 
 
+@pytest.mark.thorough
 def test_valid_runs_store_only_a_summary(tmp_path: Path) -> None:
     campaign, _ = carry_out(QUIET, 3, tmp_path)
     assert {result.status for result in campaign.run_results} == {Status.VALID}
@@ -98,6 +100,7 @@ def test_valid_runs_store_only_a_summary(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.glob("*/*")] == [campaign.summary_path.name]  # type: ignore[union-attr]
 
 
+@pytest.mark.thorough
 def test_campaign_prints_one_json_object_per_run(tmp_path: Path) -> None:
     done = run_cli(
         "run", *QUIET_WORDS, "--test-count", "3", "--seed", "5", "--store", str(tmp_path), "--json"
@@ -276,6 +279,7 @@ def test_an_unusable_store_is_reported_before_the_first_seed(tmp_path: Path, sto
     assert often.stdout == ""
 
 
+@pytest.mark.thorough
 def test_the_totals_are_shown_if_the_summary_cannot_be_stored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -306,6 +310,7 @@ def begun(*words: str) -> Iterator[subprocess.Popen[str]]:
                 os.killpg(running.pid, signal.SIGKILL)
 
 
+@pytest.mark.thorough
 def test_ctrl_c_ends_a_campaign_and_keeps_its_results(tmp_path: Path) -> None:
     with begun("--store", str(tmp_path), "--json") as running:
         assert running.stdout is not None
@@ -360,6 +365,7 @@ def workers_of(pid: int) -> list[str]:
     return [line for line in found if "spawn_main" in line]
 
 
+@pytest.mark.thorough
 def test_messages_are_recorded_on_request(tmp_path: Path) -> None:
     from splitbrain.checking.check import show_path
     from splitbrain.store.run_directory import find_run, load_run

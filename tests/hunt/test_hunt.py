@@ -193,6 +193,7 @@ def test_shrinking_on_real_nodes_is_limited_by_the_hunt(tmp_path):
     assert begun(tmp_path).shrink_real_s == begun(tmp_path, limit_s=3600.0).shrink_real_s
 
 
+@pytest.mark.thorough
 def test_results_are_reported_if_the_summary_cannot_be_written(tmp_path):
     store = tmp_path / "store"
     found = begun(store, limit_s=0.001)
@@ -300,6 +301,7 @@ def described_run(_: Failure, runs: list[Path], folder: Path, __: float) -> Path
     return folder
 
 
+@pytest.mark.thorough
 def test_each_kind_of_failure_on_real_nodes_is_shrunk_once_after_the_runs(tmp_path, monkeypatch):
     monkeypatch.setattr("splitbrain.hunt.hunt.try_plan", failing_run)
     monkeypatch.setattr("splitbrain.hunt.hunt.shrink_stored", shrunk_run)

@@ -32,6 +32,7 @@ def carry_out(tmp_path, capsys):
     return carry_out
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("count", [1, 2, 3, 6, 11])
 def test_each_workload_is_combined_with_each_drawing_strategy(count):
     workloads = supported_workloads("raft", "sim")[:count]
@@ -71,6 +72,7 @@ def test_hunt_finds_a_planted_bug_and_its_run_can_be_replayed(carry_out):
     assert all(one["known"] for one in repeated)
 
 
+@pytest.mark.thorough
 def test_workloads_that_check_what_is_not_promised_are_left_out_unless_named():
     options = PlanOptions(cluster="embedded", system="nats")
     workloads = {plan.workload for plan in plans_of(options)}
@@ -81,6 +83,7 @@ def test_workloads_that_check_what_is_not_promised_are_left_out_unless_named():
     assert ["does not promise" in line for line in warnings] == [True]
 
 
+@pytest.mark.thorough
 def test_known_failure_with_programs_of_its_own_needs_trust(carry_out, tmp_path):
     plan = Plan(system="raft", workload="register", cluster="sim", home="/opt/other")
     remember(tmp_path, Failure("linearizable", "stale-read"), plan)
@@ -90,6 +93,7 @@ def test_known_failure_with_programs_of_its_own_needs_trust(carry_out, tmp_path)
     assert "uses /opt/other" in printed
 
 
+@pytest.mark.thorough
 def test_unreached_goals_are_printed(carry_out):
     requested = ("--system", "raft", "--workload", "register", "--nemesis", "none", "--for", "1s")
     code, reported, _ = carry_out("hunt", *SMALL, *requested, "--goal", '{"event": "never-traced"}')
@@ -99,6 +103,7 @@ def test_unreached_goals_are_printed(carry_out):
     assert "never-traced" in reported
 
 
+@pytest.mark.thorough(after=6)
 @pytest.mark.parametrize(
     ("given", "message"),
     [

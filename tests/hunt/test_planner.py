@@ -74,6 +74,7 @@ def hunted(planner: Planner, runs: int, result=result_of) -> list[Plan]:
     return plans
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("cluster", ["embedded", "vagrant"])
 def test_the_first_run_has_failovers_and_every_kind_once_before_any_again(tmp_path, cluster):
     plan = Planner(planned("raft", cluster=cluster, node_count=3), tmp_path).plan_of(0)
@@ -83,6 +84,7 @@ def test_the_first_run_has_failovers_and_every_kind_once_before_any_again(tmp_pa
     assert any(isinstance(step, AwaitFailover) for step in plan.scenarios[0].steps)
 
 
+@pytest.mark.thorough
 def test_three_runs_have_every_kind_and_sixty_nearly_every_situation(tmp_path):
     planner = Planner(planned(), tmp_path, ("node_count",))
     plans = hunted(planner, 60)
@@ -96,6 +98,7 @@ def test_three_runs_have_every_kind_and_sixty_nearly_every_situation(tmp_path):
     assert 30 < sum(plan.scenarios[-1].when == "last" for plan in plans) < 55
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("system", ["redis", "etcd", "nats", "patroni"])
 def test_every_fault_is_one_that_a_schedule_could_have(tmp_path, system):
     for plan in hunted(Planner(planned(system), tmp_path), 6):
@@ -107,6 +110,7 @@ def test_every_fault_is_one_that_a_schedule_could_have(tmp_path, system):
         )
 
 
+@pytest.mark.thorough
 def test_only_what_took_hold_in_a_run_with_a_verdict_counts(tmp_path):
     planner = Planner(planned(), tmp_path, ("node_count",))
     hunted(planner, 2, lambda plan: result_of(plan, status=Status.UNKNOWN))
@@ -118,6 +122,7 @@ def test_only_what_took_hold_in_a_run_with_a_verdict_counts(tmp_path):
     assert 0 < kinds.count("pause") < len(kinds) / 3
 
 
+@pytest.mark.thorough
 def test_a_later_hunt_goes_on_with_what_was_covered_and_observed(tmp_path):
     (first,) = hunted(Planner(planned(), tmp_path), 1)
     later = Planner(planned(), tmp_path)
@@ -136,6 +141,7 @@ def test_runs_side_by_side_get_different_situations(tmp_path):
     assert one.isdisjoint(other)
 
 
+@pytest.mark.thorough
 def test_a_declared_failover_wins_over_the_observed_one(tmp_path):
     def usual_s(system):
         plan = hunted(Planner(planned(system), tmp_path), 2)[1]
@@ -171,6 +177,7 @@ def test_workloads_that_a_register_implies_get_few_runs(tmp_path):
     assert len(runs) == 3
 
 
+@pytest.mark.thorough
 def test_a_users_nemesis_is_aimed_at_single_nodes_beside_the_others(tmp_path):
     own = f"{TEMPLATES / 'nemesis.py'}:Example"
     plans = hunted(Planner(planned(nemeses=(own, "kill")), tmp_path), 4)
@@ -183,6 +190,7 @@ def test_a_users_nemesis_is_aimed_at_single_nodes_beside_the_others(tmp_path):
     assert "all" not in targets
 
 
+@pytest.mark.thorough
 def test_a_newcomer_is_told_what_to_add(tmp_path):
     planner = Planner(planned(f"{TEMPLATES / 'system.py'}:Example", ("register",)), tmp_path)
     hunted(planner, 3, lambda plan: result_of(plan, observed=Observed(guesses={"turn": 5})))
@@ -190,6 +198,7 @@ def test_a_newcomer_is_told_what_to_add(tmp_path):
     assert all(name in advice for name in ("def primaries(", "data_dirs=", "def read_replica("))
 
 
+@pytest.mark.thorough
 def test_a_single_node_crashes_while_writes_accumulate(tmp_path):
     plans = hunted(Planner(planned(), tmp_path), 20)
     assert {plan.node_count for plan in plans} == {1, 3, 5}
@@ -200,6 +209,7 @@ def test_a_single_node_crashes_while_writes_accumulate(tmp_path):
     assert {str(plan.options) for plan in plans} == {"{}", "{'waitaof': True}"}
 
 
+@pytest.mark.thorough
 def test_corruption_is_drawn_only_for_a_system_that_survives_it_and_only_on_one_node(tmp_path):
     assert not any(
         "corruption?" in plan.nemeses for plan in hunted(Planner(planned(), tmp_path), 8)
@@ -214,6 +224,7 @@ def test_corruption_is_drawn_only_for_a_system_that_survives_it_and_only_on_one_
         assert all(one.target != "all" for one in faults)
 
 
+@pytest.mark.thorough
 def test_little_time_goes_to_a_failure_that_was_seen(tmp_path):
     def result(plan):
         valid = result_of(plan)
@@ -231,6 +242,7 @@ def test_little_time_goes_to_a_failure_that_was_seen(tmp_path):
     assert cuts("fails", result) < cuts("holds", result_of) / 2
 
 
+@pytest.mark.thorough
 def test_a_driver_that_may_crash_is_kept_out_of_the_hunts_process(monkeypatch, tmp_path):
     use_empty_releases(monkeypatch.setattr, tmp_path)
     options = PlanOptions(cluster="embedded", system="kafka", seed=0)
@@ -240,11 +252,13 @@ def test_a_driver_that_may_crash_is_kept_out_of_the_hunts_process(monkeypatch, t
     assert {plan.client_processes for plan in planned()} == {1}
 
 
+@pytest.mark.thorough
 def test_no_disks_are_asked_for_where_the_machine_has_none(monkeypatch, tmp_path):
     monkeypatch.setattr(disk, "disk_reason", lambda: "no root")
     assert not any(plan.cluster_options for plan in hunted(Planner(planned(), tmp_path), 5))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("nemeses", [("pause",), ("disk",), ("corruption",), ()])
 def test_what_the_user_set_stays(tmp_path, nemeses):
     named = planned(nemeses=nemeses, time_limit_s=7.0, rate_hz=90.0)
@@ -253,6 +267,7 @@ def test_what_the_user_set_stays(tmp_path, nemeses):
     assert found == {(nemeses, 3, 7.0, 90.0)}
 
 
+@pytest.mark.thorough
 def test_a_system_that_starts_slowly_gets_longer_loads_and_the_last_one_fits(tmp_path):
     planner = Planner(planned(), tmp_path)
     plans = hunted(planner, 2, lambda plan: result_of(plan, real_s=plan.time_limit_s + 30))
@@ -267,6 +282,7 @@ def test_a_search_for_a_linearization_does_not_hold_the_hunt_up(tmp_path):
     assert {one.name: one for one in ready.checkers}["faults"].enough == 3
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("failure", [Failure("", "not run: no peers"), Failure("logs", "crash")])
 def test_a_system_that_needs_several_nodes_is_not_accused_of_that(tmp_path, failure):
     planner = Planner(planned(), tmp_path)

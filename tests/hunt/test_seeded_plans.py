@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from scaling import scaled
@@ -31,6 +32,7 @@ PAIRS = [
 ]
 
 
+@pytest.mark.thorough
 @settings(deadline=None, max_examples=scaled(100))
 @given(st.sampled_from([BASE, STORE, *PAIRS]), st.integers(0, 2**40))
 def test_a_seed_is_enough_and_every_plan_can_be_carried_out(base: Plan, seed: int) -> None:
@@ -41,6 +43,7 @@ def test_a_seed_is_enough_and_every_plan_can_be_carried_out(base: Plan, seed: in
     prepare(plan)
 
 
+@pytest.mark.thorough
 def test_everything_varies_and_ways_to_draw_take_turns() -> None:
     plans = [plan_of_seed(BASE, seed) for seed in range(60)]
     assert [plan.drawing for plan in plans[: len(DRAWINGS)]] == [*DRAWINGS]

@@ -71,6 +71,7 @@ def test_every_fault_can_be_resolved(
         assert victims[fault.id]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("drawing", DRAWINGS[1:])
 def test_everything_that_can_be_expressed_is_drawn(drawing: str) -> None:
     context = DrawContext(

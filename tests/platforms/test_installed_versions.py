@@ -22,6 +22,7 @@ def test_every_module_can_be_imported():
             importlib.import_module(name)
 
 
+@pytest.mark.thorough
 def test_a_run_is_stored_judged_again_and_drawn(tmp_path: Path):
     run = ["run", "--cluster", "sim", "--seed", "1", "--time-limit", "5", "--nemesis", "none"]
     assert run_command([*run, "--store", str(tmp_path)]) == 0

@@ -40,6 +40,7 @@ def test_repeated_names_are_found() -> None:
     assert repeated("LIMIT_S = 1.0\nOTHER = 2\nLIMIT_S: float = 3.0") == ["LIMIT_S"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("folder", FOLDERS)
 def test_a_module_assigns_each_name_once(folder: str) -> None:
     files = list((ROOT / folder).rglob("*.py"))

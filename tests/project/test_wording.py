@@ -34,6 +34,7 @@ def test_a_vague_docstring_is_found():
     ) == [1]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("folder", FOLDERS)
 def test_docstrings_begin_with_a_clear_verb(repository: Path, folder: str):
     found = [

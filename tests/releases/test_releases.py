@@ -50,6 +50,7 @@ def test_there_are_releases():
     assert {"e8085e7", "e26d206", "7b69181"} <= set(RELEASES)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.usefixtures("programs")
 def test_a_workload_of_ones_own_runs():
     run = "run --cluster sim --workload workloads/hot_key.py:HotKey"
@@ -57,6 +58,7 @@ def test_a_workload_of_ones_own_runs():
     assert command(f"{run} --bug stale-read --seed 1") == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("programs")
 def test_nemeses_and_a_checker_of_ones_own_run():
     run = "run --cluster sim --time-limit 12 --seed 1 --checker checkers/rising.py:RisingIndex"
@@ -65,6 +67,7 @@ def test_nemeses_and_a_checker_of_ones_own_run():
     assert command(f"{run} --nemesis {nemeses}") == 0
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("programs")
 def test_a_simulated_system_of_ones_own_runs():
     run = "run --system systems/copies.py:Copies --cluster sim --seed 2 --time-limit 10"
@@ -76,6 +79,7 @@ def test_python_programs_run(programs: Path):
         runpy.run_path(str(program))
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("release", "run"), RUNS)
 def test_stored_runs_open_whole(stored: Path, run: str, capsys: pytest.CaptureFixture[str]):
     before = json.loads((stored / "result.json").read_text())
@@ -88,6 +92,7 @@ def test_stored_runs_open_whole(stored: Path, run: str, capsys: pytest.CaptureFi
     assert run_command(["export", str(stored), "--to", str(stored / "history.jsonl")]) == 0
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("release", "run"), RUNS)
 def test_stored_runs_are_replayed_without_an_accusation(
     stored: Path, run: str, capsys: pytest.CaptureFixture[str]
@@ -97,6 +102,7 @@ def test_stored_runs_are_replayed_without_an_accusation(
     assert "the repeated run differs" not in capsys.readouterr().out
 
 
+@pytest.mark.thorough
 def test_a_run_from_before_there_were_seals_is_asked_about_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ):
@@ -111,6 +117,7 @@ def test_a_run_from_before_there_were_seals_is_asked_about_once(
     assert command("run --replay run") == 0
 
 
+@pytest.mark.thorough
 def test_each_former_name_leads_somewhere():
     code = f"""
 import importlib, warnings

@@ -94,6 +94,7 @@ def test_slices_of_one_track_never_overlap(samples):
         assert all(end <= begin for (_, end), (begin, _) in itertools.pairwise(slices))
 
 
+@pytest.mark.thorough
 def test_trace_and_plot_have_valid_formats(samples, tmp_path):
     write_trace(samples.found_invalid(), tmp_path / "run.json")
     names = {

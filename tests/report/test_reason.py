@@ -134,6 +134,7 @@ elections = st.lists(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=400, deadline=None)
 @given(operations(), faults(), elections)
 def test_each_part_of_the_sentence_is_in_the_evidence(proof, lives, elected):
@@ -257,6 +258,7 @@ def test_log_lines_show_who_led(line, is_election):
     assert (told is not None and "n2 led from 1.5 s" in told) is is_election
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("bug", "expected"),
     [

@@ -81,6 +81,7 @@ def test_long_traces_are_fetched_during_the_load_and_freed_on_the_nodes(
     assert all(freed > 0 for freed in early.values())
 
 
+@pytest.mark.thorough
 def test_a_crash_is_found_in_a_long_log_that_was_freed_on_its_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -94,6 +94,7 @@ def latest(store: Path) -> Path:
     return (store / "latest").resolve()
 
 
+@pytest.mark.thorough
 def test_an_invalid_run_is_repeated(
     machine: Machine, report: Callable[..., str], tmp_path: Path
 ) -> None:
@@ -109,6 +110,7 @@ def test_an_invalid_run_is_repeated(
     assert len([*run.parent.iterdir()]) == 1
 
 
+@pytest.mark.thorough
 def test_each_anomaly_has_the_command_for_the_moment_before_it(
     machine: Machine, report: Callable[..., str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -123,22 +125,26 @@ def test_each_anomaly_has_the_command_for_the_moment_before_it(
     assert 0 <= (read.start_ns - result.evidence.origin_ns) / 1e9 - float(at) < 0.001
 
 
+@pytest.mark.thorough
 def test_a_run_that_differs_is_reported(machine: Machine, report: Callable[..., str]) -> None:
     machine.is_exact = False
     assert "the repeated run differs: only 1 of 3 have this hash" in report("run", *BUG)
 
 
+@pytest.mark.thorough
 def test_repetitions_can_be_left_out(machine: Machine, report: Callable[..., str]) -> None:
     assert "replayed" not in report("run", *BUG, "--repetitions", "0")
     assert len(machine.plans) == 1
 
 
+@pytest.mark.thorough
 def test_simulated_runs_are_repeated_on_request(report: Callable[..., str]) -> None:
     simulated = ["run", *BUG[:-1], "sim"]
     assert "replayed" not in report(*simulated)
     assert "replayed 2 of 2" in report(*simulated, "--repetitions", "1")
 
 
+@pytest.mark.thorough
 def test_ctrl_c_ends_only_the_repetitions(
     machine: Machine, report: Callable[..., str], tmp_path: Path
 ) -> None:
@@ -154,6 +160,7 @@ def test_ctrl_c_ends_only_the_repetitions(
     assert len(result.repetitions) == 1
 
 
+@pytest.mark.thorough
 def test_a_replay_is_compared(machine: Machine, report: Callable[..., str], tmp_path: Path) -> None:
     report("run", *BUG)
     replay = ["run", "--replay", str(latest(tmp_path))]
@@ -169,6 +176,7 @@ def test_a_replay_is_compared(machine: Machine, report: Callable[..., str], tmp_
     assert "since splitbrain's sources have changed" in report(*replay)
 
 
+@pytest.mark.thorough
 def test_each_candidate_of_a_shrink_is_run_once(
     machine: Machine, report: Callable[..., str], tmp_path: Path
 ) -> None:
@@ -192,6 +200,7 @@ def test_each_candidate_of_a_shrink_is_run_once(
     assert {outcome for _, outcome in lines} == {"", "no "}
 
 
+@pytest.mark.thorough
 def test_a_run_is_shrunk_without_its_branch(
     machine: Machine, report: Callable[..., str], tmp_path: Path
 ) -> None:
@@ -206,6 +215,7 @@ def test_a_run_is_shrunk_without_its_branch(
     assert after < before / 10
 
 
+@pytest.mark.thorough
 def test_a_hunt_shrinks_operations_too(machine: Machine, report: Callable[..., str]) -> None:
     planted = ("--system", "raft", "--option", 'bugs=["early-apply"]', "--checker", "raft")
     load = ("--workload", "register", "--nodes", "3", "--time-limit", "4", "--rate", "40")
@@ -231,6 +241,7 @@ print(*{name.partition(".")[0] for name in sys.modules})
 """
 
 
+@pytest.mark.thorough
 def test_a_run_is_prepared_without_packages_that_the_machine_lacks(tmp_path: Path) -> None:
     command = [sys.executable, "-c", PREPARE, str(Path(__file__).parents[1]), str(tmp_path)]
     done = subprocess.run(command, capture_output=True, text=True, check=True)

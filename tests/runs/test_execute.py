@@ -79,6 +79,7 @@ def test_a_run_goes_through_its_phases_and_is_valid(memory: ModuleType, tmp_path
     }
 
 
+@pytest.mark.thorough
 def test_a_stored_run_is_shown_and_checked_with_the_same_result(
     memory: ModuleType, tmp_path: Path
 ) -> None:
@@ -91,6 +92,7 @@ def test_a_stored_run_is_shown_and_checked_with_the_same_result(
         assert len(other.evidence.history or ()) == len(result.evidence.history or ())
 
 
+@pytest.mark.thorough
 def test_verdicts_that_cannot_be_stored_are_returned(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -138,12 +140,14 @@ def test_a_system_that_loses_writes_is_invalid(memory: ModuleType, tmp_path: Pat
     assert check_path(result.path, CheckOptions()).status is Status.INVALID
 
 
+@pytest.mark.thorough
 def test_the_same_seed_draws_the_same_schedule(memory: ModuleType, tmp_path: Path) -> None:
     first, second = (carry_out(replace(PLAN, time_limit_s=0.5), tmp_path) for _ in range(2))
     assert first.schedule == second.schedule
     assert first.schedule
 
 
+@pytest.mark.thorough
 def test_a_stored_schedule_and_pinned_targets_are_replayed(
     memory: ModuleType, tmp_path: Path
 ) -> None:
@@ -161,12 +165,14 @@ def test_a_stored_schedule_and_pinned_targets_are_replayed(
     ]
 
 
+@pytest.mark.thorough
 def test_a_nemesis_of_a_few_lines_needs_no_registration(memory: ModuleType, tmp_path: Path) -> None:
     result = carry_out(replace(PLAN, nemeses=(f"{MEMORY}:Shake",)), tmp_path)
     assert result.status is Status.VALID
     assert memory.CONTROL.steps.count("heal") >= memory.CONTROL.steps.count("inject") > 0
 
 
+@pytest.mark.thorough
 def test_a_fault_that_never_takes_hold_leaves_the_run_unknown(
     memory: ModuleType, tmp_path: Path
 ) -> None:
@@ -180,6 +186,7 @@ def test_a_fault_that_never_takes_hold_leaves_the_run_unknown(
     assert any("kill" in reason for reason in result.verdicts["faults"].reasons)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("step", ["up", "install", "start"])
 def test_a_host_that_dies_during_set_up_is_one_line_and_taken_down(
     memory: ModuleType, tmp_path: Path, step: str
@@ -195,6 +202,7 @@ def test_a_host_that_dies_during_set_up_is_one_line_and_taken_down(
     assert "left" in memory.CONTROL.steps
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize("step", ["up", "install", "start", "invoke", "dump"])
 def test_a_crash_of_foreign_code_is_one_line_with_its_traceback_in_the_log(
     memory: ModuleType, tmp_path: Path, step: str
@@ -215,6 +223,7 @@ def test_a_crash_of_foreign_code_is_one_line_with_its_traceback_in_the_log(
     assert "down" in memory.CONTROL.steps
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("error", [ZeroDivisionError("boom"), SystemExit(3)])
 @pytest.mark.parametrize("step", ["dump", "stop", "get", "down", "left"])
 def test_what_was_journaled_is_judged_wherever_foreign_code_crashes_after_the_load(
@@ -234,6 +243,7 @@ def test_what_was_journaled_is_judged_wherever_foreign_code_crashes_after_the_lo
     assert check_path(result.path, CheckOptions()).status is Status.INVALID
 
 
+@pytest.mark.thorough
 def test_a_dump_that_crashes_costs_no_log(memory: ModuleType, tmp_path: Path) -> None:
     def crash() -> None:
         raise ZeroDivisionError("boom")
@@ -245,6 +255,7 @@ def test_a_dump_that_crashes_costs_no_log(memory: ModuleType, tmp_path: Path) ->
     assert [log.text for log in result.evidence.logs or ()] == ["all quiet\n"] * PLAN.node_count
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("step", ["up", "install", "start", "invoke", "kill", "unsettled", "dump"])
 def test_ctrl_c_in_each_phase_heals_judges_and_is_not_green(
     memory: ModuleType, tmp_path: Path, step: str
@@ -272,12 +283,14 @@ def interrupt_the_controller() -> None:
     os.kill(os.getpid(), signal.SIGINT)
 
 
+@pytest.mark.thorough
 def test_an_anomaly_found_before_ctrl_c_stays_invalid(memory: ModuleType, tmp_path: Path) -> None:
     memory.CONTROL.at["dump"] = interrupt_the_controller
     plan = replace(PLAN, options={"forgetful": True}, nemeses=())
     assert carry_out(plan, tmp_path).status is Status.INVALID
 
 
+@pytest.mark.thorough
 def test_a_system_that_refuses_everything_after_healing_is_dead_and_not_unknown(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -292,6 +305,7 @@ def test_a_system_that_refuses_everything_after_healing_is_dead_and_not_unknown(
     assert [anomaly.name for anomaly in verdict.anomalies] == ["no-recovery"], verdict.reasons
 
 
+@pytest.mark.thorough
 def test_one_that_is_slow_to_answer_after_healing_but_in_time_has_recovered(
     memory: ModuleType, tmp_path: Path
 ) -> None:
@@ -309,6 +323,7 @@ def test_one_that_is_slow_to_answer_after_healing_but_in_time_has_recovered(
     assert result.verdicts["recovery"].stats["recovery_s"] < 5.0
 
 
+@pytest.mark.thorough
 def test_settling_has_a_time_limit_of_its_own(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -326,6 +341,7 @@ def test_settling_has_a_time_limit_of_its_own(
     assert [phase.settled for _, phase in phases if phase.name == "final"] == [True]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("bound_s", "is_late"), [(0.01, True), (600.0, False)])
 def test_settling_after_the_recovery_bound_is_a_warning(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bound_s, is_late
@@ -340,6 +356,7 @@ def test_settling_after_the_recovery_bound_is_a_warning(
     assert (late in warnings) == is_late
 
 
+@pytest.mark.thorough
 def test_the_time_until_each_node_was_ready_is_reported(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -375,6 +392,7 @@ def test_a_full_store_keeps_what_was_journaled_heals_and_fails_in_one_line(
     assert len(result.evidence.history or ()) > 0
 
 
+@pytest.mark.thorough
 def test_a_controller_that_is_killed_leaves_a_run_that_can_be_judged(tmp_path: Path) -> None:
     code = f"""
 import os, signal, sys
@@ -399,6 +417,7 @@ carry_out(replace(PLAN, time_limit_s=20.0), Path({str(tmp_path)!r}))
     assert result.verdicts["linearizable"].status is Status.VALID
 
 
+@pytest.mark.thorough
 def test_a_run_that_did_not_end_stays_unknown_however_often_it_is_judged(
     memory: ModuleType, tmp_path: Path
 ) -> None:
@@ -415,6 +434,7 @@ def test_a_run_that_did_not_end_stays_unknown_however_often_it_is_judged(
         assert "the run did not end: its last recorded phase is final" in again.notes
 
 
+@pytest.mark.thorough
 def test_the_code_of_a_stored_run_is_never_imported(memory: ModuleType, tmp_path: Path) -> None:
     result = carry_out(replace(PLAN, time_limit_s=0.3, nemeses=()), tmp_path)
     trap = tmp_path / "trap.py"
@@ -428,6 +448,7 @@ def test_the_code_of_a_stored_run_is_never_imported(memory: ModuleType, tmp_path
     assert "never imported" in again.verdicts[f"{trap}:Trap"].reasons[0]
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     "change",
     [
@@ -489,6 +510,7 @@ def test_simulated_clients_take_their_time_unless_a_bug_wants_more(
     assert plan.rate_hz == rate_hz
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("where", ["invoke", "open", "after a fault", "no reply"])
 def test_a_client_with_a_programming_error_is_named_and_the_system_not_accused(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, where: str

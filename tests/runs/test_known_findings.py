@@ -300,6 +300,7 @@ def test_an_early_waitaof_is_known_in_the_releases_that_have_it(version, is_know
     assert bool(finding_of(LOST, plan, ONE, logged("", version=version))) == is_known
 
 
+@pytest.mark.thorough(after=33)
 @pytest.mark.parametrize(
     "finding", [one for one in catalog.findings() if one.checker], ids=lambda one: one.name
 )

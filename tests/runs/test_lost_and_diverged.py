@@ -67,6 +67,7 @@ class Own:
 """
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("options", "expected"),
     [

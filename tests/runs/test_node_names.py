@@ -33,6 +33,7 @@ def plan(**changes: object) -> Plan:
     return Plan(**{name: getattr(PLAN, name) for name in PLAN.__dataclass_fields__} | changes)  # type: ignore[arg-type]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("way", ["schedule", "resolved"])
 def test_a_fault_may_name_the_hosts_of_the_cluster(tmp_path: Path, way: str) -> None:
     resolved = (ResolvedFault(fault=KILL, nodes=("db1",)),)
@@ -65,6 +66,7 @@ def test_a_fault_may_name_hosts_of_ones_own(tmp_path: Path) -> None:
     assert prepare(own).experiment.cluster.topology.nodes == ("db1", "db2", "db3")
 
 
+@pytest.mark.thorough
 def test_an_unknown_host_key_is_bad_usage_and_leaves_latest_alone(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

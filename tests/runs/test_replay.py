@@ -49,6 +49,7 @@ def fickle(tmp_path: Path) -> Stage:
     return Stage(tmp_path, "fickle.py:Fickle")
 
 
+@pytest.mark.thorough
 def test_a_nondeterministic_system_is_reported_with_both_hashes(
     fickle: Stage, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -63,6 +64,7 @@ def test_a_nondeterministic_system_is_reported_with_both_hashes(
     assert NOTE in note
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("change", [["--seed", "4"], ["--rate", "20"], ["--messages"]])
 def test_another_plan_may_leave_something_else(
     fickle: Stage, capsys: pytest.CaptureFixture[str], change: list[str]
@@ -71,6 +73,7 @@ def test_another_plan_may_leave_something_else(
     assert NOTE not in " ".join(capsys.readouterr().out.split())
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     "change", [{"version": "0.0.1"}, {"interrupted": True}, {"trace_hash": None}]
 )
@@ -83,6 +86,7 @@ def test_what_cannot_be_compared_is_not(
     assert NOTE not in " ".join(capsys.readouterr().out.split())
 
 
+@pytest.mark.thorough
 def test_an_identical_replay_has_no_note(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -132,6 +136,7 @@ def test_a_schedule_may_name_code_as_well(fickle: Stage, tmp_path: Path) -> None
     assert sprung.exists()
 
 
+@pytest.mark.thorough
 def test_a_terminal_is_prompted(fickle: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     sent = elsewhere(fickle.first)
     prompts: list[str] = []
@@ -149,6 +154,7 @@ def test_a_terminal_is_prompted(fickle: Stage, monkeypatch: pytest.MonkeyPatch) 
     assert len(prompts) == 2
 
 
+@pytest.mark.thorough
 def test_a_run_of_built_in_names_needs_no_trust(tmp_path: Path) -> None:
     stage = Stage(tmp_path, "raft")
     stage.run("--replay", str(elsewhere(stage.first)))

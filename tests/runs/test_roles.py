@@ -81,6 +81,7 @@ def test_a_package_of_kinds_can_aim_at_a_role() -> None:
     assert {fault.target["role"] for fault in schedule} == {"gateway"}
 
 
+@pytest.mark.thorough
 def test_a_hunt_has_as_many_nodes_as_the_roles_of_each_run_need() -> None:
     plans = plans_of(options())
     varied = [plan_in_turn(plans, seed) for seed in range(0, 100, 5)]

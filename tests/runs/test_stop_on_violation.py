@@ -26,6 +26,7 @@ def run(tmp_path, bug):
     return execute(plan, store=tmp_path, monitor=NullMonitor(), stop_on_violation=True)
 
 
+@pytest.mark.thorough
 def test_a_violation_stops_the_load_at_once_and_at_the_same_moment_each_time(tmp_path):
     results = [run(tmp_path, "stale-read") for _ in range(2)]
     for result in results:

@@ -93,6 +93,7 @@ def program(system: str, **options: Any) -> ClientProgram:
     return ClientProgram(processes=2, module=client_process.__name__, assignment=delivered)
 
 
+@pytest.mark.thorough
 def test_a_process_that_is_killed_leaves_one_unknown_and_another_goes_on(
     tmp_path: Path, fragile: str
 ) -> None:
@@ -121,6 +122,7 @@ def test_a_process_that_is_killed_leaves_one_unknown_and_another_goes_on(
     assert ["another takes its place" in note.text for _, note in evidence.notes] == [True]
 
 
+@pytest.mark.thorough
 def test_clients_of_a_process_share_a_processor_and_their_programs_do_not(
     tmp_path: Path, fragile: str
 ) -> None:
@@ -167,6 +169,7 @@ def test_programs_are_found_though_a_thread_has_just_ended(monkeypatch: pytest.M
     assert child.pid in found
 
 
+@pytest.mark.thorough
 def test_an_error_in_creating_clients_is_reported_in_one_line(tmp_path: Path, fragile: str) -> None:
     journal = JournalWriter(tmp_path / "journal")
     system = fragile.replace(":OnlyClients", ":Unwilling")
@@ -185,6 +188,7 @@ def test_a_process_that_ended_before_it_was_ready_can_be_closed(fragile: str) ->
     close_all([process])
 
 
+@pytest.mark.thorough
 def test_client_processes_end_with_their_parent(tmp_path: Path, fragile: str) -> None:
     began = (
         "import sys, time\n"

@@ -313,6 +313,7 @@ KILLED = textwrap.dedent("""
 """)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("attempt", range(3))
 def test_kill_9_leaves_every_record_up_to_the_last_and_open_operations_are_info(
     tmp_path: Path, attempt: int

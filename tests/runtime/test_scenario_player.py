@@ -62,6 +62,7 @@ def test_one_failover_follows_another_until_the_last_crash():
     assert lives[0].healed_ns < lives[1].begun_ns
 
 
+@pytest.mark.thorough
 def test_the_stored_faults_repeat_the_run_without_its_scenarios():
     run, _ = played(failover("one"), failover("two"))
     resolved = resolved_of(run.evidence)
@@ -75,6 +76,7 @@ def test_the_stored_faults_repeat_the_run_without_its_scenarios():
         assert now.healed_ns == pytest.approx(before.healed_ns, abs=1e7)
 
 
+@pytest.mark.thorough
 def test_a_situation_that_did_not_come_about_does_not_count():
     waits = AwaitFailover("all", 1.0, 0.5, is_silenced=True)
     no_majority = hitting("all", "kill", "all", waits, Inject("never", "kill"), needs_failover=True)

@@ -615,6 +615,7 @@ def test_what_is_not_due_before_the_end_is_missed(stage: Stage):
     assert scheduler.heal_all() == []
 
 
+@pytest.mark.thorough
 def test_removing_a_fault_does_not_reshuffle_the_targets_of_the_rest(tmp_path: Path):
     faults = [kill(name) for name in "abcdef"]
 

@@ -168,6 +168,7 @@ DIES = textwrap.dedent("""
 """)
 
 
+@pytest.mark.thorough
 def test_the_run_of_a_controller_killed_with_9_can_be_judged(tmp_path: Path):
     with subprocess.Popen(
         [sys.executable, "-c", DIES, str(tmp_path / "store")], stdout=subprocess.PIPE, text=True

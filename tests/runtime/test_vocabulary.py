@@ -27,6 +27,7 @@ PLAN = Plan(
 )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("system", ["Plain", "Declared"])
 def test_a_system_that_reads_and_writes_gets_no_compare_and_set(
     tmp_path: Path, system: str

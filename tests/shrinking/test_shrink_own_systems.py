@@ -61,6 +61,7 @@ def stage(repository: Path, tmp_path: Path):
     return run
 
 
+@pytest.mark.thorough
 def test_default_thresholds_are_lowered(stage, tmp_path):
     path = stage((WRITES, FORGETS), (INIT, COUNTED))
     found = shrink(path, store=tmp_path, monitor=NullMonitor())
@@ -68,6 +69,7 @@ def test_default_thresholds_are_lowered(stage, tmp_path):
     assert found.operations[1] <= 2
 
 
+@pytest.mark.thorough
 def test_nondeterministic_system_is_reported(stage, tmp_path):
     path = stage((READS, FICKLE))
     with pytest.raises(UsageError, match="the system is not deterministic, or its code"):

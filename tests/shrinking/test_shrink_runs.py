@@ -65,6 +65,7 @@ def test_a_bug_shrinks_and_its_case_repeats_exactly(tmp_path, capsys):
     assert bug.anomaly in [item["name"] for item in repeated["checkers"][bug.checker]["anomalies"]]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kept", [(), ("partition",)])
 def test_a_correct_system_is_valid_without_the_kinds_that_were_removed(tmp_path, kept):
     words = "run --cluster sim --nemesis partition,kill --nodes 3 --rate 20 --seed 1"
@@ -98,6 +99,7 @@ def leaping(seconds):
     return now
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("seconds", "is_minimal"), [(100, True), (1000, False)])
 def test_time_limit_on_a_busy_machine(seconds, is_minimal, tmp_path):
     _, result = failing("stale-read", tmp_path)
@@ -105,6 +107,7 @@ def test_time_limit_on_a_busy_machine(seconds, is_minimal, tmp_path):
     assert found.is_minimal is is_minimal
 
 
+@pytest.mark.thorough
 def test_ctrl_c_keeps_the_smallest_run_so_far(tmp_path):
     bug, result = failing("stale-read", tmp_path)
     found = shrink(result.path, store=tmp_path, monitor=NullMonitor(), now=pressing(12))
@@ -120,6 +123,7 @@ def test_ctrl_c_keeps_the_smallest_run_so_far(tmp_path):
     assert shrunk_as_json(found)["shrunk"]["interrupted"] is True
 
 
+@pytest.mark.thorough
 def test_ctrl_c_before_the_first_result_is_an_interruption(tmp_path, capsys, monkeypatch):
     _, result = failing("stale-read", tmp_path)
     pressed = functools.partial(shrink, now=pressing(2))

@@ -29,6 +29,7 @@ def run(**changes: Any) -> RunResult:
     return simulate(replace(PLAN, **changes))
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("workload", ["counter", "ping-chains", "supervision", "accounts"])
 def test_all_workloads_are_valid(workload: str) -> None:
     result = run(workload=workload)
@@ -43,11 +44,13 @@ def test_counters_without_persistence_are_not_accused() -> None:
     assert "restart after a crash" in result.verdicts["counter"].reasons[0]
 
 
+@pytest.mark.thorough
 def test_a_bank_without_persistence_is_unknown() -> None:
     result = run(workload="accounts", options={"persisted": []}, nemeses=("kill",))
     assert result.verdicts["accounts"].status is Status.UNKNOWN
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("overflow", ["newest", "oldest"])
 def test_small_mailboxes_lose_messages_and_nothing_else(overflow: str) -> None:
     options = {"mailbox": 1, "overflow": overflow}

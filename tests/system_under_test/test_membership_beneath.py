@@ -49,11 +49,13 @@ def test_brokers_send_nothing_to_members_that_are_dead() -> None:
     assert offline <= accused
 
 
+@pytest.mark.thorough
 def test_raft_is_correct_whatever_the_failure_detector_reports() -> None:
     result = run("raft", "register")
     assert traced(result, "membership-doubt")
 
 
+@pytest.mark.thorough
 def test_a_dead_leader_is_replaced_before_the_election_timeout() -> None:
     took_ns = {}
     for membership in (False, True):

@@ -25,6 +25,7 @@ PLAN = Plan(
 BUGS = [bug.name for bug in catalog.bugs() if bug.system == "membership"]
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("nemeses", ["partition", "kill", "pause", "packets", "partition,kill"])
 def test_correct_members_are_valid_under_faults(nemeses: str) -> None:
     result = simulate(replace(PLAN, nemeses=tuple(nemeses.split(",")), seed=1))
@@ -34,6 +35,7 @@ def test_correct_members_are_valid_under_faults(nemeses: str) -> None:
     assert len(thresholds) > 5
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", BUGS)
 def test_a_planted_bug_is_found_and_only_where_it_is_planted(name: str) -> None:
     bug = catalog.bug(name)

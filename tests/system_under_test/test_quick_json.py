@@ -15,6 +15,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.thorough
 @given(values)
 def test_both_encoders_produce_the_same_text(value: object) -> None:
     text = canonical.compact_text(value).encode()

@@ -140,6 +140,7 @@ def test_invalid_json_ends_a_node_as_on_a_host(wish: str) -> None:
         cluster.ask(booted, wish)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("system", "workload"), [("raft", "register"), ("store", "cart")])
 def test_reference_nodes_do_not_modify_their_records(system: str, workload: str) -> None:
     """Their records are kept over crashes as they were read."""
@@ -317,6 +318,7 @@ def blundering(flaw: str, folder: Path) -> Plan:
     )
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize(
     ("flaw", "reported"),
     [
@@ -361,6 +363,7 @@ def test_results_do_not_depend_on_the_stack_depth(tmp_path: Path) -> None:
     assert shallow.trace_hash == deep.trace_hash
 
 
+@pytest.mark.thorough
 def test_an_unreproducible_seed_is_reported_and_the_campaign_continues(tmp_path: Path) -> None:
     plan = blundering("random", tmp_path)
     campaign = simulate_seeds(plan, 3, store=tmp_path, workers=1)
@@ -369,6 +372,7 @@ def test_an_unreproducible_seed_is_reported_and_the_campaign_continues(tmp_path:
     assert len(campaign.paths) == 3
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("flaw", "reported"),
     [

@@ -39,17 +39,20 @@ def clean(**changes: Any) -> RunResult:
     return result
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("promise", ["regular", "strong"])
 def test_overlapping_quorums_are_regular(promise: str) -> None:
     clean(parameters={"promise": promise})
 
 
+@pytest.mark.thorough
 def test_registers_are_linearizable_at_strong_without_compare_and_set() -> None:
     result = clean(workload="register")
     assert result.evidence.history is not None
     assert "cas" not in result.evidence.history.functions
 
 
+@pytest.mark.thorough
 def test_disjoint_quorums_cause_only_stale_reads() -> None:
     # R+W<=N: whether that is an error depends on what was promised.
     options = {"n": 3, "r": 1, "w": 1, "read_repair": False, "anti_entropy_ms": None}
@@ -65,6 +68,7 @@ BARE = {"read_repair": False, "hinted_handoff": False, "anti_entropy_ms": None}
 """Nothing mends replicas that missed a write."""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("workload", "more"),
     [
@@ -81,11 +85,13 @@ def test_weaker_configurations_are_not_accused(workload: str, more: dict[str, An
         assert "which is no error" in result.verdicts["convergence"].reasons[0]
 
 
+@pytest.mark.thorough
 def test_the_others_settle_when_one_node_has_no_anti_entropy() -> None:
     result = clean(options={"nodes": {"n2": {"anti_entropy_ms": None}}})
     assert result.evidence.facts["mends"] is False
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("level", ["sequential", "causal"])
 def test_sessions_that_move_keep_their_order(level: str) -> None:
     clean(workload="sessions", parameters={"level": level})
@@ -95,6 +101,7 @@ def test_causes_are_seen_before_their_effects() -> None:
     clean(workload="causal-chains")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("merge_by", ["siblings", "merge"])
 def test_nothing_that_was_added_to_a_cart_is_lost(merge_by: str) -> None:
     clean(workload="cart", parameters={"merge_by": merge_by})
@@ -121,6 +128,7 @@ def strict(seed: int, promise: str = "regular") -> RunResult:
     return result
 
 
+@pytest.mark.thorough
 def test_no_acknowledged_write_of_a_strict_quorum_is_lost_with_disk_faults_too() -> None:
     result = strict(1)
     assert result.valid, why(result)
@@ -138,11 +146,13 @@ def test_no_acknowledged_write_of_a_strict_quorum_is_lost_at_length(promise: str
         assert strict(seed, promise).status is not Status.INVALID
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["quorum-register", "cart", "causal-chains"])
 def test_the_store_is_valid_with_the_membership_option(workload: str) -> None:
     clean(workload=workload, options={"membership": True})
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("level", ["eventual", "strong"])
 def test_deleted_values_stay_deleted(level: str) -> None:
     result = clean(workload="deletions", parameters={"level": level})
@@ -151,6 +161,7 @@ def test_deleted_values_stay_deleted(level: str) -> None:
     assert deletes > 20
 
 
+@pytest.mark.thorough
 def test_writes_acknowledged_by_stand_ins_arrive_eventually() -> None:
     clean(workload="cart", options={"sloppy": True, "write_availability": "any"})
 

@@ -183,6 +183,7 @@ def test_runs_are_read_again_only_after_a_change(store, monkeypatch):
     assert Listing(store).rows() == before
 
 
+@pytest.mark.thorough
 def test_a_run_is_under_way_until_it_is_kept(store):
     seen = []
 

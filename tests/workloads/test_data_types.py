@@ -105,11 +105,13 @@ def judged(name: str, answer: Answer, *, one_wrong_in: int = 0) -> Verdict:
     return checker.check(from_history(History.of(main.operations)))
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("name", STORES)
 def test_a_store_that_keeps_its_promise_is_valid(name: str) -> None:
     assert judged(name, STORES[name][0]).valid
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("name", STORES)
 def test_a_store_that_does_not_is_found(name: str) -> None:
     answer, anomaly = STORES[name]

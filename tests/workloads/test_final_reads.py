@@ -164,6 +164,7 @@ def test_a_queue_is_not_given_up_while_others_are_being_emptied(recovers, left):
     assert elements == left
 
 
+@pytest.mark.thorough
 def test_every_one_of_many_keys_is_read() -> None:
     assert answered(10, 0, 2500) == [1] * 2500
     assert all(1 <= count <= 4 for count in answered(10, 3, 2500))

@@ -52,6 +52,7 @@ class Streams:
         return Ok([list(entry) for entry in found])
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("fault", "name"),
     [

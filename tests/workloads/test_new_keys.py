@@ -96,6 +96,7 @@ def verdict(workload, data, seed):
     return judge.check(from_history(History.of([*main, *later])))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["register", "set", "list-append"])
 def test_what_earlier_runs_left_is_not_taken_for_a_defect(name):
     original, data = catalog.workload(name), Data()

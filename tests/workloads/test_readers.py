@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
+import pytest
+
 from splitbrain.core.operation import QUEUE, REGISTER
 from splitbrain.core.run import Plan, planned_of
 from splitbrain.runs.simulate import simulate
@@ -30,6 +32,7 @@ def test_each_node_has_a_reader_a_patient_client_and_an_ordinary_one() -> None:
     assert (reader_count(few, REGISTER, 3), own_timeouts(few, 0, 3)) == (0, {})
 
 
+@pytest.mark.thorough
 def test_readers_follow_the_writers_and_all_keys_are_read_everywhere_in_the_end() -> None:
     result = simulate(replace(PLAN, parameters={"ops_per_key": 4}))
     assert result.valid

@@ -90,6 +90,7 @@ def test_it_uses_its_vocabulary_with_the_right_arguments():
             assert type(op.argument) is int
 
 
+@pytest.mark.thorough
 def test_it_keeps_its_rate_and_its_time_limit():
     done = usual_run()
     assert done.ending is Ending.EXHAUSTED
@@ -97,6 +98,7 @@ def test_it_keeps_its_rate_and_its_time_limit():
     assert max(op.start_ns for op in done.operations) < 4_000_000_000
 
 
+@pytest.mark.thorough
 def test_without_a_rate_it_leaves_the_system_air_to_breathe():
     done = run(replace(LOAD, rate_hz=None))
     assert 3700 < len(done.operations) < 4300
@@ -112,6 +114,7 @@ def test_every_value_is_written_once_to_its_key():
         assert len(written) == len(set(map(repr, written)))
 
 
+@pytest.mark.thorough
 def test_some_compare_and_sets_match_and_some_are_refused():
     swaps = [op for op in usual_run().operations if op.f == "cas"]
     share = sum(op.applied for op in swaps) / len(swaps)
@@ -121,6 +124,7 @@ def test_some_compare_and_sets_match_and_some_are_refused():
         assert op.argument[0] is not None
 
 
+@pytest.mark.thorough
 def test_a_key_is_used_by_one_group_with_a_worker_at_every_node():
     keys = by_key(usual_run())
     used = {frozenset(op.process % 10 for op in ops) for ops in keys.values() if len(ops) > 90}
@@ -128,6 +132,7 @@ def test_a_key_is_used_by_one_group_with_a_worker_at_every_node():
     assert all(len(ops) <= 100 for ops in keys.values())
 
 
+@pytest.mark.thorough
 def test_a_key_is_retired_after_two_unknown_outcomes():
     keys = by_key(run(LOAD, lost=10))
     for ops in keys.values():
@@ -143,6 +148,7 @@ def test_any_concurrency_works(concurrency: int):
     assert len(done.operations) > 100
 
 
+@pytest.mark.thorough
 def test_parameters_are_applied():
     params = {"ops_per_key": 20, "concurrent_keys": 5, "reads": 1, "writes": 1, "cas": 0}
     done = run(replace(LOAD, params=params))

@@ -27,6 +27,7 @@ def load(concurrency: int = 10, **params: object) -> Load:
     return Load(seed=3, nodes=nodes, concurrency=concurrency, time_limit_s=30.0, params=given)
 
 
+@pytest.mark.thorough
 def test_half_of_the_workers_subscribe_one_filter_at_a_time_and_the_others_publish() -> None:
     done = simulate(Topics().main(load()), workers=10, seed=1, answer=perfect).operations
     subscribed: dict[int, str] = {}
@@ -54,6 +55,7 @@ def test_parameters_that_leave_no_publisher_are_refused() -> None:
         Topics().setup(load(kinds=["most"]))
 
 
+@pytest.mark.thorough
 def test_a_simulated_run_loses_nothing_under_faults() -> None:
     plan = Plan(
         system="pubsub",

@@ -113,6 +113,7 @@ WEAKEST = {
 """The weakest level that an anomaly rules out."""
 
 
+@pytest.mark.thorough(after=13)
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_anomaly_rules_out_its_levels(name):
     verdict = judge(EXAMPLES[name])
@@ -140,6 +141,7 @@ def test_levels_match_definitions(rng: random.Random):
         assert (level not in stats["ruled_out"]) == (level in holds), level
 
 
+@pytest.mark.thorough
 @given(st.randoms(use_true_random=False))
 @settings(max_examples=scaled(200), deadline=None)
 def test_element_with_two_writers_is_ambiguous(rng: random.Random):

@@ -41,6 +41,7 @@ def verified_cycles(checker, history) -> int:
     return len(cycles)
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(("checker", "level"), CASES)
 def test_a_database_is_valid_at_its_level(checker, level):
     for seed in range(scaled(4)):
@@ -49,6 +50,7 @@ def test_a_database_is_valid_at_its_level(checker, level):
         assert verdict.status is Status.VALID, (seed, verdict.reasons)
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(("checker", "level"), CASES)
 def test_a_weaker_database_has_cycles_and_all_their_edges_are_true(checker, level):
     history = history_of(DATABASES[checker][level], 0, timeouts=0.03)

@@ -212,6 +212,7 @@ def test_versions_order_writes():
     assert judge(History.of(other)).valid
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("initial", [0, 2**70, -0.0, "", False, []])
 def test_initial_value_of_registers(initial):
     """Exchanging null and the initial value does not change the levels that hold."""

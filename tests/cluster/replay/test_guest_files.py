@@ -152,6 +152,7 @@ def test_files_that_only_some_users_may_read_are_left_out(tmp_path: Path):
     assert not any(map(guest_files._is_public, (private, private / "file", tmp_path / "missing")))
 
 
+@pytest.mark.thorough
 def test_too_many_files_are_refused_before_they_are_copied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):

@@ -68,6 +68,7 @@ SIMULATED = [
 ]
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("name", SIMULATED)
 def test_every_system_replays_by_its_seed(name: str) -> None:
     workload = catalog.system(name, {}, seed=1).default_workload
@@ -91,6 +92,7 @@ def test_correct_raft_is_valid_under_every_kind_of_fault() -> None:
     assert set().union(*map(took_hold, results)) == set(KINDS)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("name", ["stale-read", "forgotten-vote", "unverified-commit"])
 def test_directed_schedule_finds_its_planted_bug(name: str) -> None:
     bug = catalog.bug(name)
@@ -101,6 +103,7 @@ def test_directed_schedule_finds_its_planted_bug(name: str) -> None:
     assert bug.anomaly in found, why(result)
 
 
+@pytest.mark.thorough
 def test_stored_run_equals_the_run_in_memory(tmp_path: Path) -> None:
     plan = replace(STALE, seed=3)
     stored = execute(plan, store=tmp_path, monitor=NullMonitor())
@@ -112,6 +115,7 @@ def test_stored_run_equals_the_run_in_memory(tmp_path: Path) -> None:
     assert kept["trace_hash"] == stored.trace_hash
 
 
+@pytest.mark.thorough
 def test_stored_schedule_replays_with_pinned_targets(tmp_path: Path) -> None:
     from splitbrain.store.run_directory import read_resolved
 

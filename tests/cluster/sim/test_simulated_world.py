@@ -400,6 +400,7 @@ def test_timer_waits_for_a_busy_node() -> None:
     assert gaps == [CALM.busy_ns] * 4
 
 
+@pytest.mark.thorough
 def test_client_that_loops_at_its_deadline_is_an_error() -> None:
     world = SimulatedCluster()
     world.sim.daemons.pause("p", ["n2"])

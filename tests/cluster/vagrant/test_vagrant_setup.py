@@ -244,6 +244,7 @@ def test_failure_shows_its_cause_and_no_backtrace(program, tmp_path, first, caus
     assert str(caught.value).startswith(f"vagrant halt failed: {cause}; its output is in")
 
 
+@pytest.mark.thorough
 def test_doctor_gives_an_ordinary_user_commands_that_work(monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr(embedded, "has_subordinate_ids", lambda: False)

@@ -86,6 +86,7 @@ def expected(history: History) -> list[Fate]:
     ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("f", READ)
 def test_fates_equal_those_of_a_direct_search(f: str):
     rng = random.Random(7)
@@ -99,6 +100,7 @@ def test_fates_equal_those_of_a_direct_search(f: str):
             assert found.tolist() == wanted
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("f", "checker", "name"), [("add", Set(), "lost-element"), ("enqueue", Queue(), "lost-message")]
 )

@@ -51,6 +51,7 @@ def survive(seed: int, **options: object) -> tuple[Nodes, Evidence]:
     return nodes, Evidence(traces=nodes.evidence(), phases=((0, final),))
 
 
+@pytest.mark.thorough(after=11)
 @pytest.mark.parametrize("seed", range(30))
 def test_random_runs_break_no_guarantee(seed: int) -> None:
     nodes, evidence = survive(seed)
@@ -78,6 +79,7 @@ BY_TRACES = {
 }
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("bug", BY_TRACES)
 def test_random_runs_notice_a_broken_rule(bug: str) -> None:
     assert bug in BUGS

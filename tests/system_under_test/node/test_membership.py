@@ -97,6 +97,7 @@ def test_views_do_not_depend_on_the_order_of_claims(
     assert responses(reported) == responses(reported[::-1])
 
 
+@pytest.mark.thorough
 @given(
     st.one_of(
         st.builds(Heartbeat, st.lists(MEMBERS, min_size=1).map(tuple)),

@@ -242,6 +242,7 @@ def _judge_traces(cluster: Cluster) -> None:
     assert violations(traces) == set()
 
 
+@pytest.mark.thorough
 def test_requests_answers_and_errors_on_the_wire(calm: Cluster) -> None:
     leader = calm.leader()
     other = next(name for name in calm.ports if name != leader)
@@ -308,6 +309,7 @@ def test_invalid_data_closes_only_its_connection(shared: Cluster, data: bytes) -
     assert shared.ask(f="write", key=1, argument=1)["ok"]
 
 
+@pytest.mark.thorough
 def test_a_paused_leader_is_replaced_and_rejoins(cluster: Cluster) -> None:
     old = cluster.leader()
     process = cluster.processes.pop(old)
@@ -333,6 +335,7 @@ def run(path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.thorough
 def test_wrong_usage_and_a_wrong_configuration_are_one_line_errors(tmp_path: Path) -> None:
     result = run(tmp_path, "raft")
     assert (result.returncode, result.stderr.count("\n")) == (2, 1)
@@ -342,6 +345,7 @@ def test_wrong_usage_and_a_wrong_configuration_are_one_line_errors(tmp_path: Pat
     assert "cannot be read: No such file" in result.stderr
 
 
+@pytest.mark.thorough
 def test_a_node_with_a_damaged_log_exits_with_a_one_line_error(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     try:
@@ -378,6 +382,7 @@ def test_admin_requests_need_the_configured_token(tmp_path: Path) -> None:
         alone.close()
 
 
+@pytest.mark.thorough
 def test_an_address_in_use_is_a_one_line_error(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     with socket.create_server(("127.0.0.1", cluster.ports["n1"])):
@@ -398,6 +403,7 @@ def test_a_trace_on_a_full_disk_is_a_one_line_error(tmp_path: Path) -> None:
     assert "the trace /dev/full cannot be written: No space left on device" in result.stderr
 
 
+@pytest.mark.thorough
 def test_a_full_disk_stops_the_node_and_loses_no_acknowledged_write(tmp_path: Path) -> None:
     alone = Cluster(tmp_path)
     alone.ports = {"n1": alone.ports["n1"]}
@@ -445,6 +451,7 @@ def test_the_documentation_has_a_row_for_each_error(repository: Path) -> None:
         assert f"| `{code}` | {'definite' if is_definite else 'indefinite'} | " in errors
 
 
+@pytest.mark.thorough
 def test_the_node_imports_only_the_standard_library(tmp_path: Path) -> None:
     packed = tmp_path / bundle.NAME
     packed.write_bytes(bundle.build())

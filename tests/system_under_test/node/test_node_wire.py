@@ -109,6 +109,7 @@ def test_the_format_of_messages_is_unchanged(message: Message, body: str) -> Non
     assert MESSAGES.decode(value) == message
 
 
+@pytest.mark.thorough
 @given(
     st.lists(st.dictionaries(st.text(), st.integers() | st.text() | st.booleans()), max_size=5),
     st.lists(st.integers(0, 400), max_size=10),

@@ -19,6 +19,7 @@ from splitbrain.system_under_test.reference.node.raft.command import command_of
 from splitbrain.system_under_test.reference.node.raft.operations import OPENING_BALANCES, OPERATIONS
 
 
+@pytest.mark.thorough
 @given(st.lists(JSON | st.integers(0, 20), max_size=12))
 def test_a_set_holds_each_element_once(elements: list[Any]) -> None:
     entries = Entries()
@@ -38,6 +39,7 @@ def test_a_counter_adds_up(steps: list[tuple[str, int | None]]) -> None:
     assert (entries.ask("read") or 0) == total
 
 
+@pytest.mark.thorough
 @given(st.lists(st.sampled_from(["dequeue", "drain"]) | st.tuples(JSON)))
 def test_a_queue_gives_each_element_once_and_in_order(steps: list[Any]) -> None:
     entries, queue = Entries(), deque[Any]()
@@ -122,6 +124,7 @@ def test_a_transaction_of_which_a_part_does_not_apply_does_nothing() -> None:
     assert entries.machine.store.content() == before
 
 
+@pytest.mark.thorough
 @given(st.sampled_from(sorted(OPERATIONS)), JSON, JSON)
 def test_no_operation_fails_on_a_value_of_another_type(f: str, held: Any, argument: Any) -> None:
     entries = Entries()

@@ -77,6 +77,7 @@ def test_objects_are_equal_in_any_order_of_their_keys() -> None:
     assert do(store, "cas", [{"b": [2], "a": 1}, 2])
 
 
+@pytest.mark.thorough
 @given(st.lists(JSON, min_size=1, max_size=6))
 def test_append_builds_a_list(items: list[Any]) -> None:
     store = Store()
@@ -85,6 +86,7 @@ def test_append_builds_a_list(items: list[Any]) -> None:
     assert canonical_text(get(store)) == canonical_text(items)
 
 
+@pytest.mark.thorough
 @given(st.text(), st.text())
 def test_append_joins_strings(one: str, other: str) -> None:
     store = Store()

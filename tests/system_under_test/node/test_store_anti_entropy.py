@@ -37,6 +37,7 @@ def small_leaves(monkeypatch):
     monkeypatch.setattr(anti_entropy, "CELLS_IN_LEAF", 0)
 
 
+@pytest.mark.thorough
 def test_equal_replicas_are_compared_without_visiting_their_keys(monkeypatch):
     comparisons = calls_of(monkeypatch, AntiEntropy, "on_root")
     cluster = filled()
@@ -47,6 +48,7 @@ def test_equal_replicas_are_compared_without_visiting_their_keys(monkeypatch):
     assert not placements
 
 
+@pytest.mark.thorough
 def test_young_tombstones_are_not_visited_with_each_request(monkeypatch):
     cluster = filled(anti_entropy_ns=None)
     for key in range(50):
@@ -87,6 +89,7 @@ def test_released_names_of_hashes_and_tombstones_work(monkeypatch):
     cluster.run_until(lambda: replica.is_leaving((level, key)))
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("small_leaves")
 def test_a_missed_write_is_repaired_without_the_other_cells_of_its_leaf(monkeypatch):
     repairs = calls_of(monkeypatch, AntiEntropy, "on_cells")
@@ -101,6 +104,7 @@ def test_a_missed_write_is_repaired_without_the_other_cells_of_its_leaf(monkeypa
     assert max(len(message.cells) for _, _, message in repairs) <= 2
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("small_leaves")
 def test_a_tombstone_in_a_large_leaf_is_kept_until_every_replica_has_it():
     cluster = filled(gc_grace_ns=1)

@@ -21,6 +21,7 @@ def calm(**options) -> StoreCluster:
     return cluster
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("level", LEVELS)
 def test_a_session_reads_its_write_at_any_node(level: str) -> None:
     cluster = calm(conflict=Conflict.LWW)
@@ -66,6 +67,7 @@ def test_merge_returns_the_union() -> None:
     assert cluster.call("n3", "read", session=3)["value"] == ["bread", "milk"]
 
 
+@pytest.mark.thorough
 def test_a_tombstone_hides_the_value_and_is_deleted_later() -> None:
     cluster = calm(gc_grace_ns=2 * SECOND)
     cluster.call("n1", "write", argument=1)
@@ -78,6 +80,7 @@ def test_a_tombstone_hides_the_value_and_is_deleted_later() -> None:
     assert len(cluster.traced("buried")) == 3
 
 
+@pytest.mark.thorough
 def test_a_replica_that_missed_a_delete_does_not_resurrect_the_value() -> None:
     cluster = calm(gc_grace_ns=2 * SECOND)
     cluster.call("n1", "write", argument=1)
@@ -114,6 +117,7 @@ def test_strong_needs_overlapping_quorums() -> None:
     assert (answer["error"], answer["definite"]) == ("weak-quorum", True)
 
 
+@pytest.mark.thorough
 def test_a_strict_quorum_refuses_without_replicas_and_a_sloppy_one_hands_off() -> None:
     for sloppy in (False, True):
         cluster = calm(sloppy=sloppy)
@@ -165,6 +169,7 @@ def test_a_write_that_waits_for_a_replica_is_reported_as_open() -> None:
     assert cluster.status(writer)["hints"] == 1
 
 
+@pytest.mark.thorough
 def test_stale_reads_are_allowed_or_not() -> None:
     for allowed in (False, True):
         cluster = calm(stale_reads=allowed, replication=Replication.SIMPLE, n=5, r=3, w=3)

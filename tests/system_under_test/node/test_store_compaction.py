@@ -61,6 +61,7 @@ def test_a_log_is_at_most_a_few_times_longer_than_needed() -> None:
     laws.check_acks(cluster)
 
 
+@pytest.mark.thorough
 def test_a_compacted_log_restores_the_same_state() -> None:
     cluster = busy(40)
     before = {name: cluster.dump(name) for name in cluster.nodes}
@@ -212,6 +213,7 @@ def batches() -> list[list[Persist]]:
     return found
 
 
+@pytest.mark.thorough
 def test_a_crash_while_compacting_leaves_the_old_or_the_new_log(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -255,6 +257,7 @@ def test_a_crash_while_compacting_leaves_the_old_or_the_new_log(
     assert not amid
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(2))
 def test_constant_compaction_loses_nothing(seed: int) -> None:
     cluster = rough(seed, levels=("strong", "sequential", "eventual"), compact_records=16)

@@ -37,6 +37,7 @@ def test_one_bad_link_marks_no_node_offline_with_membership(membership: bool) ->
     assert statuses(cluster, "n1") == (set() if membership else {"n4"})
 
 
+@pytest.mark.thorough
 def test_the_members_claim_survives_compaction() -> None:
     cluster = StoreCluster(membership=True, compact_records=5)
     cluster.run_for(1.0)

@@ -84,6 +84,7 @@ def judge(cluster: StoreCluster) -> None:
     assert sum(call.ok for call in cluster.calls) > 100
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(2))
 def test_siblings_with_strict_quorums(seed: int) -> None:
     cluster = rough(seed)
@@ -99,6 +100,7 @@ def test_siblings_with_sloppy_quorums() -> None:
     laws.check_siblings(cluster)
 
 
+@pytest.mark.thorough
 def test_last_write_wins() -> None:
     judge(rough(2, conflict=Conflict.LWW, timestamps=Timestamps.WALL))
 
