@@ -74,7 +74,10 @@ class Dealer:
         far = {one: weights.pop(one) for one in [*weights] if one.state == FAR_BEHIND}
         first += itertools.islice(self._rarest(far), self.load.lags_far)
         found = [*first, *itertools.islice(self._rarest(weights), count)]
-        slow = () if self.load.is_heavy or first else self._slow()
+        is_slow = self.rng.child("is slow").uniform(0, 1) < SLOW_SHARE
+        # A single node answers under no other fault.
+        is_slow = self.load.is_single or (is_slow and not (self.load.is_heavy or first))
+        slow = self._slow() if is_slow else ()
         return (*slow, *found, *(() if damaging else self._last()))
 
     def _for_load(self, situation: Situation) -> float:
@@ -150,7 +153,7 @@ class Dealer:
         """Return slow links or disks: without them most races last only a millisecond."""
         rng = self.rng.child("slow")
         mild = [(kind, found) for kind in self.kinds if (found := kind.mild(rng.child(2)))]
-        if not mild or rng.uniform(0, 1) > SLOW_SHARE or any(one.runs_alone for one in self.kinds):
+        if not mild or any(one.runs_alone for one in self.kinds):
             return ()
         kind, parameters = rng.choice(mild, 1)
         fault = Inject(f"{kind.name}-0", kind.name, in_role(kind.role, "all"), parameters)

@@ -52,7 +52,7 @@ LOAD_PER_OVERHEAD, LOAD_FAILOVERS = 4.0, 5.0
 """A load lasts at least so many times what else a run takes, and so many failovers."""
 LONGEST_SHARE, SHORTEST_S = 0.25, 4.0
 """A load lasts at most this share of the hunt, and at least so long."""
-LIGHT_RATE = 0.13
+LIGHT_RATE = 0.1
 """The rate of a light load, as a share of the cluster's."""
 FEW_CLIENTS = 12
 """Enough for a light load, and for one key: with more, the search for an order takes minutes."""
