@@ -17,6 +17,8 @@ SHARE = 0.25
 """Overload explains these if it took this share of the recovery bound."""
 AT_ANY_TIME = {"undetected-crash", "unanswered-ask", "staleness-exceeded", "low-availability"}
 """Their limits are short, so any overload since the load began may explain them."""
+WITHDRAWN = "withdrawn"
+"""In the stats of an unknown verdict, the anomaly that it would have had."""
 
 
 def unless_overloaded(verdict: Verdict, evidence: Evidence) -> Verdict:
@@ -40,4 +42,4 @@ def unless_overloaded(verdict: Verdict, evidence: Evidence) -> Verdict:
         f"{first.name} does not count, since this machine was overloaded for {lost_s:.0f} s: "
         "run less on it, or lower --workers"
     )
-    return unknown(reason, first.explanation, **verdict.stats)
+    return unknown(reason, first.explanation, **{**verdict.stats, WITHDRAWN: first.name})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
@@ -88,6 +89,7 @@ class PoolRunner:
     pool: Pool
     call_of: Callable[[Plan], Call]
     _runs: list[Run] = field(default_factory=list)
+    _withdrawn: Counter[tuple[str, ...]] = field(default_factory=Counter)
 
     def __enter__(self) -> None:
         self.pool.__enter__()
@@ -115,13 +117,25 @@ class PoolRunner:
         for run in self._runs if time_is_up() else ():
             run.is_stopped = True
         self.pool.poll()
-        ended = [(run.call.plan, run.outcome) for run in self._runs if run.outcome is not None]
+        ended = [run for run in self._runs if run.outcome is not None]
         self._runs = [run for run in self._runs if run.outcome is None]
-        return [
-            not_started(plan, outcome) if isinstance(outcome, HarnessError) else outcome
-            for plan, outcome in ended
-            if not isinstance(outcome, InterruptedRunError)
+        self._runs += [
+            self.pool.submit(run.call, is_alone=True) for run in ended if self._is_repeated(run)
         ]
+        return [
+            not_started(run.call.plan, outcome) if isinstance(outcome, HarnessError) else outcome
+            for run in ended
+            if not isinstance(outcome := run.outcome, InterruptedRunError)
+        ]
+
+    def _is_repeated(self, run: Run) -> bool:
+        """Other clusters must not hide an anomaly. All wait, so it is done ever more rarely."""
+        result = run.outcome
+        if not isinstance(result, TrialResult) or result.failures or not result.withdrawn:
+            return False
+        self._withdrawn[result.withdrawn] += 1
+        is_due = self._withdrawn[result.withdrawn].bit_count() == 1
+        return is_due and self.pool.width > 1 and not (run.is_alone or run.is_stopped)
 
     def dismiss(self) -> None:
         self._runs.clear()

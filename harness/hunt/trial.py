@@ -13,6 +13,7 @@ from typing import TypeAlias
 import msgspec
 
 from splitbrain import catalog
+from splitbrain.checking.overload import WITHDRAWN
 from splitbrain.checking.warnings import settling_warning
 from splitbrain.core.controller_pause import starved_s
 from splitbrain.core.errors import HarnessError, UsageError
@@ -82,6 +83,8 @@ class TrialResult:
     interrupted: bool = False
     overloaded: bool = False
     """Whether its machine was, at some time."""
+    withdrawn: tuple[str, ...] = ()
+    """The anomalies that do not count for that reason."""
     branched: bool = False
     """Whether the run continued from a branch, or saved one."""
     endings: frozenset[Ending] = frozenset()
@@ -189,6 +192,7 @@ def _hunted(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> TrialResult
     known = {failure: one.name for one in result.known_findings for failure in one.failures}
     phases = () if kind.reproducible else result.evidence.phases or ()
     times_s = {phase.name: (phase.time_ns - phases[0][1].time_ns) / 1e9 for _, phase in phases}
+    stats = [verdict.stats for verdict in result.verdicts.values()]
     return replace(
         trial,
         has_served=_has_served(result.evidence.history),
@@ -205,6 +209,7 @@ def _hunted(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> TrialResult
         path=None if kind.is_simulated else result.path,
         interrupted=result.interrupted,
         overloaded=starved_s(result.evidence) > 0,
+        withdrawn=tuple(str(one[WITHDRAWN]) for one in stats if WITHDRAWN in one),
         branched=BRANCH in faults,
         endings=_endings(result.evidence.history or ()) if kind.emulated else frozenset(),
     )

@@ -8,6 +8,11 @@ from dataclasses import dataclass, field
 
 from splitbrain.machine_load import Load, Sample
 
+WAITING = 0.97
+"""Clusters are removed if processes starve for this share of the time. Runs differ, so processors
+that are never short would mostly be idle."""
+SPARE = 0.25
+"""One is added if the processors have this share of its time left; its faults mostly wait."""
 RESERVE = 0.15
 """The share of the memory that stays free."""
 PER_PROCESSOR = 3
@@ -38,13 +43,13 @@ class Capacity:
             (left - RESERVE * first) / max(1.0, 2 * (first - left) / clusters)
             for first, left in zip(self.at_first, free, strict=True)
         )
-        # Runs differ, so processors that are never short would mostly be idle.
-        if clusters > 1 and (fitting < 0 or (load.is_starving and span_s >= OVERLOAD_S)):
+        is_overloaded = load.is_starving and max(load.waiting, load.stalled) > WAITING
+        if clusters > 1 and (fitting < 0 or (is_overloaded and span_s >= OVERLOAD_S)):
             self.width, self._needs_s = clusters * 3 // 4, STEADY_S
         elif span_s >= self._needs_s and not load.is_starving:
             # Of more than two processors for each cluster, the rest is taken to be others' load.
             each = max(1e-3, min(load.busy / clusters, 2 / now.processors))
             most = min(3 * clusters, PER_PROCESSOR * now.processors) - clusters
-            self.width += max(0, int(min((1 - load.busy) / each + 0.5, fitting, most)))
+            self.width += max(0, int(min((1 - load.busy) / each + 1 - SPARE, fitting, most)))
         if self.width != clusters:
             self._samples.clear()

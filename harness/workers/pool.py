@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import count, islice
+from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
@@ -39,6 +39,8 @@ class Run:
 
     call: Call
     outcome: Any = None
+    is_alone: bool = False
+    """Whether it gets a machine to itself."""
     is_stopped: bool = False
     losses: int = 0
 
@@ -49,6 +51,10 @@ class _Member:
     runs: dict[int, Run] = field(default_factory=dict)
     report: Report = field(default_factory=Report)
     had_hosts: bool = False
+
+    def has_room_for(self, run: Run) -> bool:
+        is_shared = not any(one.is_alone for one in (run, *self.runs.values()))
+        return len(self.runs) < self.report.width and (is_shared or not self.runs)
 
 
 class Pool:
@@ -103,8 +109,8 @@ class Pool:
             if (line := member.report.lines.get(number))
         ]
 
-    def submit(self, call: Call) -> Run:
-        self._waiting.append(Run(call))
+    def submit(self, call: Call, *, is_alone: bool = False) -> Run:
+        self._waiting.append(Run(call, is_alone=is_alone))
         return self._waiting[-1]
 
     def poll(self) -> None:
@@ -135,11 +141,10 @@ class Pool:
             self._members.popitem()[1].machine.close()
 
     def _exchange(self, member: _Member) -> None:
-        room = max(0, member.report.width - len(member.runs))
-        new = {next(self._numbers): run for run in islice(self._waiting, room)}
-        del self._waiting[:room]
-        member.runs |= new
-        calls = {number: packed(run.call.perform, ()) for number, run in new.items()}
+        calls = {}
+        while self._waiting and member.has_room_for(self._waiting[0]):
+            run = member.runs[number := next(self._numbers)] = self._waiting.pop(0)
+            calls[number] = packed(run.call.perform, ())
         stopped = [number for number, run in member.runs.items() if run.is_stopped]
         member.report = member.machine.exchange(calls, stopped)
         for number, outcome in member.report.ended.items():

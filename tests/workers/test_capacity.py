@@ -24,7 +24,7 @@ def widths(cores, each, *, memory_gb=0.1, others=lambda _: 0):
 
 
 @pytest.mark.parametrize(
-    ("cores", "each", "fit"), [(2, 0.4, 5), (2, 1.5, 1), (2, 0.01, 6), (32, 0.5, 64)]
+    ("cores", "each", "fit"), [(2, 0.4, 5), (2, 1.7, 1), (2, 0.01, 6), (32, 0.5, 64)]
 )
 def test_the_processors_are_soon_used_and_not_exceeded(cores, each, fit):
     assert {*widths(cores, each)[20:]} == {fit}
@@ -35,8 +35,8 @@ def test_memory_limits_the_clusters():
 
 
 def test_it_backs_off_under_other_load_and_returns():
-    found = widths(2, 0.4, others=lambda at_s: 6 * (50 < at_s < 150))
-    assert (found[49], found[149], found[-1]) == (5, 1, 5)
+    found = widths(2, 0.4, others=lambda at_s: 6 * (50 < at_s < 200))
+    assert (found[49], found[199], found[-1]) == (5, 1, 5)
 
 
 def test_a_heavy_run_costs_no_cluster():
