@@ -44,7 +44,7 @@ class Dealer:
     rng: Keyed
     situations: Counter[str]
     misses: Counter[str]
-    """How often a situation did not come about; each counts half, or it would take all time."""
+    """How often a situation did not come about; that counts too, or it would take all time."""
     had: Counter[str]
     """How often each kind has come."""
     load: RunLoad
@@ -107,7 +107,7 @@ class Dealer:
 
         def due(index: int) -> tuple[float, int]:
             one = situations[index]
-            count = self.situations[one.name] + self.misses[one.name] / 2
+            count = self.situations[one.name] + self.misses[one.name]
             return (count + self.rng.child(index).uniform(0, 1, int(count))) / weights[one], index
 
         ahead = sorted(map(due, range(len(situations))))

@@ -185,12 +185,14 @@ class Planner:
 
     def _varied(self, base: Plan, seed: int, number: int, load: RunLoad) -> Plan:
         fixed = self._fixed | ({"rate_hz"} if load.is_heavy else set())
-        if number == 1:
+        if load.is_gentle:
+            fixed |= {"options", "parameters"}
+        elif self._turns.runs[base.workload] == 1:
             fixed.add("parameters")
         elif load.mostly_writes:
             base = with_few_reads(base)
         # Some bugs need several options together.
-        plan = plan_of_seed(base, seed, fixed, all_options=number % 3 > 0)
+        plan = plan_of_seed(base, seed, fixed, all_options=load.lags_far or number % 2 == 1)
         if load.is_single or ((load.is_heavy or number <= SMALL_RUNS) and not self._usual.roles):
             return replace(plan, node_count=1 if load.is_single else base.node_count)
         return plan

@@ -29,8 +29,9 @@ class Repeats:
 
     def avoided(self, rng: Keyed) -> set[str]:
         """Return for most repeated failures the common trait that other runs have had least."""
-        return {
+        rarest = {
             min(rng.shuffled(sorted(traits)), key=self._runs.__getitem__)
-            for number, (failure, traits) in enumerate(self._common.items())
-            if traits and self._failed[failure] > 1 and rng.uniform(0, 1, number) < AVOIDED_SHARE
+            for failure, traits in self._common.items()
+            if traits and self._failed[failure] > 1
         }
+        return {trait for trait in rarest if rng.child(trait).uniform(0, 1) < AVOIDED_SHARE}

@@ -131,6 +131,8 @@ class ScenarioWriter:
         can_provoke = len(kind.context.nodes) >= 3 and plainest(self.kinds, *SILENCING)
         states = (SERVING, CATCHING_UP, ELECTION)[every_s > RARE_S :]
         state = states[misses % len(states)] if can_provoke else SERVING
+        for admin in plainest(self.kinds, ADMIN) if every_s > TRAP_S else ():
+            self._begin(admin, in_role(kind.role, "all"), {"every_s": 0.3})
         if state == SERVING:
             who = SINGLE if is_single else rng.choice((LEADER, FOLLOWER, ALL, ALL), 2)
             trap = self._begin(kind, in_role(kind.role, kind.target(who)), params)

@@ -5,6 +5,7 @@ Nothing here may know about a particular bug, system or version.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -45,7 +46,7 @@ _BESIDE: Mapping[str, Sequence[str]] = {
     CLOCK: (PARTITION,),
 }
 """For an effect, those that a node may have already, and that can change what it does."""
-_CRASH_POINTS_WEIGHT = 16.0
+_CRASH_POINTS_WEIGHT = 12.0
 """The most that all crash points of one effect weigh together."""
 
 
@@ -95,10 +96,9 @@ def situations_of(
     found: dict[Situation, float] = {}
     for kind in kinds:
         if kind.is_trap and operations:
-            weight = min(2.0, _CRASH_POINTS_WEIGHT / len(operations))
             who = SINGLE if SINGLE in kind.victims else ANY
-            states = (f"at {operation.name}" for operation in operations)
-            found |= {Situation(kind.effect, who, state, kind.role): weight for state in states}
+            for name, weight in _crash_points(operations).items():
+                found[Situation(kind.effect, who, f"at {name}", kind.role)] = weight
             continue
         others = [other for other in kinds if other.role == kind.role]
         for who in kind.victims:
@@ -106,6 +106,15 @@ def situations_of(
             for state, weight in _states(kind, who, others):
                 found[Situation(kind.effect, who, state, kind.role)] = weight * factor
     return found
+
+
+def _crash_points(operations: Sequence[FileOperation]) -> Mapping[str, float]:
+    """Return their weights. A frequent one meets ever other states; those of a start do not."""
+    sizes = {
+        one.name: 1.0 if one.at_start else math.log2(1 + max(1, one.count)) for one in operations
+    }
+    total = sum(sizes.values())
+    return {name: min(3.0, _CRASH_POINTS_WEIGHT * sizes[name] / total) for name in sizes}
 
 
 def _states(kind: FaultKind, who: str, kinds: Sequence[FaultKind]) -> Iterator[tuple[str, float]]:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from splitbrain.machine_load import Load, Sample
 
-WAITING = 0.97
+WAITING = 0.99
 """Clusters are removed if processes starve for this share of the time. Runs differ, so processors
 that are never short would mostly be idle."""
 SPARE = 0.25

@@ -15,11 +15,13 @@ import splitbrain.hunt
 from splitbrain.cluster.embedded import disk
 from splitbrain.core.fault import Schedule
 from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import AwaitFailover, AwaitWrites, Played
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.hunt.planner import Planner
 from splitbrain.hunt.plans import plans_of
+from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.trial import SEARCH_S, TrialResult, prepare_for_hosts
 from splitbrain.runs.plan import PlanOptions
 from splitbrain.runs.prepare import prepare
@@ -243,6 +245,13 @@ def test_little_time_goes_to_a_failure_that_was_seen(tmp_path):
 
 
 @pytest.mark.thorough
+def test_a_workload_with_several_known_failures_still_has_runs():
+    repeats = Repeats()
+    for _ in range(2):
+        repeats.add({"watch"}, ["early", "lost", "twice", "backwards"])
+    assert 10 < sum(not repeats.avoided(Keyed.of(seed)) for seed in range(100)) < 30
+
+
 def test_a_driver_that_may_crash_is_kept_out_of_the_hunts_process(monkeypatch, tmp_path):
     use_empty_releases(monkeypatch.setattr, tmp_path)
     options = PlanOptions(cluster="embedded", system="kafka", seed=0)
