@@ -11,6 +11,8 @@ class RunLoad(NamedTuple):
     mostly_writes: bool = False
     is_heavy: bool = False
     """It has the cluster's full rate."""
+    has_one_key: bool = False
+    """All clients use the same key at a time, so that they race."""
     lags_far: bool = False
     """A follower misses most of it."""
     is_single: bool = False
@@ -30,7 +32,7 @@ SLOW_FAILOVER_S = 5.0
 
 
 def load_of(number: int, failover_s: float) -> RunLoad:
-    """Return that of a run, from 1. A slow system gets few runs, so its heavy one comes first."""
-    if failover_s > SLOW_FAILOVER_S:
-        number = {1: 3, 3: 1}.get(number, number)
+    """Return that of a run, from 1. A slow system serves little, so its races come first."""
+    if failover_s > SLOW_FAILOVER_S and number == 1:
+        return RunLoad(is_heavy=True, has_one_key=True)
     return _IN_TURN[(number - 1) % len(_IN_TURN)]

@@ -29,7 +29,6 @@ from splitbrain.hunt.fault_kinds import (
     CLOCK,
     CORRUPTION,
     CRASH,
-    DISK,
     PAUSE,
     POWER_CUT,
     REQUESTS,
@@ -42,7 +41,8 @@ from splitbrain.hunt.fault_kinds import (
 from splitbrain.hunt.loads import LIGHT, RunLoad, load_of
 from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.scenario_writer import Times
-from splitbrain.hunt.seeded_plan import plan_of_seed, with_few_reads
+from splitbrain.hunt.seeded_plan import plan_of_seed, with_parameter
+from splitbrain.hunt.single_node import SingleNode
 from splitbrain.hunt.tested import tested
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.hunt.workload_turns import ACCUMULATING, REGISTER, TRANSACTIONS, WorkloadTurns
@@ -63,7 +63,7 @@ SMALL_RUNS = 10
 """So many runs have no more nodes than usual: most bugs need only three."""
 ATTEMPTS = 2
 """After so many runs in vain, a kind that has never taken hold no longer comes first."""
-_ON_SINGLE, _GENTLE = (CRASH, POWER_CUT, DISK, ADMIN), (REQUESTS, ADMIN, STRESS)
+_GENTLE = (REQUESTS, ADMIN, STRESS)
 _MOST_SCENARIOS = 2000
 
 
@@ -104,8 +104,7 @@ class Planner:
         """The successful writes of runs, as shares of their rates."""
         has_choice = first.node_count > 1 and "node_count" not in self._fixed
         has_crashes = any(kind.effect == CRASH for kind in self._kinds)
-        self._tries_single = has_choice and has_crashes and not self._usual.roles
-        self._single_works = False
+        self._single = SingleNode(has_choice and has_crashes and not self._usual.roles)
 
     def plan_of(self, seed: int, left_s: float | None = None) -> Plan:
         if seed not in self._under_way:
@@ -113,14 +112,8 @@ class Planner:
         return self._under_way[seed]
 
     def counts(self, result: TrialResult) -> bool:
-        """A system may need several nodes, and is not accused of that."""
         is_own = self._under_way.pop(result.plan.seed, None) is not None
-        if not (is_own and self._is_single(result.plan)) or self._single_works:
-            return True
-        has_anomalies = any(failure.checker for failure in result.failures)
-        self._single_works = result.status is Status.VALID or (has_anomalies and result.has_served)
-        self._tries_single &= self._single_works or result.has_served
-        return self._single_works or result.has_served
+        return not (is_own and self._is_single(result.plan)) or self._single.counts(result)
 
     def learn(self, result: TrialResult, new: int) -> None:
         plan, played = result.plan, result.played
@@ -163,7 +156,7 @@ class Planner:
         avoided = self._repeats.avoided(rng.child("avoided"))
         load = load_of(number, failover_of(self._usual.system))
         if (load.is_gentle and TRANSACTIONS not in self._plans) or (
-            load.is_single and (SINGLE in avoided or not self._tries_single)
+            load.is_single and (SINGLE in avoided or not self._single.is_tried)
         ):
             load = LIGHT
         preferred = ACCUMULATING if load.is_single else [TRANSACTIONS] * load.is_gentle
@@ -177,9 +170,11 @@ class Planner:
             kinds = self._kinds_for(plan, times)
         except UsageError:
             return plan  # its run says why it cannot start
-        only = _ON_SINGLE if load.is_single else _GENTLE if load.is_gentle else ()
         kinds = [kind for kind in kinds if self._may_work(kind)] or kinds
-        kinds = [kind for kind in kinds if kind.effect in only] or kinds
+        if load.is_single:
+            kinds = [*filter(self._single.allows, kinds)] or kinds
+        elif load.is_gentle:
+            kinds = [kind for kind in kinds if kind.effect in _GENTLE] or kinds
         kinds = [kind for kind in kinds if kind.effect not in avoided] or kinds
         return self._with_faults(plan, kinds, times, rng, load) if kinds else plan
 
@@ -190,7 +185,9 @@ class Planner:
         elif self._turns.runs[base.workload] == 1:
             fixed.add("parameters")
         elif load.mostly_writes:
-            base = with_few_reads(base)
+            base = with_parameter(base, "reads", 1)
+        if load.has_one_key:
+            base = with_parameter(base, "concurrent_keys", 1)
         # Some bugs need several options together.
         plan = plan_of_seed(base, seed, fixed, all_options=load.lags_far or number % 2 == 1)
         if load.is_single or ((load.is_heavy or number <= SMALL_RUNS) and not self._usual.roles):
@@ -271,9 +268,10 @@ class Planner:
         had = Counter(self.experience.kinds) + Counter(_kinds_in(expected))
         had.update(kind.name for kind in kinds if self._misses[kind.name] >= ATTEMPTS)
         kinds = _for_one_run(kinds, had, rng.child("kinds"))
+        operations = self.experience.observed.file_operations
         dealer = Dealer(
             kinds=kinds,
-            operations=self.experience.observed.file_operations,
+            operations=self._single.operations(operations) if load.is_single else operations,
             times=times,
             rng=rng.child("dealer"),
             situations=Counter(self.experience.situations)

@@ -64,10 +64,10 @@ def plan_of_seed(
     return replace(plan, node_count=nodes_of_roles(plan) or plan.node_count)
 
 
-def with_few_reads(plan: Plan) -> Plan:
-    """Return a plan that mostly writes, if its workload lets the weight of reads vary."""
-    weights = getattr(catalog.workload(plan.workload), "drawable_parameters", {}).get("reads", ())
-    return replace(plan, parameters={"reads": 1, **plan.parameters}) if 1 in weights else plan
+def with_parameter(plan: Plan, name: str, value: Value) -> Plan:
+    """Return a plan with this parameter, if its workload could draw it and it is not set."""
+    values = getattr(catalog.workload(plan.workload), "drawable_parameters", {}).get(name, ())
+    return replace(plan, parameters={name: value, **plan.parameters}) if value in values else plan
 
 
 def _near(usual: float, factor: float, name: str) -> float:

@@ -245,6 +245,19 @@ def test_little_time_goes_to_a_failure_that_was_seen(tmp_path):
 
 
 @pytest.mark.thorough
+def test_a_single_node_gets_no_file_operation_or_command_that_needs_a_cluster(tmp_path):
+    def result(plan):
+        if plan.node_count > 1:
+            return result_of(plan)
+        alone = Observed(file_operations=(FileOperation("redis", "write", "log"),))
+        return result_of(plan, never="admin", observed=alone)
+
+    plans = hunted(Planner(planned(), tmp_path), 15, result)
+    first, *_, last = (str(plan.scenarios) for plan in plans if plan.node_count == 1)
+    assert all(word in first and word not in last for word in ("admin", "*.tmp"))
+    assert "at write log" in last
+
+
 def test_a_workload_with_several_known_failures_still_has_runs():
     repeats = Repeats()
     for _ in range(2):
