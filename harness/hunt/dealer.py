@@ -30,6 +30,8 @@ QUICK_FAILOVER_S = 1.5
 """A system that fails over so quickly gets twice the share of failovers; slower ones get less."""
 HEAVY_WEIGHT, RARE_WEIGHT = 6.0, 0.1
 """Factors for what needs many writes: under a heavy load, and where it would take too long."""
+CONSTANT_S = 0.5
+"""A file operation that comes more often needs no heavy load."""
 SLOW_SHARE, LAST_CRASH_SHARE = 0.6, 0.7
 """The shares of runs with slow links or disks throughout, and with a crash of all at the end."""
 
@@ -83,10 +85,10 @@ class Dealer:
     def _for_load(self, situation: Situation) -> float:
         """Return a factor for the weight: heavy loads are for what light ones cannot reach."""
         if situation.operation is not None:
-            operation = self._operation_of(situation)
-            if self.times.every_s(operation) > RARE_S:
-                return 1.0 if self.load.is_heavy else RARE_WEIGHT
-            return HEAVY_WEIGHT / 2 if self.load.is_heavy else 1.0
+            every_s = self.times.every_s(self._operation_of(situation))
+            if every_s > RARE_S * (2 if self.load.is_heavy else 1):
+                return RARE_WEIGHT
+            return HEAVY_WEIGHT if self.load.is_heavy and every_s > CONSTANT_S else 1.0
         return HEAVY_WEIGHT if self.load.is_heavy and situation.meets_snapshots else 1.0
 
     def _operation_of(self, situation: Situation) -> FileOperation:

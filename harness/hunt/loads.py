@@ -16,17 +16,18 @@ class RunLoad(NamedTuple):
     lags_far: bool = False
     """A follower misses most of it."""
     is_single: bool = False
-    """It is on a single node, whose losses no other repairs."""
+    """It is on a single node, whose losses no other repairs, and whose writes cost least."""
     is_gentle: bool = False
     """It has transactions, and no fault stops them: their races need many operations."""
 
 
 LIGHT, _WRITES = RunLoad(), RunLoad(mostly_writes=True)
-_HEAVY, _SINGLE = _WRITES._replace(is_heavy=True), _WRITES._replace(is_single=True)
-_FAR, _GENTLE = _HEAVY._replace(lags_far=True), RunLoad(is_heavy=True, is_gentle=True)
+_HEAVY, _GENTLE = _WRITES._replace(is_heavy=True), RunLoad(is_heavy=True, is_gentle=True)
+_FAR, _SINGLE = _HEAVY._replace(lags_far=True), _HEAVY._replace(is_single=True)
 _IN_TURN = (
-    *(LIGHT, _WRITES, _HEAVY, _WRITES, _SINGLE, LIGHT, _HEAVY, _WRITES),
-    *(_GENTLE, _SINGLE, _FAR, _WRITES, LIGHT, _WRITES, _SINGLE, _FAR),
+    *(LIGHT, _WRITES, _SINGLE, _WRITES, LIGHT, _HEAVY, _SINGLE, _WRITES),
+    *(_GENTLE, _HEAVY, LIGHT, _SINGLE, _WRITES, _HEAVY, LIGHT, _FAR),
+    *(LIGHT, _WRITES, _SINGLE, _FAR, LIGHT, _WRITES, LIGHT, _FAR),
 )
 SLOW_FAILOVER_S = 5.0
 

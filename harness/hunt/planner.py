@@ -29,6 +29,7 @@ from splitbrain.hunt.fault_kinds import (
     CLOCK,
     CORRUPTION,
     CRASH,
+    DISK,
     PAUSE,
     POWER_CUT,
     REQUESTS,
@@ -56,7 +57,7 @@ LIGHT_RATE = 0.1
 """The rate of a light load, as a share of the cluster's."""
 FEW_CLIENTS = 12
 """Enough for a light load, and for one key: with more, the search for an order takes minutes."""
-DAMAGING_SHARES: Mapping[str, float] = {POWER_CUT: 0.65, CLOCK: 0.65, CORRUPTION: 0.15}
+DAMAGING_SHARES: Mapping[str, float] = {POWER_CUT: 0.65, CLOCK: 0.65, DISK: 0.5, CORRUPTION: 0.15}
 DAMAGING_SHARE = 0.35
 """The shares of runs with effects that may leave damage, which would hide what others do."""
 SMALL_RUNS = 10

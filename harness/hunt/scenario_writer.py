@@ -129,7 +129,7 @@ class ScenarioWriter:
         params = operation.params(after=bool(rng.integer(2)), wait_s=_LONGEST_TRAP_S)
         params["hold_ms"] = round(rng.log_uniform(10, 200, 1))
         can_provoke = len(kind.context.nodes) >= 3 and plainest(self.kinds, *SILENCING)
-        states = (SERVING, CATCHING_UP, ELECTION)[every_s > RARE_S :]
+        states = (SERVING, CATCHING_UP, ELECTION)[every_s > 2 * RARE_S :]
         state = states[misses % len(states)] if can_provoke else SERVING
         for admin in plainest(self.kinds, ADMIN) if every_s > TRAP_S else ():
             self._begin(admin, in_role(kind.role, "all"), {"every_s": 0.3})
@@ -149,7 +149,12 @@ class ScenarioWriter:
         return Scenario(situation.name, (*self._steps,))
 
     def _serving(self, kind: FaultKind, who: str) -> None:
-        self._let_work(kind, who, self._inject(kind, who))
+        self._let_work(kind, who, fault := self._inject(kind, who))
+        # What a disk fault has done to the files shows only when they are read again.
+        for crash in plainest(self.kinds, CRASH) if kind.effect == DISK else ():
+            self._steps.append(Heal(fault, 2 * self.times.restart_s))
+            self._steps.append(AwaitWrites(20, 2 * self.times.failover_s))
+            self._inject(crash, crash.victims[0], {"same": fault})
 
     def _beside(self, kind: FaultKind, situation: Situation, other: FaultKind) -> None:
         """A node that was paused or down comes back while it still has the other fault."""

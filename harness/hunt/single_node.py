@@ -10,7 +10,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.hunt.fault_kinds import ADMIN, CRASH, DISK, POWER_CUT, FaultKind
 from splitbrain.hunt.trial import TrialResult
 
-_AT_FIRST = 3
+_AT_FIRST = 8
 
 
 @dataclass(slots=True)
@@ -41,6 +41,8 @@ class SingleNode:
         return kind.effect in (CRASH, POWER_CUT, DISK)
 
     def operations(self, known: Sequence[FileOperation]) -> Sequence[FileOperation]:
-        """Return the file operations that a single node has shown; at first the most frequent."""
+        """Of many file operations, return those that it has shown; at first the most frequent."""
         shown = [one for one in known if one.name in self._operations]
-        return shown or sorted(known, key=lambda one: -one.count)[:_AT_FIRST]
+        if shown and len(known) > _AT_FIRST:
+            return shown
+        return sorted(known, key=lambda one: -one.count)[:_AT_FIRST]

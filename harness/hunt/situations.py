@@ -119,7 +119,7 @@ def _crash_points(operations: Sequence[FileOperation]) -> Mapping[str, float]:
 
 def _states(kind: FaultKind, who: str, kinds: Sequence[FaultKind]) -> Iterator[tuple[str, float]]:
     effect, is_unknown = kind.effect, Effect.UNKNOWN in kind.effects
-    yield SERVING, {STRESS: 0.2, DNS: 0.2, REQUESTS: 2.0, PACKETS: 2.5}.get(effect, 1.0)
+    yield SERVING, {STRESS: 0.2, DNS: 0.2, REQUESTS: 2.0, DISK: 2.0, PACKETS: 2.5}.get(effect, 1.0)
     if who == ANY or kind.runs_alone or kind.is_trap:
         return
     is_grave = is_unknown or effect in (*SILENCING, POWER_CUT)

@@ -80,7 +80,7 @@ def hunted(planner: Planner, runs: int, result=result_of) -> list[Plan]:
 @pytest.mark.parametrize("cluster", ["embedded", "vagrant"])
 def test_the_first_run_has_failovers_and_every_kind_once_before_any_again(tmp_path, cluster):
     plan = Planner(planned("raft", cluster=cluster, node_count=3), tmp_path).plan_of(0)
-    kinds = [fault.kind for fault in faults_of(plan.scenarios)]
+    kinds = [scenario.injects[0].kind for scenario in plan.scenarios]
     assert {"partition", "kill", "pause", "clock", "power"} < {*kinds}
     assert {*kinds[: len({*kinds})]} == {*kinds}
     assert any(isinstance(step, AwaitFailover) for step in plan.scenarios[0].steps)
@@ -248,7 +248,8 @@ def test_little_time_goes_to_a_failure_that_was_seen(tmp_path):
 def test_a_single_node_gets_no_file_operation_or_command_that_needs_a_cluster(tmp_path):
     def result(plan):
         if plan.node_count > 1:
-            return result_of(plan)
+            files = (FileOperation("redis", "rename", f"{n}-*.tmp") for n in range(9))
+            return result_of(plan, observed=Observed(file_operations=(*files,)))
         alone = Observed(file_operations=(FileOperation("redis", "write", "log"),))
         return result_of(plan, never="admin", observed=alone)
 
