@@ -28,7 +28,7 @@ from splitbrain.hunt.situations import FAR_BEHIND, SERVING, SILENCING, Situation
 
 QUICK_FAILOVER_S = 1.5
 """A system that fails over so quickly gets twice the share of failovers; slower ones get less."""
-HEAVY_WEIGHT, RARE_WEIGHT = 6.0, 0.1
+HEAVY_WEIGHT, RARE_WEIGHT = 8.0, 0.1
 """Factors for what needs many writes: under a heavy load, and where it would take too long."""
 CONSTANT_S = 0.5
 """A file operation that comes more often needs no heavy load."""

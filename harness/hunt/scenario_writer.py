@@ -183,7 +183,7 @@ class ScenarioWriter:
 
     def _lagging(self, kind: FaultKind, who: str) -> None:
         """The next majority needs a node that has missed writes."""
-        away = self._lag()
+        away = self._lag(needs_snapshot=not self._rng().integer(3))
         fault = self._inject(kind, who)
         self._steps.append(Heal(away))
         self._let_work(kind, who, fault)
@@ -193,7 +193,7 @@ class ScenarioWriter:
         is_grave = kind.effect not in (DISK, PACKETS)
         if is_grave:
             self._steps.append(Heal(away, 2 * self.times.restart_s))
-            self._sleep(0.05, 2.0)
+            self._sleep(0.1, 2.0)
         fault = self._inject(kind, who, {"same": away})
         if not is_grave:
             self._steps.append(Heal(away, 2 * self.times.restart_s))
@@ -233,9 +233,9 @@ class ScenarioWriter:
         for _ in range(_DAMAGES):
             self._inject(kind, FOLLOWER, {"same": first})
 
-    def _lag(self) -> str:
+    def _lag(self, *, needs_snapshot: bool = True) -> str:
         away = self._silence(FOLLOWER)
-        self._sleep(0.3, 1.0 if self._await_snapshot() else 3.0)
+        self._sleep(0.3, 1.0 if needs_snapshot and self._await_snapshot() else 3.0)
         return away
 
     def _await_snapshot(self) -> bool:
@@ -247,8 +247,8 @@ class ScenarioWriter:
             if one.call != "write" and 0 < times.every_s(one) <= RARE_S
         ]
         if frequent:
-            writes = times.every(rng.choice(frequent)) * rng.uniform(1, 1.5, 1)
-            self._steps.append(AwaitWrites(round(writes), round(1.5 * writes / times.writes_hz, 3)))
+            writes = times.every(rng.choice(frequent)) * rng.uniform(1, 1.3, 1)
+            self._steps.append(AwaitWrites(round(writes), 2 * RARE_S))
         return bool(frequent)
 
     def _silence(self, who: str) -> str:

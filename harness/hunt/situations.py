@@ -77,9 +77,8 @@ class Situation(NamedTuple):
 
     @property
     def meets_snapshots(self) -> bool:
-        """Whether it reaches other code if a snapshot is taken or sent meanwhile."""
-        is_stored = self.effect in _ENDING and self.beside in (CLOCK, DISK)
-        return is_stored or self.state in (CATCHING_UP, LAGGING)
+        """Whether a node must start from a snapshot that it has just received, or has misdated."""
+        return self.effect in _ENDING and (self.state == CATCHING_UP or self.beside == CLOCK)
 
     @property
     def operation(self) -> str | None:
@@ -127,7 +126,7 @@ def _states(kind: FaultKind, who: str, kinds: Sequence[FaultKind]) -> Iterator[t
         yield STARTING, 1.0
     if len(kind.context.nodes) >= 3 and plainest(kinds, *SILENCING):
         if who == FOLLOWER and (is_grave or effect in (DISK, PACKETS, REQUESTS)):
-            yield CATCHING_UP, 2.0 if effect in _ENDING else 1.0
+            yield CATCHING_UP, 3.0 if effect in _ENDING else 1.0
         if who == FOLLOWER and kind in plainest(kinds, CRASH, PARTITION, MEMBERS):
             yield FAR_BEHIND, 1.0
         if who == FOLLOWER and effect in _ENDING:

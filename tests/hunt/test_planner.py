@@ -162,7 +162,7 @@ def test_heavy_runs_mostly_write_and_get_what_needs_many_writes(tmp_path):
 
     def waits(plans):
         steps = [step for plan in plans for one in plan.scenarios[:PLAYED] for step in one.steps]
-        return [step.count for step in steps if isinstance(step, AwaitWrites) and step.count > 1]
+        return [step.count for step in steps if isinstance(step, AwaitWrites) and step.count > 99]
 
     plans = hunted(Planner(planned(workloads=("register",)), tmp_path, ("node_count",)), 16, result)
     heavy = [plan for plan in plans if plan.rate_hz > 1000]
