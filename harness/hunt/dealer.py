@@ -110,7 +110,9 @@ class Dealer:
         def due(index: int) -> tuple[float, int]:
             one = situations[index]
             count = self.situations[one.name] + self.misses[one.name]
-            return (count + self.rng.child(index).uniform(0, 1, int(count))) / weights[one], index
+            # Not from 0: a short hunt has time only for those that weigh most.
+            ahead = self.rng.child(index).uniform(0.3, 1, int(count))
+            return (count + ahead) / weights[one], index
 
         ahead = sorted(map(due, range(len(situations))))
         while ahead:

@@ -60,7 +60,7 @@ FEW_CLIENTS = 12
 DAMAGING_SHARES: Mapping[str, float] = {POWER_CUT: 0.65, CLOCK: 0.65, DISK: 0.5, CORRUPTION: 0.15}
 DAMAGING_SHARE = 0.35
 """The shares of runs with effects that may leave damage, which would hide what others do."""
-SMALL_RUNS = 10
+SMALL_RUNS = 16
 """So many runs have no more nodes than usual: most bugs need only three."""
 ATTEMPTS = 2
 """After so many runs in vain, a kind that has never taken hold no longer comes first."""
@@ -166,7 +166,7 @@ class Planner:
         plan, times = self._varied(self._plans[workload], seed, number, load), self._times()
         plan = self._with_load(plan, times, left_s, is_heavy=load.is_heavy or not self._kinds)
         writes_hz = max(1.0, (plan.rate_hz or 1) * median(self._write_shares or [0.0]))
-        times = replace(times, writes_hz=writes_hz)
+        times = replace(times, writes_hz=writes_hz, is_heavy=load.is_heavy)
         try:
             kinds = self._kinds_for(plan, times)
         except UsageError:

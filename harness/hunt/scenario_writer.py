@@ -55,6 +55,8 @@ INJECT_S, TRAP_S = 3.0, 2.5
 """How long a fault may take to take hold, beyond a failover, and a trap to spring."""
 RARE_S = 8.0
 """A file operation that comes less often is hardly worth waiting for."""
+SNAPSHOT_WRITES = 1000
+"""A heavy load waits for so many if no snapshot is known to come sooner."""
 FAR_WRITES, FAR_S = (6000, 6000, 11_000), 35.0
 """A follower that is far behind has missed so many writes, or those of so long a time. Logs are
 commonly kept for 1,000 to 10,000 entries."""
@@ -70,6 +72,7 @@ class Times:
     failover_limit_s: float
     """After this time none is expected any more."""
     restart_s: float
+    is_heavy: bool = False
     writes_hz: float = 1.0
     """As expected in this run."""
     observed_writes: int = 0
@@ -239,17 +242,17 @@ class ScenarioWriter:
         return away
 
     def _await_snapshot(self) -> bool:
-        """Wait until files have been replaced, if that is frequent enough; return whether it is."""
+        """Wait until files have been replaced, if there is hope for that; return whether so."""
         times, rng = self.times, self._rng()
-        frequent = [
-            one
+        periods = [
+            times.every(one)
             for one in self.operations
             if one.call != "write" and 0 < times.every_s(one) <= RARE_S
-        ]
-        if frequent:
-            writes = times.every(rng.choice(frequent)) * rng.uniform(1, 1.3, 1)
-            self._steps.append(AwaitWrites(round(writes), 2 * RARE_S))
-        return bool(frequent)
+        ] or [SNAPSHOT_WRITES] * times.is_heavy
+        if periods:
+            writes = rng.choice(periods) * rng.uniform(1, 1.3, 1)
+            self._steps.append(AwaitWrites(round(writes), 1.5 * RARE_S))
+        return bool(periods)
 
     def _silence(self, who: str) -> str:
         """Take a node out altogether. A paused follower would still have all messages."""

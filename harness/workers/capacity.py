@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 
 from splitbrain.machine_load import Load, Sample
 
-WAITING = 0.99
+WAITING = 0.98
 """Clusters are removed if processes starve for this share of the time. Runs differ, so processors
 that are never short would mostly be idle."""
-SPARE = 0.25
-"""One is added if the processors have this share of its time left; its faults mostly wait."""
+SPARE = 0.6
+"""One is added if the processors have this share of its time left."""
 RESERVE = 0.15
 """The share of the memory that stays free."""
 PER_PROCESSOR = 3

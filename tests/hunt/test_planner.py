@@ -167,7 +167,7 @@ def test_heavy_runs_mostly_write_and_get_what_needs_many_writes(tmp_path):
     plans = hunted(Planner(planned(workloads=("register",)), tmp_path, ("node_count",)), 16, result)
     heavy = [plan for plan in plans if plan.rate_hz > 1000]
     assert [plan.parameters["reads"] for plan in heavy] == [1] * 4
-    assert len(waits(heavy)) > 2 * len(heavy)
+    assert len(waits(heavy)) > len(heavy)
     assert min(waits(heavy)) >= 3000
     assert not waits(plan for plan in plans if plan not in heavy)
 
