@@ -30,8 +30,8 @@ QUICK_FAILOVER_S = 1.5
 """A system that fails over so quickly gets twice the share of failovers; slower ones get less."""
 HEAVY_WEIGHT, RARE_WEIGHT = 8.0, 0.1
 """Factors for what needs many writes: under a heavy load, and where it would take too long."""
-CONSTANT_S = 0.5
-"""A file operation that comes more often needs no heavy load."""
+CONSTANT_S, CONSTANT_WEIGHT = 1.0, 2.5
+"""A file operation that comes more often needs no heavy load, and a crash at it costs little."""
 SLOW_SHARE, LAST_CRASH_SHARE = 0.6, 0.7
 """The shares of runs with slow links or disks throughout, and with a crash of all at the end."""
 
@@ -88,7 +88,9 @@ class Dealer:
             every_s = self.times.every_s(self._operation_of(situation))
             if every_s > RARE_S * (2 if self.load.is_heavy else 1):
                 return RARE_WEIGHT
-            return HEAVY_WEIGHT if self.load.is_heavy and every_s > CONSTANT_S else 1.0
+            if 0 < every_s <= CONSTANT_S:
+                return CONSTANT_WEIGHT
+            return HEAVY_WEIGHT if self.load.is_heavy and every_s else 1.0
         return HEAVY_WEIGHT if self.load.is_heavy and situation.meets_snapshots else 1.0
 
     def _operation_of(self, situation: Situation) -> FileOperation:

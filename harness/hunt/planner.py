@@ -61,7 +61,7 @@ DAMAGING_SHARES: Mapping[str, float] = {POWER_CUT: 0.65, CLOCK: 0.65, DISK: 0.5,
 DAMAGING_SHARE = 0.35
 """The shares of runs with effects that may leave damage, which would hide what others do."""
 SMALL_RUNS = 16
-"""So many runs have no more nodes than usual: most bugs need only three."""
+"""So many runs have the usual nodes and parameters: most bugs need no others."""
 ATTEMPTS = 2
 """After so many runs in vain, a kind that has never taken hold no longer comes first."""
 _GENTLE = (REQUESTS, ADMIN, STRESS)
@@ -181,11 +181,11 @@ class Planner:
 
     def _varied(self, base: Plan, seed: int, number: int, load: RunLoad) -> Plan:
         fixed = self._fixed | ({"rate_hz"} if load.is_heavy else set())
-        if load.is_gentle:
-            fixed |= {"options", "parameters"}
-        elif self._turns.runs[base.workload] == 1:
+        fixed |= {"options"} if load.is_gentle else set()
+        # The defaults show most: a variant may lack compare-and-set, or compactions.
+        if load.is_gentle or number <= SMALL_RUNS or self._turns.runs[base.workload] == 1:
             fixed.add("parameters")
-        elif load.mostly_writes:
+        if load.mostly_writes:
             base = with_parameter(base, "reads", 1)
         if load.has_one_key:
             base = with_parameter(base, "concurrent_keys", 1)

@@ -129,7 +129,7 @@ class ScenarioWriter:
         rng, is_single = self._rng(), situation.who == SINGLE
         every_s = self.times.every_s(operation)
         wait_s = TRAP_S + min(RARE_S, 2 * every_s) + self.times.restart_s * operation.at_start
-        params = operation.params(after=bool(rng.integer(2)), wait_s=_LONGEST_TRAP_S)
+        params = operation.params(after=not rng.integer(3), wait_s=_LONGEST_TRAP_S)
         params["hold_ms"] = round(rng.log_uniform(10, 200, 1))
         can_provoke = len(kind.context.nodes) >= 3 and plainest(self.kinds, *SILENCING)
         states = (SERVING, CATCHING_UP, ELECTION)[every_s > 2 * RARE_S :]
@@ -137,7 +137,7 @@ class ScenarioWriter:
         for admin in plainest(self.kinds, ADMIN) if every_s > TRAP_S else ():
             self._begin(admin, in_role(kind.role, "all"), {"every_s": 0.3})
         if state == SERVING:
-            who = SINGLE if is_single else rng.choice((LEADER, FOLLOWER, ALL, ALL), 2)
+            who = SINGLE if is_single else rng.choice((LEADER, FOLLOWER, FOLLOWER, ALL, ALL), 2)
             trap = self._begin(kind, in_role(kind.role, kind.target(who)), params)
         elif state == CATCHING_UP:
             away = self._lag()

@@ -259,6 +259,12 @@ def test_a_single_node_gets_no_file_operation_or_command_that_needs_a_cluster(tm
     assert "at write log" in last
 
 
+def test_no_early_run_lacks_compare_and_set(tmp_path):
+    planner = Planner(planned(workloads=("register",)), tmp_path)
+    lacking = [seed for seed in range(24) if planner.plan_of(seed).parameters.get("cas") == 0]
+    assert min(lacking) >= 16
+
+
 def test_a_workload_with_several_known_failures_still_has_runs():
     repeats = Repeats()
     for _ in range(2):
