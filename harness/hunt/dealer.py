@@ -85,12 +85,13 @@ class Dealer:
     def _for_load(self, situation: Situation) -> float:
         """Return a factor for the weight: heavy loads are for what light ones cannot reach."""
         if situation.operation is not None:
-            every_s = self.times.every_s(self._operation_of(situation))
+            operation = self._operation_of(situation)
+            every_s = self.times.every_s(operation)
             if every_s > RARE_S * (2 if self.load.is_heavy else 1):
                 return RARE_WEIGHT
-            if 0 < every_s <= CONSTANT_S:
-                return CONSTANT_WEIGHT
-            return HEAVY_WEIGHT if self.load.is_heavy and every_s else 1.0
+            if every_s <= CONSTANT_S:
+                return 1.0 if operation.at_start else CONSTANT_WEIGHT
+            return HEAVY_WEIGHT if self.load.is_heavy else 1.0
         return HEAVY_WEIGHT if self.load.is_heavy and situation.meets_snapshots else 1.0
 
     def _operation_of(self, situation: Situation) -> FileOperation:

@@ -131,7 +131,11 @@ class PoolRunner:
     def _is_repeated(self, run: Run) -> bool:
         """Other clusters must not hide an anomaly. All wait, so it is done ever more rarely."""
         result = run.outcome
-        if not isinstance(result, TrialResult) or result.failures or not result.withdrawn:
+        if (
+            not isinstance(result, TrialResult)
+            or result.failures
+            or not (result.withdrawn and result.has_served)
+        ):
             return False
         self._withdrawn[result.withdrawn] += 1
         is_due = self._withdrawn[result.withdrawn].bit_count() == 1

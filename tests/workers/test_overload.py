@@ -61,7 +61,10 @@ def test_a_run_whose_anomaly_was_withdrawn_is_repeated_alone(monkeypatch, tmp_pa
         rounds.append([plan.seed for plan in calls.values()])
         results = {
             number: TrialResult(
-                plan=plan, status=Status.UNKNOWN, withdrawn=("no-recovery",) * (plan.seed == 1)
+                plan=plan,
+                status=Status.UNKNOWN,
+                has_served=True,
+                withdrawn=("no-recovery",) * (plan.seed == 1),
             )
             for number, plan in calls.items()
         }
