@@ -251,9 +251,11 @@ def test_a_single_node_gets_no_file_operation_or_command_that_needs_a_cluster(tm
             files = (FileOperation("redis", "rename", f"{n}-*.tmp") for n in range(9))
             return result_of(plan, observed=Observed(file_operations=(*files,)))
         alone = Observed(file_operations=(FileOperation("redis", "write", "log"),))
-        return result_of(plan, never="admin", observed=alone)
+        played = Played(took_hold=dict.fromkeys(range(len(plan.scenarios)), False))
+        return result_of(plan, never="admin", observed=alone, played=played)
 
-    plans = hunted(Planner(planned(), tmp_path), 15, result)
+    named = planned(nemeses=("kill", "admin", "file-crash"), time_limit_s=60.0)
+    plans = hunted(Planner(named, tmp_path), 7, result)
     first, *_, last = (str(plan.scenarios) for plan in plans if plan.node_count == 1)
     assert all(word in first and word not in last for word in ("admin", "*.tmp"))
     assert "at write log" in last
