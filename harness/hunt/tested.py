@@ -15,6 +15,7 @@ from splitbrain.hunt.situations import Situation, situations_of
 from splitbrain.runtime.experiment import Experiment
 
 _LONGER = "hunt for longer; with the same --store it goes on from here"
+_BY_NAME = "hunt for longer, or name them with --workload"
 _MEMBERS = (
     ("unsettled", "whether every node catches up", "def unsettled(self, topology)"),
     ("read_replica", "whether replicas agree", "def read_replica(self, topology, node)"),
@@ -43,7 +44,7 @@ def tested(
     possible = situations_of(usable, known.observed.file_operations)
     counts = {situation.name: 0 for situation in possible} | known.situations
     untested = [*_of_faults(usual, kinds, known, left_out)]
-    untested += [(f"workloads {', '.join(waiting)}", _LONGER)] * bool(waiting)
+    untested += [(f"workloads {', '.join(waiting)}", _BY_NAME)] * bool(waiting)
     if not catalog.is_builtin("system", usual.plan.system):
         untested += _of_members(usual, known)
     return Tested(
