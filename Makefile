@@ -126,7 +126,7 @@ recall: install
 # One pair of releases: the bug must be found in the first, and not in the second.
 recall-ci: install
 	@rm -rf build/recall-ci
-	@$(MAKE) recall ONLY=21 RECALL='--for 100 --expect 1 --store build/recall-ci'
+	@$(MAKE) recall ONLY=21 RECALL='--for 100 --seeds 3 --expect 1 --store build/recall-ci'
 
 blind: install
 	$(BIN)/python benchmarks/blind/measure.py $(ONLY) $(BLIND)
