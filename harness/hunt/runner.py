@@ -129,7 +129,7 @@ class PoolRunner:
         ]
 
     def _is_repeated(self, run: Run) -> bool:
-        """Other clusters must not hide an anomaly. All wait, so it is done ever more rarely."""
+        """Return whether overload has hidden its anomaly for the 1st, 2nd, 4th, 8th... time."""
         result = run.outcome
         if (
             not isinstance(result, TrialResult)

@@ -242,7 +242,7 @@ class ScenarioWriter:
         return away
 
     def _await_snapshot(self) -> bool:
-        """Wait until files have been replaced, if there is hope for that; return whether so."""
+        """Add a wait for the next snapshot, if one is likely soon; return whether it was added."""
         times, rng = self.times, self._rng()
         periods = [
             times.every(one)

@@ -11,9 +11,7 @@ from splitbrain.core.fault import Nemesis, Schedule
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.roles import Roles
 from splitbrain.core.run import Plan
-from splitbrain.core.system import (
-    System,
-)
+from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.core.workload import BringsClients, Load, Workload
 from splitbrain.runtime.fault_progress import Overtime

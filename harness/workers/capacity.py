@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from splitbrain.machine_load import Load, Sample
 
 WAITING = 0.98
-"""Clusters are removed if processes starve for this share of the time. Runs differ, so processors
-that are never short would mostly be idle."""
+"""Clusters are removed if processes wait for this share of the time. It is high, so that one heavy
+run costs no cluster."""
 SPARE = 0.6
-"""One is added if the processors have this share of its time left."""
+"""A cluster is added if this share of the processor time that it needs is free."""
 RESERVE = 0.15
 """The share of the memory that stays free."""
 PER_PROCESSOR = 3
