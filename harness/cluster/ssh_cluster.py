@@ -197,7 +197,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
 
     def _prepare(self, node: str) -> None:
         """Prepare a node that has booted: start its watchdog, and take the lease."""
-        ask(self.host(node), "prepare", {"lease_s": LEASE_S})
+        ask(self.host(node), "prepare", {"lease_s": LEASE_S}, timeout_s=30 * self.topology.pace)
 
     def _restore_layers(self, node: str) -> None:
         """Restore the layers of a node that came back, and start its daemons."""
