@@ -11,7 +11,7 @@ from splitbrain.machine_load import Load, Sample
 WAITING = 0.98
 """Clusters are removed if processes wait for this share of the time. It is high, so that one heavy
 run costs no cluster."""
-SPARE = 0.6
+SPARE = 0.4
 """A cluster is added if this share of the processor time that it needs is free."""
 RESERVE = 0.15
 """The share of the memory that stays free."""
