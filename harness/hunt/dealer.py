@@ -154,7 +154,7 @@ class Dealer:
         self._written += 1
         kinds = [other for other in self.kinds if other.role == kind.role]
         rng = self.rng.child("scenario", self._written)
-        return ScenarioWriter(kinds, self.operations, self.times, rng, self._numbers)
+        return ScenarioWriter(kinds, self.operations, self.times, self.load, rng, self._numbers)
 
     def _slow(self) -> Sequence[Scenario]:
         """Return slow links or disks: without them most races last only a millisecond."""

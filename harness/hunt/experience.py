@@ -28,6 +28,8 @@ class Experience(msgspec.Struct, kw_only=True):
 
     situations: dict[str, int] = {}
     kinds: dict[str, int] = {}
+    turns: dict[str, tuple[int, int]] = {}
+    """The light and the heavy runs that were started of each workload."""
     failovers: int = 0
     no_failovers: int = 0
     failovers_s: list[float] = []

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from splitbrain.hunt.workload_turns import ACCUMULATING, CATCHING_UP, TRANSACTIONS
+
 
 class RunLoad(NamedTuple):
     """By default it is light, which leaves room for more clusters."""
@@ -19,15 +21,19 @@ class RunLoad(NamedTuple):
     """It is on a single node, whose losses no other repairs, and whose writes cost least."""
     is_gentle: bool = False
     """It has transactions, and no fault stops them: their races need many operations."""
+    workloads: tuple[str, ...] = ()
+    """Those that it prefers."""
 
 
 LIGHT, _WRITES = RunLoad(), RunLoad(mostly_writes=True)
-_HEAVY, _GENTLE = _WRITES._replace(is_heavy=True), RunLoad(is_heavy=True, is_gentle=True)
-_FAR, _SINGLE = _HEAVY._replace(lags_far=True), _HEAVY._replace(is_single=True)
+_HEAVY = _WRITES._replace(is_heavy=True)
+_GENTLE = RunLoad(is_heavy=True, is_gentle=True, workloads=(TRANSACTIONS,))
+_FAR = _HEAVY._replace(lags_far=True, workloads=CATCHING_UP)
+_SINGLE = _HEAVY._replace(is_single=True, workloads=ACCUMULATING)
 _IN_TURN = (
     *(LIGHT, _WRITES, _SINGLE, _WRITES, LIGHT, _HEAVY, _SINGLE, _WRITES),
-    *(_GENTLE, _HEAVY, LIGHT, _SINGLE, _WRITES, _HEAVY, LIGHT, _FAR),
-    *(LIGHT, _WRITES, _SINGLE, _FAR, LIGHT, _WRITES, LIGHT, _FAR),
+    *(_GENTLE, _FAR, LIGHT, _SINGLE, _HEAVY, _WRITES, LIGHT, _FAR),
+    *(LIGHT, _WRITES, _SINGLE, _FAR, LIGHT, _HEAVY, LIGHT, _FAR),
 )
 SLOW_FAILOVER_S = 5.0
 

@@ -46,7 +46,7 @@ from splitbrain.hunt.seeded_plan import plan_of_seed, with_parameter
 from splitbrain.hunt.single_node import SingleNode
 from splitbrain.hunt.tested import tested
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.hunt.workload_turns import ACCUMULATING, REGISTER, TRANSACTIONS, WorkloadTurns
+from splitbrain.hunt.workload_turns import REGISTER, TRANSACTIONS, WorkloadTurns
 from splitbrain.runs.prepare import failover_of
 
 LOAD_PER_OVERHEAD, LOAD_FAILOVERS = 4.0, 5.0
@@ -88,9 +88,10 @@ class Planner:
         self._usual = ready[first.workload]
         self._kinds = kinds_of(self._usual, failover_of(self._usual.system))
         self._kinds_by_set_up: dict[str, Sequence[FaultKind]] = {}
-        self._turns = WorkloadTurns({name: one.vocabulary.functions for name, one in ready.items()})
         self._file = file_of(store, first)
         self.experience = Experience.read(self._file)
+        functions = {name: one.vocabulary.functions for name, one in ready.items()}
+        self._turns = WorkloadTurns(functions, self.experience.turns)
         self._earlier = sum(self.experience.situations.values())
         self._repeats = Repeats()
         self._judged: set[str] = set()
@@ -160,13 +161,12 @@ class Planner:
             load.is_single and (SINGLE in avoided or not self._single.is_tried)
         ):
             load = LIGHT
-        preferred = ACCUMULATING if load.is_single else [TRANSACTIONS] * load.is_gentle
-        preferred = preferred if number > 1 else [REGISTER]
+        preferred = load.workloads if number > 1 else (REGISTER,)
         workload = self._turns.take(rng, avoided, preferred, is_heavy=load.is_heavy)
         plan, times = self._varied(self._plans[workload], seed, number, load), self._times()
         plan = self._with_load(plan, times, left_s, is_heavy=load.is_heavy or not self._kinds)
         writes_hz = max(1.0, (plan.rate_hz or 1) * median(self._write_shares or [0.0]))
-        times = replace(times, writes_hz=writes_hz, is_heavy=load.is_heavy)
+        times = replace(times, writes_hz=writes_hz)
         try:
             kinds = self._kinds_for(plan, times)
         except UsageError:
@@ -183,7 +183,8 @@ class Planner:
         fixed = self._fixed | ({"rate_hz"} if load.is_heavy else set())
         fixed |= {"options"} if load.is_gentle else set()
         # The defaults show most: a variant may lack compare-and-set, or compactions.
-        if load.is_gentle or number <= SMALL_RUNS or self._turns.runs[base.workload] == 1:
+        is_early = number <= SMALL_RUNS and not load.lags_far
+        if load.is_gentle or is_early or self._turns.runs[base.workload] == 1:
             fixed.add("parameters")
         if load.mostly_writes:
             base = with_parameter(base, "reads", 1)

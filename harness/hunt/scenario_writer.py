@@ -39,6 +39,7 @@ from splitbrain.hunt.fault_kinds import (
     FaultKind,
     plainest,
 )
+from splitbrain.hunt.loads import RunLoad
 from splitbrain.hunt.situations import (
     CATCHING_UP,
     ELECTED,
@@ -57,7 +58,7 @@ RARE_S = 8.0
 """A file operation that comes less often is hardly worth waiting for."""
 SNAPSHOT_WRITES = 1000
 """A heavy load waits for so many if no snapshot is known to come sooner."""
-FAR_WRITES, FAR_S = (6000, 6000, 11_000), 35.0
+FAR_WRITES, FAR_S = (6000, 6000, 11_000), 45.0
 """A follower that is far behind has missed so many writes, or those of so long a time. Logs are
 commonly kept for 1,000 to 10,000 entries."""
 _LONGEST_TRAP_S = 15.0
@@ -72,7 +73,6 @@ class Times:
     failover_limit_s: float
     """After this time none is expected any more."""
     restart_s: float
-    is_heavy: bool = False
     writes_hz: float = 1.0
     """As expected in this run."""
     observed_writes: int = 0
@@ -93,6 +93,7 @@ class ScenarioWriter:
     kinds: Sequence[FaultKind]
     operations: Sequence[FileOperation]
     times: Times
+    load: RunLoad
     rng: Keyed
     numbers: Iterator[int]
     _steps: list[Step] = field(default_factory=list)
@@ -207,9 +208,11 @@ class ScenarioWriter:
         away = self._inject(kind, who, params={} if isinstance(kind.nemesis, Aims) else None)
         self._steps.append(AwaitWrites(self._rng().choice(FAR_WRITES), FAR_S))
         self._steps.append(Heal(away, 2 * self.times.restart_s))
-        self._sleep(1.0, 3.0)
         if kind.effect == CRASH:  # it must start from what it has received
+            self._sleep(0.7, 2.0)
             self._inject(kind, who, {"same": away})
+        else:  # after so long a time, its peers and clients are slow to connect again
+            self._sleep(4.0, 7.0)
 
     def _starting(self, kind: FaultKind, who: str) -> None:
         crash = plainest(self.kinds, CRASH)[0]
@@ -248,7 +251,7 @@ class ScenarioWriter:
             times.every(one)
             for one in self.operations
             if one.call != "write" and 0 < times.every_s(one) <= RARE_S
-        ] or [SNAPSHOT_WRITES] * times.is_heavy
+        ] or [SNAPSHOT_WRITES] * self.load.is_heavy
         if periods:
             writes = rng.choice(periods) * rng.uniform(1, 1.3, 1)
             self._steps.append(AwaitWrites(round(writes), 1.5 * RARE_S))

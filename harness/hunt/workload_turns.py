@@ -11,6 +11,8 @@ from splitbrain.core.randomness import Keyed
 REGISTER, TRANSACTIONS = "register", "list-append"
 ACCUMULATING = ("set", TRANSACTIONS, "log")
 """Workloads that show every lost write; in a register a later write hides it."""
+CATCHING_UP = ("set", "log", "watch")
+"""Workloads with cheap writes, of which a node can miss thousands, and must then show each."""
 STRONG, IMPLIED = 2.0, 0.25
 """Factors for those whose checkers see the most, and for those with only a register's operations:
 linearizability implies their guarantees."""
@@ -19,9 +21,14 @@ _TXN_OPERATIONS = 3
 
 
 class WorkloadTurns:
-    """functions: those of each workload. Five that only read and write test much the same code."""
+    """functions: those of each workload. Five that only read and write test much the same code.
 
-    def __init__(self, functions: Mapping[str, Collection[str]]) -> None:
+    turns: the numbers of light and of heavy runs of each workload so far. It is updated.
+    """
+
+    def __init__(
+        self, functions: Mapping[str, Collection[str]], turns: dict[str, tuple[int, int]]
+    ) -> None:
         users = Counter(name for names in functions.values() for name in names)
         shares = {f: (_TXN_OPERATIONS if f == TXN.name else 1) / users[f] for f in users}
         self._weights = {name: sum(shares[f] for f in functions[name]) for name in functions}
@@ -30,8 +37,11 @@ class WorkloadTurns:
                 self._weights[name] *= STRONG
             elif {*used} <= {*functions.get(REGISTER, ())}:
                 self._weights[name] *= IMPLIED
-        self.runs: Counter[str] = Counter()
-        self._by_load: Counter[tuple[str, bool]] = Counter()
+        self._turns = turns
+
+    @property
+    def runs(self) -> Counter[str]:
+        return Counter({name: sum(self._turns.get(name, ())) for name in self._weights})
 
     def take(
         self, rng: Keyed, avoided: Collection[str], preferred: Collection[str], *, is_heavy: bool
@@ -39,11 +49,11 @@ class WorkloadTurns:
         """Return the workload that is furthest behind its share of such loads, and count it."""
 
         def due(name: str) -> float:
-            turns = self._by_load[name, is_heavy] + rng.child(name).uniform(0.3, 0.7)
+            turns = self._turns.get(name, (0, 0))[is_heavy] + rng.child(name).uniform(0.3, 0.7)
             return turns / self._weights[name]
 
         names = [name for name in self._weights if name not in avoided] or [*self._weights]
         name = min([name for name in names if name in preferred] or names, key=due)
-        self.runs[name] += 1
-        self._by_load[name, is_heavy] += 1
+        light, heavy = self._turns.get(name, (0, 0))
+        self._turns[name] = light + (not is_heavy), heavy + is_heavy
         return name

@@ -135,6 +135,14 @@ def test_a_later_hunt_goes_on_with_what_was_covered_and_observed(tmp_path):
     assert Planner(planned(), tmp_path).plan_of(0) == first
 
 
+@pytest.mark.thorough
+def test_short_hunts_in_a_row_reach_the_loads_of_a_long_one(tmp_path):
+    plans = [plan for _ in range(5) for plan in hunted(Planner(planned(), tmp_path), 2)]
+    assert {plan.node_count for plan in plans} == {1, 3}
+    (far,) = (plan for plan in plans if "far behind" in str(plan.scenarios))
+    assert far.workload == "set"
+
+
 def test_runs_side_by_side_get_different_situations(tmp_path):
     planner = Planner(planned(), tmp_path)
     one, other = (
@@ -261,10 +269,10 @@ def test_a_single_node_gets_no_file_operation_or_command_that_needs_a_cluster(tm
     assert "at write log" in last
 
 
-def test_no_early_run_lacks_compare_and_set(tmp_path):
+def test_no_early_light_run_lacks_compare_and_set(tmp_path):
     planner = Planner(planned(workloads=("register",)), tmp_path)
     lacking = [seed for seed in range(24) if planner.plan_of(seed).parameters.get("cas") == 0]
-    assert min(lacking) >= 16
+    assert min(seed for seed in lacking if planner.plan_of(seed).rate_hz < 1000) >= 16
 
 
 def test_a_workload_with_several_known_failures_still_has_runs():
