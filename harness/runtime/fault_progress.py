@@ -43,6 +43,8 @@ class Overtime:
 class FaultProgress:
     """The scheduler calls `changed` and `direct`; the interpreter calls `goes_on`."""
 
+    has_given_up = False
+
     def __init__(
         self,
         overtime: Overtime,

@@ -419,7 +419,9 @@ class Lifecycle:
             if progress is not None:
                 generator = without_time_limit(generator, load.time_limit_s)
                 self._interpreter.goes_on = lambda: progress.goes_on(scheduler.elapsed_s())
-            self._perform(generator, load.time_limit_s)
+            self._perform(
+                generator, load.time_limit_s, lambda: bool(progress and progress.has_given_up)
+            )
         finally:
             self._is_loading, self._interpreter.goes_on = False, None
             scheduler.stop()
@@ -478,9 +480,13 @@ class Lifecycle:
             self._measured[PLAYED] = progress.played.to_value()
         self._run.write_json("facts.json", self._facts())
 
-    def _perform(self, generator: Generator | None, limit_s: float) -> None:
+    def _perform(
+        self, generator: Generator | None, limit_s: float, ends: Callable[[], bool] = bool
+    ) -> None:
         if generator is not None and self._interpreter is not None:
-            self._interpreter.run(generator, limit_s=limit_s, stopped=lambda: self._control.stopped)
+            self._interpreter.run(
+                generator, limit_s=limit_s, stopped=lambda: self._control.stopped or ends()
+            )
 
     def _heal(self) -> None:
         if self._scheduler is None:

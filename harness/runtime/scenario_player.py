@@ -61,6 +61,8 @@ class ScenarioPlayer:
     played: Played = field(default_factory=Played)
     reason: str | None = None
     overtime_s: float = 0.0
+    has_given_up: bool = False
+    """Whether the system has stopped serving, so that more load would test nothing."""
     _playing: Waiting[None] | None = None
     _is_over: bool = False
 
@@ -99,6 +101,7 @@ class ScenarioPlayer:
                     serves = (yield from self._end(scenario)) and (yield from self._await_service())
                 self.played.took_s[index] = round(self._now_s() - began_s, 3)
         self._is_over = True
+        self.has_given_up = not serves and bool(self.played.took_hold) and self.floor is not None
 
     def _has_time(self) -> bool:
         if self.floor is None:  # time for this one and the last

@@ -103,3 +103,11 @@ def test_a_system_that_stays_down_gets_no_further_faults():
         hitting("end", "partition", "one", when="last"),
     )
     assert [fault.id for fault in run.schedule] == ["down", "cut"]
+
+
+def test_the_load_ends_early_if_the_system_stays_down():
+    down = hitting("down", "kill", "all", when="throughout")
+    run, _ = played(down, hitting("cut", "partition", "one"), time_limit_s=200.0, rate_hz=10.0)
+    first, *_, last = run.evidence.history
+    assert last.start_ns - first.start_ns < 100e9
+    assert run.verdicts["recovery"].valid
