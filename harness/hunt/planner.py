@@ -51,6 +51,8 @@ from splitbrain.runs.prepare import failover_of
 
 LOAD_PER_OVERHEAD, LOAD_FAILOVERS = 4.0, 5.0
 """A load lasts at least so many times what else a run takes, and so many failovers."""
+BEYOND_OVERHEAD_S = 35.0
+"""It exceeds the rest by no more than this, or a slow system would get few workloads and loads."""
 LONGEST_SHARE, SHORTEST_S = 0.25, 4.0
 """A load lasts at most this share of the hunt, and at least so long."""
 LIGHT_RATE = 0.1
@@ -100,7 +102,7 @@ class Planner:
         """By situation, and by kind."""
         self._left_out: dict[str, str] = {}
         self._under_way: dict[int, Plan] = {}
-        self._overheads_s: deque[float] = deque(maxlen=7)
+        self._overheads_s = {is_single: deque[float](maxlen=7) for is_single in (False, True)}
         self._scenarios_s: deque[float] = deque(maxlen=40)
         self._write_shares: deque[float] = deque(maxlen=8)
         """The successful writes of runs, as shares of their rates."""
@@ -121,7 +123,7 @@ class Planner:
         plan, played = result.plan, result.played
         self.experience.add(result)
         self.experience.write(self._file)
-        self._overheads_s.append(result.real_s - result.load_s)
+        self._overheads_s[self._is_single(plan)].append(result.real_s - result.load_s)
         self._write_shares.append(played.writes / max(1.0, result.load_s) / (plan.rate_hz or 1))
         self._scenarios_s.extend(played.took_s.values())
         if not self._is_single(plan):
@@ -222,10 +224,11 @@ class Planner:
     def _with_load(self, plan: Plan, times: Times, left_s: float, *, is_heavy: bool) -> Plan:
         load_s, rate_hz = plan.time_limit_s, plan.rate_hz
         if "time_limit_s" not in self._fixed:
-            overhead_s = median(self._overheads_s or [0.0])
+            overhead_s = median(self._overheads_s[self._is_single(plan)] or [0.0])
             # The last scenario and the last crash come after the time limit.
             overtime_s = 2 * max(self._scenario_s(times), times.failover_s)
-            worth_s = max(LOAD_PER_OVERHEAD * overhead_s, LOAD_FAILOVERS * times.failover_s)
+            worth_s = min(LOAD_PER_OVERHEAD * overhead_s, overhead_s + BEYOND_OVERHEAD_S)
+            worth_s = max(worth_s, LOAD_FAILOVERS * times.failover_s * (plan.node_count > 1))
             load_s = max(load_s, min(worth_s, LONGEST_SHARE * self._limit_s))
             load_s = max(SHORTEST_S, min(load_s, left_s - overhead_s - overtime_s))
         if rate_hz and self._cluster.hunt_rate_hz and not (is_heavy or "rate_hz" in self._fixed):
