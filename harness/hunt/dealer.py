@@ -30,6 +30,7 @@ QUICK_FAILOVER_S = 1.5
 """A system that fails over so quickly gets twice the share of failovers; slower ones get less."""
 HEAVY_WEIGHT, RARE_WEIGHT = 8.0, 0.1
 """Factors for what needs many writes: under a heavy load, and where it would take too long."""
+NEVER_WEIGHT = 0.5
 CONSTANT_S, CONSTANT_WEIGHT = 1.0, 2.5
 """A file operation that comes more often needs no heavy load, and a crash at it costs little."""
 SLOW_SHARE, LAST_CRASH_SHARE = 0.6, 0.7
@@ -75,12 +76,33 @@ class Dealer:
             }
         far = {one: weights.pop(one) for one in [*weights] if one.state == FAR_BEHIND}
         first += itertools.islice(self._rarest(far), self.load.lags_far)
-        found = [*first, *itertools.islice(self._rarest(weights), count)]
+        turns = zip(*map(self._rarest, self._groups(weights)), strict=True)
+        found = [*first, *itertools.islice(itertools.chain.from_iterable(turns), count)]
         is_slow = self.rng.child("is slow").uniform(0, 1) < SLOW_SHARE
         # A single node answers under no other fault.
         is_slow = self.load.is_single or (is_slow and not (self.load.is_heavy or first))
         slow = self._slow() if is_slow else ()
         return (*slow, *found, *(() if damaging else self._last()))
+
+    def _groups(self, weights: dict[Situation, float]) -> Sequence[dict[Situation, float]]:
+        """Return those that take turns. A single node is not to wait for rare crash points only."""
+        quick = {one: weights[one] for one in weights if self._is_quick_crash(one)}
+        others = {one: weights[one] for one in weights if one not in quick}
+        return (quick, others) if self.load.is_single and quick and others else (weights,)
+
+    def _is_quick_crash(self, situation: Situation) -> bool:
+        if situation.operation is None:
+            return (situation.effect, situation.state) == (POWER_CUT, SERVING)
+        operation = self._operation_of(situation)
+        is_constant = self.times.every_s(operation) <= CONSTANT_S
+        return is_constant and operation.call == "write" and not operation.at_start
+
+    def _never_comes(self, situation: Situation) -> bool:
+        """Return whether a crash point was awaited more than once, and always in vain."""
+        names = [situation._replace(effect=effect).name for effect in (CRASH, POWER_CUT)]
+        return sum(self.misses[name] for name in names) > 1 and not any(
+            self.situations[name] for name in names
+        )
 
     def _for_load(self, situation: Situation) -> float:
         """Return a factor for the weight: heavy loads are for what light ones cannot reach."""
@@ -89,6 +111,8 @@ class Dealer:
             every_s = self.times.every_s(operation)
             if every_s > RARE_S * (2 if self.load.is_heavy else 1):
                 return RARE_WEIGHT
+            if self._never_comes(situation):
+                return NEVER_WEIGHT
             if every_s <= CONSTANT_S:
                 return 1.0 if operation.at_start else CONSTANT_WEIGHT
             return HEAVY_WEIGHT if self.load.is_heavy else 1.0

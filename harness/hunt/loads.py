@@ -31,9 +31,9 @@ _GENTLE = RunLoad(is_heavy=True, is_gentle=True, workloads=(TRANSACTIONS,))
 _FAR = _HEAVY._replace(lags_far=True, workloads=CATCHING_UP)
 _SINGLE = _HEAVY._replace(is_single=True, workloads=ACCUMULATING)
 _IN_TURN = (
-    *(LIGHT, _WRITES, _SINGLE, _WRITES, LIGHT, _HEAVY, _SINGLE, _WRITES),
-    *(_GENTLE, _FAR, LIGHT, _SINGLE, _HEAVY, _WRITES, LIGHT, _FAR),
-    *(LIGHT, _WRITES, _SINGLE, _FAR, LIGHT, _HEAVY, LIGHT, _FAR),
+    *(LIGHT, _WRITES, _SINGLE, _WRITES, _GENTLE, _HEAVY, _SINGLE, _WRITES),
+    *(LIGHT, _FAR, LIGHT, _SINGLE, _HEAVY, _WRITES, LIGHT, _FAR),
+    *(_GENTLE, _WRITES, _SINGLE, _FAR, LIGHT, _HEAVY, LIGHT, _FAR),
 )
 SLOW_FAILOVER_S = 5.0
 

@@ -55,6 +55,8 @@ BEYOND_OVERHEAD_S = 35.0
 """It exceeds the rest by no more than this, or a slow system would get few workloads and loads."""
 LONGEST_SHARE, SHORTEST_S = 0.25, 4.0
 """A load lasts at most this share of the hunt, and at least so long."""
+SINGLE_FAILOVER_S = 2.0
+"""Waits are measured in failovers, of which a single node has none."""
 LIGHT_RATE = 0.1
 """The rate of a light load, as a share of the cluster's."""
 FEW_CLIENTS = 12
@@ -166,6 +168,8 @@ class Planner:
         preferred = load.workloads if number > 1 else (REGISTER,)
         workload = self._turns.take(rng, avoided, preferred, is_heavy=load.is_heavy)
         plan, times = self._varied(self._plans[workload], seed, number, load), self._times()
+        if load.is_single:
+            times = replace(times, failover_s=min(times.failover_s, SINGLE_FAILOVER_S))
         plan = self._with_load(plan, times, left_s, is_heavy=load.is_heavy or not self._kinds)
         writes_hz = max(1.0, (plan.rate_hz or 1) * median(self._write_shares or [0.0]))
         times = replace(times, writes_hz=writes_hz)
@@ -182,7 +186,7 @@ class Planner:
         return self._with_faults(plan, kinds, times, rng, load) if kinds else plan
 
     def _varied(self, base: Plan, seed: int, number: int, load: RunLoad) -> Plan:
-        fixed = self._fixed | ({"rate_hz"} if load.is_heavy else set())
+        fixed = self._fixed | ({"rate_hz", "time_limit_s"} if load.is_heavy else set())
         fixed |= {"options"} if load.is_gentle else set()
         # The defaults show most: a variant may lack compare-and-set, or compactions.
         is_early = number <= SMALL_RUNS and not load.lags_far
@@ -228,7 +232,7 @@ class Planner:
             # The last scenario and the last crash come after the time limit.
             overtime_s = 2 * max(self._scenario_s(times), times.failover_s)
             worth_s = min(LOAD_PER_OVERHEAD * overhead_s, overhead_s + BEYOND_OVERHEAD_S)
-            worth_s = max(worth_s, LOAD_FAILOVERS * times.failover_s * (plan.node_count > 1))
+            worth_s = max(worth_s, LOAD_FAILOVERS * times.failover_s)
             load_s = max(load_s, min(worth_s, LONGEST_SHARE * self._limit_s))
             load_s = max(SHORTEST_S, min(load_s, left_s - overhead_s - overtime_s))
         if rate_hz and self._cluster.hunt_rate_hz and not (is_heavy or "rate_hz" in self._fixed):

@@ -269,6 +269,20 @@ def test_a_single_node_gets_no_file_operation_or_command_that_needs_a_cluster(tm
     assert "at write log" in last
 
 
+@pytest.mark.thorough
+def test_a_single_node_does_not_only_wait_for_rare_file_operations(tmp_path):
+    def result(plan):
+        valid, writes = result_of(plan), round(plan.rate_hz * plan.time_limit_s / 2)
+        valid.played.writes = writes
+        rare = (FileOperation("redis", "delete", name, writes // 500) for name in "abcdef")
+        files = (*rare, FileOperation("redis", "write", "log", writes))
+        return replace(valid, observed=Observed(file_operations=files))
+
+    single = hunted(Planner(planned(nemeses=("kill", "file-crash")), tmp_path), 7, result)[-1]
+    assert single.node_count == 1
+    assert sum("at write log" in one.situation for one in single.scenarios[:6]) == 3
+
+
 def test_no_early_light_run_lacks_compare_and_set(tmp_path):
     planner = Planner(planned(workloads=("register",)), tmp_path)
     lacking = [seed for seed in range(24) if planner.plan_of(seed).parameters.get("cas") == 0]
