@@ -16,6 +16,8 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from pathlib import Path
 
+from splitbrain.releases.build_tool import go_folders
+
 HERE = Path(__file__).resolve().parent
 BUILD = HERE.parents[1] / "build/blind"
 TABLES = {"seen": "README.md", "unseen": "unseen.md"}
@@ -107,7 +109,7 @@ def _arguments() -> argparse.Namespace:
 
 
 def _build() -> None:
-    go = shutil.which("go") or shutil.which("go", path=Path(sys.executable).parent)
+    go = shutil.which("go", path=os.pathsep.join(go_folders()))
     if go is None:
         sys.exit("the store needs Go: run `make install`")
     command = [go, "build", "-buildvcs=false", "-ldflags=-s", "-o", BUILD / "server"]

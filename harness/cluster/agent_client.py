@@ -55,9 +55,9 @@ def _compiled() -> Mapping[str, bytes]:
 
 
 @functools.lru_cache(maxsize=2)
-def archive(libraries: tuple[tuple[str, bytes], ...]) -> bytes:
-    """Return everything that goes to `FOLDER` as one tar archive, which is reproducible."""
-    files = {**agent_files(), **dict(libraries)}
+def archive(more: tuple[tuple[str, bytes], ...]) -> bytes:
+    """Return the agent and more files for `FOLDER` as one tar archive, which is reproducible."""
+    files = {**agent_files(), **dict(more)}
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as packed:
         for name, data in files.items():

@@ -61,11 +61,11 @@ from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts
 from splitbrain.runtime.interpreter import GRACE_S, RealTimeInterpreter
 from splitbrain.runtime.observer import Observer
 from splitbrain.runtime.progress import ProgressReporter
-from splitbrain.runtime.recovery import Recovery
 from splitbrain.runtime.replica_reader import ReplicaReader
 from splitbrain.runtime.run_journal import RunJournal
 from splitbrain.runtime.scenario_player import ScenarioPlayer
 from splitbrain.runtime.service_watch import ServiceWatch
+from splitbrain.runtime.settler import Settler
 from splitbrain.runtime.start_up import StartUp
 from splitbrain.runtime.testbed import left_out, make_testbed
 from splitbrain.runtime.timing import Workers, timing_of
@@ -244,7 +244,7 @@ class Lifecycle:
         def starting(due: Mapping[str, Sequence[DaemonSpec]]) -> None:
             self._specs = due  # only these can have logs to collect
 
-        limit_s, wait_for = self._recovery().settle_limit_s(), self._progress.wait_for
+        limit_s, wait_for = self._settler().settle_limit_s(), self._progress.wait_for
         start = StartUp(self._cluster, self._hosts, self._control, limit_s, wait_for, starting)
         ready_s = self._interruptibly(
             lambda: start.perform(self._system, specs), grace_s=STEP_GRACE_S
@@ -300,7 +300,7 @@ class Lifecycle:
             program=self._client_program(topology, timeout_s),
             clients=self._clients,
         )
-        self._recovery().settle("the system has not come up")
+        self._settler().settle("the system has not come up")
         self._record_version()
         self._perform(self._workload.setup(load), SETUP_LIMIT_S)
         self._control.check()
@@ -323,14 +323,14 @@ class Lifecycle:
         assert self._scheduler is not None
         if self._daemons.after_healing(fault_lives(enumerate(self._scheduler.events))):
             self._healed_s = self._now_s()
-        recovery = self._recovery()
-        self._phase("settle", limit_s=recovery.settle_limit_s())
-        is_settled, reason = recovery.settle("it did not settle")
+        settler = self._settler()
+        self._phase("settle", limit_s=settler.settle_limit_s())
+        is_settled, reason = settler.settle("it did not settle")
         self._is_sound &= is_settled
         self._control.check()
-        limit_s = recovery.final_limit_s(load, is_settled=is_settled)
+        limit_s = settler.final_limit_s(load, is_settled=is_settled)
         self._phase("final", limit_s=limit_s, settled=is_settled, reason=reason)
-        self._is_sound &= recovery.finish(
+        self._is_sound &= settler.finish(
             self._interpreter, load, limit_s, healed_s=self._healed_s, is_sound=self._is_sound
         )
 
@@ -501,8 +501,8 @@ class Lifecycle:
                 self._expired[node] = undone
                 self._records.lease_expired(node, undone)
 
-    def _recovery(self) -> Recovery:
-        return Recovery(
+    def _settler(self) -> Settler:
+        return Settler(
             experiment=self._experiment,
             abilities=self._abilities,
             timing=self._timing,

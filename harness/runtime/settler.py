@@ -24,7 +24,7 @@ DOWN_PATIENCE_S = 3.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Recovery:
+class Settler:
     """Decides how long a run waits for its system, after the start and after the faults."""
 
     experiment: Experiment
