@@ -13,7 +13,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runtime import daemon_watch, recovery
+from splitbrain.runtime import daemon_watch, settler
 
 pytestmark = [pytest.mark.embedded, pytest.mark.thorough]
 
@@ -56,7 +56,7 @@ KILL = Fault(id="kill-1", kind="kill", start=At(0.3), target=["n1"])
 @pytest.fixture
 def run(tmp_path, monkeypatch):
     monkeypatch.setattr(daemon_watch, "GRACE_S", 0.5)
-    monkeypatch.setattr(recovery, "DOWN_PATIENCE_S", 0.1)
+    monkeypatch.setattr(settler, "DOWN_PATIENCE_S", 0.1)
     memory = Path(__file__).parents[1] / "testdata/plugins/memory.py"
     (tmp_path / "fragile.py").write_text(memory.read_text() + SYSTEM)
 
