@@ -39,7 +39,7 @@ def unless_overloaded(verdict: Verdict, evidence: Evidence) -> Verdict:
         return replace(verdict, anomalies=left)
     first = verdict.anomalies[0]
     reason = (
-        f"{first.name} does not count, since this machine was overloaded for {lost_s:.0f} s: "
+        f"{first.name} does not count, since this machine was overloaded for {lost_s:.1f} s: "
         "run less on it, or lower --workers"
     )
     return unknown(reason, first.explanation, **{**verdict.stats, WITHDRAWN: first.name})

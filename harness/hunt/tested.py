@@ -81,7 +81,7 @@ def _of_faults(
         reason = (
             left_out.get(kind.name)
             or kind.lacks_files(known.observed)
-            or f"none took hold: {_LONGER}"
+            or f"none took hold in a run with a verdict: {_LONGER}"
         )
         by_reason.setdefault(reason, []).append(kind.name)
     for name in usual.nemeses:

@@ -48,10 +48,9 @@ def full_grid(tested: Tested) -> list[list[str]]:
 
 
 def points_grid(tested: Tested) -> list[list[str]]:
-    """Return the crash points: file operations by effects."""
-    return grid_of(
-        [(one.state, one.effect, one.count) for one in tested.situations if _is_point(one)]
-    )
+    """Return the crash points: file operations by effects, those that came most often first."""
+    points = sorted(filter(_is_point, tested.situations), key=lambda one: -one.count)
+    return grid_of([(one.state, one.effect, one.count) for one in points])
 
 
 def tested_report(tested: Tested, glyphs: Glyphs) -> Iterator[RenderableType]:
