@@ -7,6 +7,7 @@ import re
 import zipfile
 from pathlib import Path
 
+import openpyxl
 import pytest
 
 from splitbrain import judge
@@ -202,7 +203,7 @@ def test_dequeues_within_an_open_drain(tmp_path, first, second):
 
 
 def book(folder: Path, *sheets: list[list[object]]) -> Path:
-    made = pytest.importorskip("openpyxl").Workbook()
+    made = openpyxl.Workbook()
     made.active.append(["a cover"])
     for rows in sheets:
         sheet = made.create_sheet()

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import random
 import re
-import subprocess
 import sys
 from pathlib import Path
 
+import openpyxl
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
@@ -150,17 +150,7 @@ def test_times_keep_their_nanoseconds(tmp_path: Path):
     assert write.end_ns - write.start_ns == 103
 
 
-@pytest.mark.wheel  # it installs what `splitbrain[excel]` does
-def test_text_in_a_workbook_is_read_like_text_in_csv(
-    tmp_path: Path, repository: Path, monkeypatch: pytest.MonkeyPatch
-):
-    packages = tmp_path / "packages"
-    constraints = repository / "constraints.txt"
-    install = [sys.executable, "-m", "pip", "install", "--quiet", "--target", str(packages)]
-    subprocess.run([*install, "--constraint", str(constraints), "openpyxl"], check=True)
-    monkeypatch.syspath_prepend(packages)
-    import openpyxl
-
+def test_text_in_a_workbook_is_read_like_text_in_csv(tmp_path: Path):
     book = openpyxl.Workbook()
     for row in (
         ("process", "f", "key", "value", "result", "start_ms", "end_ms"),
