@@ -8,7 +8,8 @@
 ## make test                make check without types, and the quick tests on embedded hosts: 5 minutes
 ## make test-all            every test but the slow ones, with all examples: 20 minutes
 ## make test-rest           of those, what make test leaves out or shortens
-## make test-slow           twenty seeds and other long ones
+## make databases           installs the packages of all databases, which the slow tests start (root)
+## make test-slow           the long ones; TIER=smoke for one short case of each feature
 ## make test-defaults       every system is valid without faults; hours: ONLY=postgres
 ## make test-vagrant        the tests that bring up virtual machines (root)
 ## make test-vagrant-ci     of those, one run with faults and the box for VirtualBox
@@ -56,8 +57,11 @@ RELEASE ?=
 FINDINGS ?=
 RECALL ?=
 BLIND ?=
+# A part of the tests of test-slow, -vagrant, -containers, -kubernetes or -replay: tests/tiers.py
+TIER ?=
+OF_TIER := $(if $(TIER),--tier $(TIER))
 
-.PHONY: install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-embedded test-wheel test-slow test-seeds test-long test-defaults constraints clean
+.PHONY: install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-embedded test-wheel test-slow databases test-defaults constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
 
@@ -208,15 +212,12 @@ test-embedded: install
 test-wheel: install
 	$(BIN)/python -m pytest -q -m wheel tests
 
-test-slow: test-seeds test-long
+databases: install
+	$(BIN)/splitbrain doctor --fix --system etcd,redis,postgres,patroni,zookeeper,rabbitmq,nats,kafka,cassandra,hazelcast,galera,mysql,mongodb
 
-# Twenty seeds in a row, and each planted bug over and over.
-test-seeds: install
-	$(AS_ROOT) $(BIN)/python -m pytest -q -m slow tests/runs/test_embedded_runs.py --cluster embedded
-
-test-long: install
-	$(AS_ROOT) $(BIN)/python -m pytest -q -m 'slow and not vagrant' --ignore tests/runs/test_embedded_runs.py \
-	    --ignore tests/system_under_test/databases/test_defaults_are_valid.py tests --cluster embedded
+test-slow: install
+	$(AS_ROOT) $(BIN)/python -m pytest -q $(PLUGINS) -m slow tests --cluster embedded \
+	    $(or $(OF_TIER),--ignore tests/system_under_test/databases/test_defaults_are_valid.py)
 
 # Three seeds of each system on each of its workloads, and one of each isolation level.
 test-defaults: install
@@ -224,11 +225,10 @@ test-defaults: install
 
 test-vagrant: install
 	@sh vagrant/packages.sh
-	$(BIN)/python -m pytest -q -m vagrant tests
+	$(BIN)/python -m pytest -q -m vagrant $(OF_TIER) tests/cluster/vagrant
 
-test-vagrant-ci: install
-	@sh vagrant/packages.sh
-	$(BIN)/python -m pytest -q -m vagrant tests/cluster/vagrant/test_vagrant_run.py
+test-vagrant-ci:
+	@$(MAKE) --no-print-directory test-vagrant TIER=vagrant-smoke
 
 # It tests the last commit. What it downloads is kept in ~/.cache/splitbrain/ordinary.
 test-ordinary:
@@ -238,20 +238,20 @@ test-containers: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
 	@$(BIN)/python tests/cluster/containers/container_engine.py --install
-	$(BIN)/python -m pytest -q -m containers tests/cluster/containers
+	$(BIN)/python -m pytest -q -m containers $(OF_TIER) tests/cluster/containers
 
 test-kubernetes: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
 	@$(BIN)/python tests/cluster/kubernetes/kubernetes_cluster.py --install
-	$(BIN)/python -m pytest -q -m kubernetes -k '$(ONLY)' tests/cluster/kubernetes
+	$(BIN)/python -m pytest -q -m kubernetes -k '$(ONLY)' $(OF_TIER) tests/cluster/kubernetes
 
 test-kubernetes-ci:
-	@KUBELETS=1 $(MAKE) --no-print-directory test-kubernetes ONLY=every_fault_once
+	@$(MAKE) --no-print-directory test-kubernetes TIER=kubernetes-smoke KUBELETS=1
 
 test-replay: install
 	@$(BIN)/splitbrain doctor --fix --cluster replay --system redis
-	$(BIN)/python -m pytest -q -m replay tests/cluster/replay
+	$(BIN)/python -m pytest -q -m replay $(OF_TIER) tests/cluster/replay
 
 test-debian-13:
 	sh tests/platforms/debian_13.sh $(ONLY)

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 from scaling import EXAMPLES, is_scaled
+from tiers import TIERS, may_contain, tier_of
 
 from splitbrain.cluster.embedded import user_namespace
 from splitbrain.cluster.embedded.state import parent
@@ -37,6 +38,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="run only the tests that --quick leaves out or shortens",
     )
+    parser.addoption("--tier", choices=TIERS, help="run only this tier of tests/tiers.py")
     parser.addoption(
         "--totals",
         type=Path,
@@ -54,6 +56,13 @@ def pytest_configure(config: pytest.Config) -> None:
         suppress_health_check=[HealthCheck.too_slow],
     )
     settings.load_profile("splitbrain")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    tier = config.getoption("--tier")
+    if tier and collection_path.match("test_*.py"):
+        return not may_contain(tier, str(collection_path.relative_to(config.rootpath))) or None
+    return None
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -86,6 +95,8 @@ def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
 
 def _is_selected(item: pytest.Item, case: int) -> bool:
     """case: how many cases of the same test come before it."""
+    if tier := item.config.getoption("--tier"):
+        return tier_of(item.nodeid, {mark.name for mark in item.iter_markers()}) == tier
     if any(case >= mark.kwargs.get("after", 0) for mark in item.iter_markers("thorough")):
         return not item.config.getoption("--quick")
     return not item.config.getoption("--after-quick") or is_scaled(item.path, item.originalname)

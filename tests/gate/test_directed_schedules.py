@@ -51,11 +51,11 @@ def test_a_directed_schedule_finds_its_bug(name: str) -> None:
 
 
 @pytest.mark.slow
-def test_every_directed_schedule_finds_its_bug(bug: PlantedBug) -> None:
-    plan = catalog.plan_of_bug(bug, seed=0, cluster="sim")
-    for seed in range(2000, 2003):
-        outcome = run_once(plan, seed)
-        assert outcome.has(bug.checker, [bug.anomaly]), f"seed {seed}: {outcome}"
+@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
+@pytest.mark.parametrize("seed", [2000, 2001, 2002])
+def test_every_directed_schedule_finds_its_bug(bug: PlantedBug, seed: int) -> None:
+    outcome = run_once(catalog.plan_of_bug(bug, seed=0, cluster="sim"), seed)
+    assert outcome.has(bug.checker, [bug.anomaly]), str(outcome)
 
 
 @pytest.mark.slow
