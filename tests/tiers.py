@@ -16,6 +16,7 @@ _COMPOSE = "cluster/containers/test_compose_runs.py::"
 _DEFAULTS = "system_under_test/databases/test_defaults_are_valid.py::"
 _FAULTS = "runs/test_embedded_faults.py::"
 _PODS = "cluster/kubernetes/test_kubernetes_runs.py::"
+_SEEDS = "runs/test_embedded_runs.py::test_ten_seeds_in_a_row_are_valid_and_see_every_fault"
 _SHRINKING = "shrinking/test_shrink_runs.py::"
 
 EVERY_RUN = {
@@ -44,7 +45,8 @@ TURNS = {
     "simulator": ("system_under_test/node/", "system_under_test/test_store_runs.py"),
     "shrinking": (_SHRINKING,),
     "faults": (_FAULTS, "cluster/test_embedded_"),
-    "seeds": ("runs/test_embedded_runs.py::test_twenty_seeds",),
+    "seeds": (f"{_SEEDS}[100]",),
+    "more-seeds": (_SEEDS,),
     "schedules": ("runs/test_embedded_runs.py",),
     "hosts": ("cluster/test_inventory_", "cluster/test_rootless.py", "docs/test_own_nemeses.py"),
     "maelstrom": ("system_under_test/maelstrom/",),

@@ -35,7 +35,6 @@ KINDS = ("partition", "kill", "pause", "clock")
 SHORT = Plan(
     system="raft", workload="register", nemeses=KINDS, node_count=3, time_limit_s=9.0, seed=5
 )
-SEEDS = range(100, 120)
 
 
 def carry_out(plan: Plan, store: Path) -> RunResult:
@@ -133,9 +132,10 @@ def test_a_planted_bug_is_found_by_its_directed_schedule(tmp_path: Path, name: s
 
 @pytest.mark.slow
 @pytest.mark.timeout(3600)
-def test_twenty_seeds_in_a_row_are_valid_and_see_every_fault(tmp_path: Path) -> None:
+@pytest.mark.parametrize("first", [100, 110])
+def test_ten_seeds_in_a_row_are_valid_and_see_every_fault(tmp_path: Path, first: int) -> None:
     plan = Plan(system="raft", workload="register", nemeses=KINDS, time_limit_s=30.0)
-    for seed in SEEDS:
+    for seed in range(first, first + 10):
         result = carry_out(replace(plan, seed=seed), tmp_path)
         assert result.status is Status.VALID, f"seed {seed}: {why(result)}"
         assert result.failure is None
