@@ -142,7 +142,8 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_ETCD}/15271", affected="3.5.0", repaired="3.5.37",
         failures=("log: *nonmonotonic-poll", "watch: nonmonotonic-watch"),
         has=("applied snapshot", _MEMBERS_AGREE),
-        miss="A member with watches must lag by 5,000 writes, without a compaction.",
+        miss="A member with watches must be cut off for 5,000 writes, without a compaction. A "
+        "hunt has at most one or two such runs.",
     ),
     ReleasedBug(
         number=8, system="etcd", title="a watch loses events",
@@ -190,6 +191,8 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_JEPSEN}/nats-2.12.1", affected="2.10.22", repaired="2.10.23",
         failures=(_TOTAL_LOSS,),
         has=(_fault(_CRASH), _no_fault(_POWER, _DAMAGE)),
+        miss="The stream vanished twice, but in runs with power cuts, which explain that too. It "
+        "needs more runs with crashes alone.",
     ),
     ReleasedBug(
         number=18, system="nats", title="one damaged file loses messages",
@@ -243,7 +246,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_APACHE}/KAFKA-17754", affected="3.8.0",
         failures=("log: lost-write", "log: failed-write-observed"),
         has=("^option transactions=true", _no_fault(_POWER, _DAMAGE)),
-        miss="A request to commit or abort must be delayed on one connection until the same "
+        miss="A request to commit or abort must be held on one connection until the same "
         "producer has sent it again on another, and has begun its next transaction.",
     ),
     ReleasedBug(
@@ -267,6 +270,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         source="https://github.com/redis/redis/pull/13793", affected="7.4.0", repaired="8.6.0",
         failures=_LOSS,
         has=("^option waitaof=true", "^nodes 1$", _fault(_POWER), _no_fault(_DAMAGE)),
-        miss="`waitaof`, a single node and a power cut must be drawn for one run.",
+        miss="A single node with `waitaof` must start again after a power cut. In both such runs "
+        "its log was torn instead; it needs more of them.",
     ),
 )  # fmt: skip
