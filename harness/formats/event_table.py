@@ -124,13 +124,6 @@ class EventTable:
     def __len__(self) -> int:
         return self._count
 
-    @classmethod
-    def of(cls, events: Iterable[Event | None]) -> EventTable:
-        """Build a table from events, None for each of the nemesis."""
-        table = cls()
-        table.add(events)
-        return table
-
     def add(self, events: Iterable[Event | None]) -> None:
         """Add events one by one, None for each of the nemesis."""
         events = list(events)
