@@ -40,6 +40,9 @@ EVERY_RUN = {
 """One short case of each feature."""
 
 TURNS = {
+    "linearizable": ("checkers/test_linearizable",),
+    "sessions": ("checkers/test_session_guarantees.py", "checkers/test_fresh_reads.py"),
+    "minimize": ("checkers/test_minimize_checkers.py",),
     "checkers": ("checkers/",),
     "bugs": (_BUGS,),
     "simulator": ("system_under_test/node/", "system_under_test/test_store_runs.py"),

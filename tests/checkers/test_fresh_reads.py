@@ -182,8 +182,14 @@ def agree_on_k(worlds, history):
     verdict = check(Staleness(k=1), history)
     if verdict.status is Status.INVALID:
         for world in worlds:
-            assert world.thin or definitions.smallest_k(world, definitions.intervals(world)) > 1
+            # For k a compare-and-set is only a write, but it may have found a future value.
+            if not world.thin and definitions.regular(_without_stale(world)):
+                assert definitions.smallest_k(world, definitions.intervals(world)) > 1
     return verdict.status
+
+
+def test_a_compare_and_set_that_finds_a_future_value_is_invalid_for_any_k():
+    assert agree_on_staleness(21_302_412_585) is Status.INVALID
 
 
 def _without_stale(world):
