@@ -126,6 +126,7 @@ def test_violation_is_reported_at_the_earliest_completion():
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(1800)
 def test_many_violations_are_reported_at_the_earliest_completion():
     seen: Counter[bool] = Counter()
 
