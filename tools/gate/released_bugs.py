@@ -142,8 +142,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_ETCD}/15271", affected="3.5.0", repaired="3.5.37",
         failures=("log: *nonmonotonic-poll", "watch: nonmonotonic-watch"),
         has=("applied snapshot", _MEMBERS_AGREE),
-        miss="A member with watches must be cut off for 5,000 writes, without a compaction. A "
-        "hunt has at most one or two such runs.",
+        miss="A member with watches must be cut off for 5,000 writes, without a compaction.",
     ),
     ReleasedBug(
         number=8, system="etcd", title="a watch loses events",
