@@ -55,12 +55,14 @@ _HARMLESS: Mapping[str, Callable[[Any], Iterable[str]]] = {
     **dict.fromkeys((*LIMITS, "seed", "drawing", "overtime", "bug", "release"), _unless_plain),
     **dict.fromkeys(("package_edition", "observes", "data_dirs"), _unless_plain),
     **dict.fromkeys(("patient_timeout_s", "reader_timeout_s"), _unless_plain),
-    **dict.fromkeys(("system", "workload", "nemeses", "checkers", "cluster"), _unless_plain),
+    **dict.fromkeys(("system", "workload", "checkers", "cluster"), _unless_plain),
+    "nemeses": lambda names: _unless_plain([name.removesuffix("?") for name in names]),
     # A setting of a database can be a command, such as PostgreSQL's archive_command.
     **dict.fromkeys(("options", "parameters"), _unless_plain),
     "cluster_options": _of_cluster,
     "schedule": lambda faults: _unless_plain([fault.kind for fault in faults or ()]),
     "resolved": lambda items: _unless_plain([item.fault.kind for item in items or ()]),
+    "scenarios": lambda items: _unless_plain([step.kind for one in items for step in one.injects]),
     "operations": lambda _: (),  # clients send them to the system under test, as data
 }
 """The fields of a plan that can be harmless, each with what finds the exceptions in its value.

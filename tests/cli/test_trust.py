@@ -16,6 +16,7 @@ from splitbrain.cli.main import run_command
 from splitbrain.cli.trust import needing_trust, trust_plans
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
+from splitbrain.core.scenario import Inject, Scenario
 
 STORED = Path(__file__).parents[1] / "releases" / "e26d206" / "runs" / "stale-read"
 PLAIN = Plan(system="raft", workload="register")
@@ -73,6 +74,13 @@ def test_planted_bugs_and_usual_options_are_harmless():
     options = {"settings": ["fsync=off"], "read": "QUORUM", "nodes": {"n1": {"lease_s": 0.5}}}
     plans.append(dataclasses.replace(PLAIN, options=options, release="3.5.0-rc1", overtime=True))
     assert not [*needing_trust(plans)]
+
+
+@pytest.mark.parametrize(("kind", "asked"), [("kill", set()), ("code.py:S", {"code.py:S"})])
+def test_a_run_of_a_hunt_needs_trust_only_for_code(kind, asked):
+    scenario = Scenario("crash: leader, serving", (Inject("kill-1", kind, "leader"),))
+    for fields in ({"scenarios": (scenario,)}, {"nemeses": (f"{kind}?",)}):
+        assert {*needing_trust([dataclasses.replace(PLAIN, **fields)])} == asked
 
 
 def test_an_answer_holds_for_this_process_alone(tmp_path, monkeypatch):
