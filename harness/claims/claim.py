@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from splitbrain import catalog
+from splitbrain.catalog.plugins import looks_like_file
 from splitbrain.checking.check import show_path
 from splitbrain.claims.passwords import passwords_in
 from splitbrain.core.abilities import abilities_of
@@ -80,7 +81,9 @@ class Claim:
     def missing(self) -> Iterator[str]:
         """Yield what the evidence does not show."""
         failed = sum(attempt.has_failed for attempt in self.again)
-        if failed < REPETITIONS:
+        if not self.again:
+            yield "No time was left to repeat it with other seeds."
+        elif failed < REPETITIONS:
             yield (
                 f"The failure occurred again in {failed} of {len(self.again)} further runs; "
                 f"{REPETITIONS} of {REPETITIONS} were intended."
@@ -94,6 +97,9 @@ class Claim:
                 f"The control ({self.difference}) is not valid either, so it does not show that "
                 f"this difference is the cause: {self.control.result}."
             )
+        files = [name for name in self.plan.names() if looks_like_file(name.partition(":")[0])]
+        if own := ", ".join(dict.fromkeys(files)):
+            yield f"This folder lacks the code of {own}. A replay needs it, and --trust."
         if not self.anomaly.operations:
             yield "The checker names no single operations, so there is no transcript."
         if not self.run.evidence.logs:

@@ -57,7 +57,8 @@ def test_claim_says_what_the_evidence_does_not_show(stale, tmp_path):
     folder = document(failure, [run.path], tmp_path / "claim", 0.0)
     assert folder is not None
     text = (folder / "README.md").read_text()
-    assert "0 of 0 further runs; 3 of 3 were intended" in text
+    assert "No time was left to repeat it with other seeds" in text
+    assert "--trust" not in text
     assert "names no documentation" in text
     assert "have not been searched" in text
     assert document(Failure("linearizable", "thin-air-read"), [run.path], folder, 1.0) is None
@@ -118,3 +119,10 @@ def test_the_control_keeps_the_options_that_the_system_needs(talkative):
     assert _control_of(replace(talkative, options=needed)) is None
     difference, control = _control_of(replace(talkative, options={**needed, "fast": True}))
     assert (difference, control.options) == ("the same run with the default of fast", needed)
+
+
+def test_claim_names_the_files_that_a_replay_needs(stale, talkative):
+    run, failure = stale
+    plan = replace(run.plan, system=talkative.system, options={"size": 1}, nemeses=("kill?",))
+    missing = Claim(failure=failure, run=replace(run, plan=plan), seed=1).missing
+    assert any(f"lacks the code of {plan.system}." in one and "--trust" in one for one in missing)
