@@ -70,7 +70,7 @@ _DRAWN = ("node_count", "time_limit_s", "rate_hz")
 )
 @catalog_option(
     "cluster",
-    f"Where nodes run: {cluster_values()}.  [default: embedded; sim if nodes do no I/O]",
+    f"Where nodes run: {cluster_values()}.  [default: embedded; sim for reference systems]",
 )
 @DISK
 @PROGRAMS
