@@ -75,7 +75,7 @@ def _of_faults(
     usual: Experiment, kinds: Sequence[FaultKind], known: Experience, left_out: Mapping[str, str]
 ) -> Iterator[tuple[str, str]]:
     if known.no_failovers and not known.failovers_s:
-        yield "failovers", "no write succeeded without the leader; let clients use every node"
+        yield "failovers", "no other node took over from the leader, or clients use only the leader"
     by_reason: dict[str, list[str]] = {}
     for kind in {kind.name: kind for kind in kinds if not known.kinds.get(kind.name)}.values():
         reason = (

@@ -43,7 +43,7 @@ def test_the_page_shows_the_files_that_are_written(repository: Path, folder: Pat
 @pytest.mark.embedded
 def test_the_lost_write_of_the_tutorial_is_found_and_fixed(repository: Path, folder: Path) -> None:
     page = page_of(repository, "start/your-own-system.md")
-    new, calm, hunt, kill, again = COMMAND.findall(page)
+    new, calm, hunt, kill, again = COMMAND.findall(page[: page.index("## 5.")])
     assert run_command(shlex.split(new)) == VALID
     assert run_command([*shlex.split(calm), "--time-limit", "3"]) == VALID
     narrow = ["--workload", "register", "--nemesis", "kill", "--nodes", "1", "--rate", "100"]
@@ -54,6 +54,41 @@ def test_the_lost_write_of_the_tutorial_is_found_and_fixed(repository: Path, fol
     assert flawed in service.read_text()
     service.write_text(service.read_text().replace(flawed, mended))
     assert run_command(shlex.split(again)) == VALID
+
+
+FORGETFUL = """#!/usr/bin/python3
+import socketserver, sys
+values = {}
+
+class Lines(socketserver.StreamRequestHandler):
+    def handle(self):
+        for line in self.rfile:
+            verb, key, *value = line.split()
+            if verb == b"SET":
+                values[key] = value[0]
+            self.wfile.write(values.get(key, b"NIL") + b"\\n")
+
+class Server(socketserver.ThreadingTCPServer):
+    allow_reuse_address, request_queue_size = True, 100
+
+Server(("", int(sys.argv[1])), Lines).serve_forever()
+"""
+
+
+@pytest.mark.embedded
+def test_a_server_of_ones_own_is_hunted_as_printed(repository: Path, folder: Path) -> None:
+    page = page_of(repository, "start/your-own-system.md").replace("NAME", "mine")
+    step = page[page.index("## 5.") : page.index("## 6.")]
+    (folder / "server").write_text(FORGETFUL)
+    (folder / "server").chmod(0o755)
+    assert run_command(["new", "system", "mine", "--daemon", "server"]) == VALID
+    methods, system = LISTING.findall(step)[0].partition("\n")[2], folder / "mine.py"
+    system.write_text(
+        system.read_text().replace("class Mine", f"{methods}import socket\nclass Mine")
+    )
+    calm, hunt = (f"{command} --nodes 1".split() for command in COMMAND.findall(step))
+    assert run_command(calm) == VALID
+    assert run_command([*hunt, "--nemesis", "kill"]) == INVALID
 
 
 @pytest.mark.embedded

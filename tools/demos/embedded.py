@@ -114,7 +114,7 @@ def main() -> int:
     seconds = time.monotonic() - began_s
     word = "as expected" if all_expected else "not as expected"
     console.print(Text(f"all {len(rows)} runs in {seconds:.0f} s: {word}", style="bold"))
-    command = f"splitbrain show --store {store / BUGS[0]}"
+    command = f"{Path(sys.executable).with_name('splitbrain')} show --store {store / BUGS[0]}"
     console.print(Text(f"the runs are in {store}: {command}"), soft_wrap=True)
     return VALID if all_expected else INVALID
 
