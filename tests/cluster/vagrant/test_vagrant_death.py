@@ -52,7 +52,7 @@ def test_machines_whose_controller_is_killed_heal_themselves(
     roster = fleet.roster()
     assert roster is not None
     hosts = {
-        node: fleet.host(entrance, fleet.key, lambda: None)
+        node: fleet.host(entrance, lambda: None)
         for node, entrance in roster.entrances.items()
     }
     with contextlib.ExitStack() as stack:
@@ -89,7 +89,7 @@ def test_nothing_is_left_of_machines_that_are_removed(state_folder: Path, tmp_pa
     folder = tmp_path / "other"
     environment = {**os.environ, "SPLITBRAIN_VAGRANT_STATE": str(folder)}
     said: list[str] = []
-    other = Fleet(read_settings(environment, node_count=1), said.append)
+    other = Fleet(read_settings(1, environment), said.append)
     before = network_devices()
     with other.held():
         other.up()
