@@ -50,6 +50,22 @@ def program_directory(home: str, names: Sequence[str], folders: Iterable[str] = 
     return str(found[0])
 
 
+def server_jar(home: str | None, *stems: str, system: str, release: str) -> Path:
+    """Return the first STEM-VERSION.jar of a home, for a system that Debian does not package.
+
+    stems: the last is that of a binary release. release: the one to suggest without a home.
+    Raises: UsageError if there is none.
+    """
+    if home is None:
+        message = f"Debian has no package of {system}"
+        raise UsageError(message, advice=f"add --release {release}, or --home")
+    for stem in stems:
+        for path in Path(home).glob(f"{stem}-[0-9]*.jar"):
+            return path
+    message = f"{home} has no {stems[-1]}-VERSION.jar"
+    raise UsageError(message, advice="name the directory of an unpacked binary release")
+
+
 def _missing(home: str, name: str) -> UsageError:
     message = f"{home} has no program {name}"
     return UsageError(message, advice=f"name the directory that contains bin/{name}")

@@ -24,6 +24,7 @@ from splitbrain.core.value import Value
 from splitbrain.releases.conda import CondaPackage
 from splitbrain.releases.maven import MavenProject
 from splitbrain.system_under_test.client.every_node import ask_every_node, silent
+from splitbrain.system_under_test.client.home import server_jar
 from splitbrain.system_under_test.databases.cassandra.client import (
     DATA_TYPES,
     KEYSPACE,
@@ -208,15 +209,8 @@ class Cassandra(Database):
         return str(own) if (own := Path(self.home or "", "java/bin/java")).exists() else JAVA
 
     def _jar(self) -> Path:
-        """Return the path of the server's own jar. Raises: UsageError if there is none."""
-        if self.home is None:
-            message = "Debian has no package of Cassandra"
-            raise UsageError(message, advice=f"add --release {self.default_release}, or --home")
-        for name in ("cassandra-all", "apache-cassandra"):
-            for path in Path(self.home, "lib").glob(f"{name}-[0-9]*.jar"):
-                return path
-        message = f"{self.home} has no lib/apache-cassandra-VERSION.jar"
-        raise UsageError(message, advice="name the directory of an unpacked binary release")
+        stems = ("lib/cassandra-all", "lib/apache-cassandra")
+        return server_jar(self.home, *stems, system="Cassandra", release=self.default_release)
 
     def after_start(self, topology: Topology) -> None:
         """Create the tables, and perform the first requests, which take longest.

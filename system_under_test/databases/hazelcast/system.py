@@ -14,6 +14,7 @@ from splitbrain.core.host import Host, Topology
 from splitbrain.core.system import DaemonSpec
 from splitbrain.releases.maven import MavenProject
 from splitbrain.system_under_test.client.every_node import ask_every_node, silent
+from splitbrain.system_under_test.client.home import server_jar
 from splitbrain.system_under_test.databases.hazelcast.client import CP_DATA_TYPES, DATA_TYPES, PORT
 from splitbrain.system_under_test.databases.shared.database import Database
 
@@ -96,14 +97,8 @@ class Hazelcast(Database):
         return [self.daemon(topology, *argv, port=PORT, ready_line="is STARTED", ready_s=120.0)]
 
     def _jar(self) -> Path:
-        """Return the path of the server's jar. Raises: UsageError if there is none."""
-        if self.home is None:
-            message = "Debian has no package of Hazelcast"
-            raise UsageError(message, advice=f"add --release {self.default_release}, or --home")
-        for path in Path(self.home, "lib").glob("hazelcast-[0-9]*.jar"):
-            return path
-        message = f"{self.home} has no lib/hazelcast-VERSION.jar"
-        raise UsageError(message, advice="name the directory of an unpacked binary release")
+        stem = "lib/hazelcast"
+        return server_jar(self.home, stem, system="Hazelcast", release=self.default_release)
 
     def supports_upgrade(self, old: str, new: str) -> bool:
         """Members of the open-source edition join only those of the same minor release."""

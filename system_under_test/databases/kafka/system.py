@@ -31,6 +31,7 @@ from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
 from splitbrain.releases.maven import MavenProject
 from splitbrain.system_under_test.client.every_node import ask_every_node, silent
+from splitbrain.system_under_test.client.home import server_jar
 from splitbrain.system_under_test.databases.kafka.client import (
     DATA_TYPES,
     GROUP,
@@ -196,15 +197,8 @@ class Kafka(Database):
         )
 
     def _jar(self) -> Path:
-        """Return the path of the server's own jar. Raises: UsageError if there is none."""
-        if self.home is None:
-            message = "Debian has no package of Kafka"
-            raise UsageError(message, advice=f"add --release {self.default_release}, or --home")
-        for folder in ("lib", "libs"):
-            for path in Path(self.home, folder).glob("kafka-clients-[0-9]*.jar"):
-                return path
-        message = f"{self.home} has no libs/kafka-clients-VERSION.jar"
-        raise UsageError(message, advice="name the directory of an unpacked binary release")
+        stems = ("lib/kafka-clients", "libs/kafka-clients")
+        return server_jar(self.home, *stems, system="Kafka", release=self.default_release)
 
     def after_start(self, topology: Topology) -> None:
         """Create the topics, and perform the first requests, which take longest.
