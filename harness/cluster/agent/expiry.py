@@ -11,7 +11,7 @@ import os
 import time
 
 from . import paths
-from .tool import RefusedError, run_tool
+from .tool import RefusedError, nft
 
 RUN = "SPLITBRAIN_POD_RUN"
 """The environment variable with the id of the run, which only fault pods have."""
@@ -39,7 +39,7 @@ def renew() -> None:
         if abs(time.time() - record.stat().st_mtime) > _RENEW_S:
             record.touch()
             with contextlib.suppress(RefusedError):  # its faults are healed
-                run_tool("nft", "-f", "-", stdin="\n".join(_renewal(record.name)))
+                nft(*_renewal(record.name))
 
 
 def _renewal(table: str) -> list[str]:

@@ -99,3 +99,8 @@ def run_tool(
         lines = done.stderr.strip().splitlines() or [f"status {done.returncode}"]
         raise RefusedError(f"{name}: {lines[0]}")
     return done.stdout
+
+
+def nft(*lines: str) -> None:
+    """Run commands of nftables as one transaction. Raises: RefusedError."""
+    run_tool("nft", "-f", "-", stdin="\n".join(lines) + "\n")

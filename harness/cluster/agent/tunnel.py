@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from .faults.packets import open_device
-from .tool import run_tool
+from .tool import nft, run_tool
 
 CLIENTS = "198.18.0.1"
 
@@ -67,5 +67,5 @@ def redirect(request: dict[str, Any]) -> dict[str, Any]:
         chain gone {{ type filter hook prerouting priority -150; {gone} }}
         chain out {{ type nat hook postrouting priority 100; ip saddr {CLIENTS} masquerade; }}
     }}"""
-    run_tool("nft", "-f", "-", stdin=rules)
+    nft(rules)
     return {}

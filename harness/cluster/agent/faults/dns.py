@@ -26,7 +26,7 @@ from typing import Any, NamedTuple
 
 from .. import background, expiry, paths
 from ..layers import Layers
-from ..tool import RefusedError, errors_as, run_tool
+from ..tool import RefusedError, errors_as, nft, run_tool
 
 INTENT = "dns"
 ADDRESS = "127.53.53.53"
@@ -102,7 +102,7 @@ def _apply(layers: dict[str, Any]) -> None:
     elif INTENT in paths.intents():
         _uncover()
         with contextlib.suppress(RefusedError):  # without nftables there was no rule
-            run_tool("nft", "-f", "-", stdin=f"add table {_RULES}\ndelete table {_RULES}\n")
+            nft(f"add table {_RULES}", f"delete table {_RULES}")
         background.stop(SERVER)
         TABLE.unlink(missing_ok=True)
 
@@ -203,7 +203,7 @@ def _redirect() -> str:
         for protocol in ("udp", "tcp")
     ]
     try:
-        run_tool("nft", "-f", "-", stdin="\n".join(lines) + "\n")
+        nft(*lines)
     except RefusedError as error:
         return f"not redirected: {error}"
     return "redirected"

@@ -14,7 +14,7 @@ from typing import Any
 
 from .. import expiry, paths, probe
 from ..layers import short_name
-from ..tool import RefusedError, run_tool
+from ..tool import RefusedError, nft, run_tool
 
 INTENT = "partition"
 TABLE = "inet splitbrain"
@@ -30,7 +30,7 @@ def cut(request: dict[str, Any]) -> dict[str, Any]:
     chain = short_name(request["layer"])
     rule = f"add rule {TABLE} {chain}"
     hook = "{ type filter hook input priority -150; policy accept; }"
-    _nft(
+    nft(
         f"add table {TABLE}",
         f"add chain {TABLE} {chain} {hook}",
         f"flush chain {TABLE} {chain}",
@@ -87,10 +87,10 @@ def heal(layer: str | None) -> list[str]:
     held = _chains()
     chain = None if layer is None else short_name(layer)
     if set(held) <= {chain} or chain is None:
-        _nft(f"add table {TABLE}", f"delete table {TABLE}")
+        nft(f"add table {TABLE}", f"delete table {TABLE}")
         paths.forget(INTENT)
     elif chain in held:
-        _nft(f"flush chain {TABLE} {chain}", f"delete chain {TABLE} {chain}")
+        nft(f"flush chain {TABLE} {chain}", f"delete chain {TABLE} {chain}")
     return [INTENT] if held else []
 
 
@@ -135,7 +135,3 @@ def _elements(items: list[Any]) -> list[str]:
             network = ipaddress.ip_network((item["prefix"]["addr"], item["prefix"]["len"]))
             found += [str(address) for address in network]
     return found
-
-
-def _nft(*lines: str) -> None:
-    run_tool("nft", "-f", "-", stdin="\n".join(lines) + "\n")

@@ -11,7 +11,7 @@ import re
 from typing import Any
 
 from .. import expiry, paths
-from ..tool import run_tool
+from ..tool import nft, run_tool
 
 INTENT = "pod_partition"
 TABLE = "ip splitbrain_pods"
@@ -36,7 +36,7 @@ def apply(request: dict[str, Any]) -> dict[str, Any]:
             rules += [f"ip saddr {address} tcp dport {port} accept" for port in request["probed"]]
         unknown = f"ip saddr != {{ 127.0.0.0/8, {', '.join(request['known'])} }} ip dscp & 1 == 0"
         rules += [f"{unknown} tcp flags & syn == syn drop", f"{unknown} udp sport != 53 drop"]
-    _nft(
+    nft(
         *_REMOVE,
         f"add table {TABLE}",
         f"add chain {TABLE} out {{ type filter hook output priority -160; }}",
@@ -62,7 +62,7 @@ def heal(_layer: str | None) -> list[str]:
     """Remove all rules."""
     if INTENT not in paths.intents():
         return []
-    _nft(*_REMOVE)
+    nft(*_REMOVE)
     paths.forget(INTENT)
     return [INTENT]
 
@@ -70,7 +70,3 @@ def heal(_layer: str | None) -> list[str]:
 def _gateways() -> list[str]:
     """Return the addresses from which the kubelet's probes may come."""
     return re.findall(r"via (\S+)", run_tool("ip", "-4", "route"))
-
-
-def _nft(*lines: str) -> None:
-    run_tool("nft", "-f", "-", stdin="\n".join(lines) + "\n")

@@ -12,7 +12,7 @@ from typing import Any
 
 from .. import daemon_records, listener
 from ..layers import Layers, short_name
-from ..tool import RefusedError, run_tool
+from ..tool import RefusedError, nft, run_tool
 
 INTENT = "reset"
 _HOOK = "type filter hook output priority -150"
@@ -45,8 +45,8 @@ def reset(request: dict[str, Any]) -> dict[str, Any]:
         replies = f"tcp sport {{ {', '.join(map(str, ports))} }} tcp flags & psh == psh"
         change = f"numgen inc mod {request['every']} == 0 {_TO_RESET} counter"
         rules = "; ".join((_HOOK, "oif lo accept", *spared, f"{replies} {change}"))
-        anew = f"add table {table}\ndelete table {table}\n"
-        run_tool("nft", "-f", "-", stdin=f"{anew}table {table} {{ chain o {{ {rules}; }}; }}\n")
+        anew = (f"add table {table}", f"delete table {table}")
+        nft(*anew, f"table {table} {{ chain o {{ {rules}; }}; }}")
     listed = run_tool("nft", "list", "table", *table.split()) if ports else ""
     return {"ports": ports, "resets": sum(map(int, re.findall(r"packets (\d+)", listed)))}
 
