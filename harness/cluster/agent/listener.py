@@ -6,6 +6,7 @@ import contextlib
 from pathlib import Path
 
 from . import processes
+from .paths import read_text
 
 _LISTENING = "0A"
 _IPV6_LOOPBACK = "00000000000000000000000001000000"
@@ -34,19 +35,26 @@ def ports(pids: list[int]) -> list[int]:
 def is_local(port: int) -> bool:
     """Return whether only programs of this node can connect to a port: by 127.0.0.1 or ::1."""
     rows = _rows(port)
-    return bool(rows) and all(
-        address.endswith("7F") or address == _IPV6_LOOPBACK
-        for address, _, _ in (row[1].partition(":") for row in rows)
-    )
+    return bool(rows) and all(map(_is_loopback, rows))
 
 
-def _rows(port: int | None) -> list[list[str]]:
+def is_listening(tables: Path) -> bool:
+    """Return whether a program listens on a TCP port that other hosts can reach.
+
+    Docker's name server does not. tables: the folder /proc/PID/net of a process in the network.
+    """
+    return not all(map(_is_loopback, _rows(None, tables)))
+
+
+def _is_loopback(row: list[str]) -> bool:
+    return row[1].partition(":")[0].endswith(("7F", _IPV6_LOOPBACK))
+
+
+def _rows(port: int | None, tables: Path = Path("/proc/net")) -> list[list[str]]:
     """Return the rows of /proc/net about sockets that listen on a port, or on any."""
     rows: list[list[str]] = []
     for table in ("tcp", "tcp6"):
-        with contextlib.suppress(OSError):
-            lines = Path(f"/proc/net/{table}").read_text(encoding="ascii").splitlines()
-            rows += map(str.split, lines[1:])
+        rows += map(str.split, read_text(tables / table).splitlines()[1:])
     return [row for row in rows if row[3] == _LISTENING and port in (None, _port(row))]
 
 

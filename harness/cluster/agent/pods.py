@@ -88,7 +88,7 @@ def marks(among: Iterable[processes.Process], run: str) -> list[tuple[processes.
 def heal_marked(marked: list[tuple[processes.Process, Path]]) -> bool:
     """Resume marked processes, and remove their rules, skews and marks; return whether any."""
     for process, folder in marked:
-        processes.ProcessId(process.pid, process.start_ticks).send_signal(signal.SIGCONT)
+        process.send_signal(signal.SIGCONT)
         if marks([process], ""):  # the first of its container
             _remove_rules(process.pid)
             _in_child(_unshare, process.pid, folder)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from . import pidfd
+from .paths import read_text
 from .tool import wait_until
 
 MARK = "SPLITBRAIN_DAEMON"
@@ -33,6 +34,9 @@ class Process(NamedTuple):
     state: str
     session: int
     parent: int
+
+    def send_signal(self, number: int) -> None:
+        ProcessId(self.pid, self.start_ticks).send_signal(number)
 
 
 class Daemon(NamedTuple):
@@ -92,12 +96,8 @@ class ProcessId(NamedTuple):
 
 def look(pid: int) -> Process | None:
     """Return a process; None when there is none, or only a zombie."""
-    try:
-        text = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
-    except OSError:
-        return None
-    fields = text.rpartition(")")[2].split()
-    if fields[0] in _GONE:
+    fields = read_text(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+    if not fields or fields[0] in _GONE:
         return None
     return Process(pid, int(fields[19]), fields[0], int(fields[3]), int(fields[1]))
 
@@ -110,7 +110,7 @@ def of_daemon(daemon: Daemon) -> list[Process]:
     for process in running():
         children.setdefault(process.parent, []).append(process)
         is_led = daemon.leader in (process.session, process.pid)
-        is_marked = mark is not None and _is_marked(process.pid, mark)
+        is_marked = mark is not None and has_mark(process.pid, mark)
         if is_led or is_marked or (daemon.container and _is_in(process.pid, daemon.container)):
             left.append(process)
     left += [] if daemon.keeper is None else children.get(daemon.keeper, [])
@@ -132,7 +132,8 @@ def running() -> Iterator[Process]:
                 yield process
 
 
-def _is_marked(pid: int, mark: bytes) -> bool:
+def has_mark(pid: int, mark: bytes) -> bool:
+    """Return whether the environment of a process has a NAME=VALUE."""
     try:
         return mark in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
     except OSError:
@@ -141,10 +142,7 @@ def _is_marked(pid: int, mark: bytes) -> bool:
 
 def _is_in(pid: int, container: str) -> bool:
     """Return whether a process is in a container; Podman's monitor of it is outside."""
-    try:
-        groups = Path(f"/proc/{pid}/cgroup").read_text(encoding="utf-8", errors="replace")
-    except OSError:
-        return False
+    groups = read_text(Path(f"/proc/{pid}/cgroup"))
     return any(container in group and "conmon" not in group for group in groups.splitlines())
 
 
@@ -166,7 +164,7 @@ def kill_all(daemon: Daemon, limit_s: float) -> list[int]:
             raise TimeoutError(message)
         for process in alive:
             killed.add(process.pid)
-            _signal(process, signal.SIGKILL)
+            process.send_signal(signal.SIGKILL)
         time.sleep(0.001)
 
 
@@ -181,7 +179,7 @@ def stop_all(daemon: Daemon, limit_s: float) -> list[int]:
         alive = of_daemon(daemon)
         moving = [item for item in alive if not is_stopped(item.pid)]
         for process in alive:  # one that a tracer has stopped would go on by itself
-            _signal(process, signal.SIGSTOP)
+            process.send_signal(signal.SIGSTOP)
         found = [item.pid for item in alive]
         if not moving and found == before:
             return found
@@ -196,7 +194,7 @@ def continue_all(daemon: Daemon) -> list[int]:
     """Resume a daemon's stopped processes; return their ids."""
     stopped = [item for item in of_daemon(daemon) if item.state in "Tt"]
     for process in stopped:
-        _signal(process, signal.SIGCONT)
+        process.send_signal(signal.SIGCONT)
     return sorted(item.pid for item in stopped)
 
 
@@ -210,7 +208,7 @@ def end_all(
     """
     terminated = [process for process in of_daemon(daemon) if first in (0, process.pid)]
     for process in terminated:
-        _signal(process, number)
+        process.send_signal(number)
     continue_all(daemon)
     wait_until(lambda: not of_daemon(daemon), grace_s, 0.005)
     killed = kill_all(daemon, limit_s)
@@ -228,13 +226,5 @@ def is_stopped(pid: int) -> bool:
 
 def state(pid: int, thread: str) -> str:
     """Return the state letter of a thread, X for one that has ended."""
-    try:
-        path = Path(f"/proc/{pid}/task/{thread}/stat")
-        text = path.read_text(encoding="utf-8", errors="replace")
-    except OSError:
-        return "X"
-    return text.rpartition(")")[2].split()[0]
-
-
-def _signal(process: Process, number: int) -> None:
-    ProcessId(process.pid, process.start_ticks).send_signal(number)
+    text = read_text(Path(f"/proc/{pid}/task/{thread}/stat"))
+    return text.rpartition(")")[2].split()[0] if text else "X"

@@ -7,17 +7,16 @@ process, which it forbids inside.
 
 from __future__ import annotations
 
-import contextlib
 import shutil
 import signal
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from splitbrain.cluster.agent.processes import ProcessId
+from splitbrain.cluster.agent.processes import ProcessId, has_mark, running
 from splitbrain.cluster.agent_client import agent_files
 from splitbrain.cluster.containers import announce
 from splitbrain.cluster.containers.engine import Container, Engine, EngineError, RestartPolicy
@@ -247,20 +246,7 @@ class ContainerHost:
 def end_agents(folder: Path) -> None:
     """End all processes of the agent that has this folder, and wait until they are gone."""
     mark = f"{ROOT}={folder}".encode()
-    while found := [process for process in map(ProcessId.of, _pids()) if _has(process, mark)]:
+    while found := [process for process in running() if has_mark(process.pid, mark)]:
         for process in found:
-            assert process is not None
             process.send_signal(signal.SIGKILL)
         time.sleep(0.002)
-
-
-def _pids() -> Iterator[int]:
-    return (int(path.name) for path in Path("/proc").iterdir() if path.name.isdigit())
-
-
-def _has(process: ProcessId | None, mark: bytes) -> bool:
-    with contextlib.suppress(OSError):
-        return process is not None and mark in Path(
-            f"/proc/{process.pid}/environ"
-        ).read_bytes().split(b"\0")
-    return False

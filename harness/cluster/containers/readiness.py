@@ -6,6 +6,7 @@ import logging
 from pathlib import Path
 
 from splitbrain.cluster.agent.fatal_lines import fatal_lines
+from splitbrain.cluster.agent.listener import is_listening
 from splitbrain.cluster.containers.engine import Container, Engine, EngineError
 from splitbrain.cluster.containers.services import Services, is_idle, is_job, is_kept_running
 from splitbrain.core.errors import DaemonStartError
@@ -17,9 +18,6 @@ READY_LIMIT_S = 60.0
 JOB_LIMIT_S = 300.0
 OTHER_LIMIT_S = 30.0
 """For a service that may be a job as well as a server without a port."""
-_LISTENING = "0A"
-_LOOPBACK = ("7F", "00000000000000000000000001000000")
-"""How addresses end that only the container itself can reach; Docker's name server has one."""
 
 
 def ready_limit_s(container: Container) -> float:
@@ -79,19 +77,3 @@ def require_sound(engine: Engine, container: Container) -> None:
         how = f"ended with status {state.exit_code}" if state.exit_code else "is unhealthy"
         log = fatal_lines(engine.logs(container))
         raise DaemonStartError(f"{container.service}: the container {how}: {log}")
-
-
-def is_listening(tables: Path) -> bool:
-    """Return whether a program listens on a TCP port that other hosts can reach.
-
-    tables: the folder with the kernel's tables `tcp` and `tcp6` of a network.
-    """
-    for name in ("tcp", "tcp6"):
-        try:
-            lines = (tables / name).read_text(encoding="ascii").splitlines()[1:]
-        except OSError:
-            continue
-        for address, state in ((fields[1], fields[3]) for fields in map(str.split, lines)):
-            if state == _LISTENING and not address.partition(":")[0].endswith(_LOOPBACK):
-                return True
-    return False

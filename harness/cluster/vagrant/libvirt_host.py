@@ -22,6 +22,7 @@ from splitbrain.cluster.embedded.network_namespace import closing, moved_to
 from splitbrain.cluster.programs import output_tail
 from splitbrain.core.errors import SetupError
 from splitbrain.core.polling import tries
+from splitbrain.signals import children_of
 
 READY_LIMIT_S = 60.0
 _DEATH_LIMIT_S = 15.0
@@ -133,12 +134,11 @@ class PrivateLibvirt(LibvirtHost):
         self._record.write_text(first.to_json(), encoding="utf-8")
 
     def _first_process(self, parent: subprocess.Popen[bytes]) -> ProcessId:
-        children = Path(f"/proc/{parent.pid}/task/{parent.pid}/children")
         for _ in tries(READY_LIMIT_S, _POLL_S):
             if parent.poll() is not None:
                 break
-            with contextlib.suppress(OSError, ValueError, IndexError):
-                if (first := ProcessId.of(int(children.read_text().split()[0]))) is not None:
+            for child in children_of(parent.pid):
+                if (first := ProcessId.of(child)) is not None:
                     return first
         raise self._failed()
 

@@ -15,10 +15,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from splitbrain.cluster.agent.listener import is_listening
 from splitbrain.cluster.containers import host
 from splitbrain.cluster.containers.daemons import ContainerDaemons, own_volumes
 from splitbrain.cluster.containers.engine import Engine, EngineError, RestartPolicy, socket_path
-from splitbrain.cluster.containers.readiness import is_listening
 from splitbrain.core.errors import RemoteError, SetupError
 
 INSPECTED = {
