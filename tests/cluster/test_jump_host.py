@@ -9,8 +9,8 @@ from splitbrain.cluster.ssh.connection import Endpoint
 from splitbrain.cluster.ssh.login import JumpError, JumpHost
 
 KEY = paramiko.ECDSAKey.generate()
-GATE = Endpoint(node="gate", address="10.0.0.1", host_key=KEY, client_key=KEY)
-TARGET = Endpoint(node="n1", address="10.0.0.2", host_key=KEY, client_key=KEY)
+GATE = Endpoint(node="gate", address="10.0.0.1", host_keys=(KEY,), client_keys=(KEY,))
+TARGET = Endpoint(node="n1", address="10.0.0.2", host_keys=(KEY,), client_keys=(KEY,))
 
 
 class Transport:

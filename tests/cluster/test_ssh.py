@@ -216,13 +216,13 @@ def endpoint_of(cluster: Embedded, **changes) -> Endpoint:
 
 
 def test_wrong_host_key_is_rejected(one):
-    impostor = SshHost(endpoint_of(one, host_key=KeyPair.generate().for_paramiko()))
+    impostor = SshHost(endpoint_of(one, host_keys=(KeyPair.generate().for_paramiko(),)))
     with pytest.raises(RemoteError, match="another key than its own"):
         impostor.run(["true"])
 
 
 def test_wrong_client_key_is_rejected(one):
-    intruder = SshHost(endpoint_of(one, client_key=KeyPair.generate().for_paramiko()))
+    intruder = SshHost(endpoint_of(one, client_keys=(KeyPair.generate().for_paramiko(),)))
     with pytest.raises(RemoteError, match=r"cannot connect: Authentication failed"):
         intruder.run(["true"])
 

@@ -414,8 +414,8 @@ class Embedded(SshCluster[_Running]):
         endpoint = Endpoint(
             node=node,
             address=self._topology.addresses[node],
-            host_key=host_key.for_paramiko(),
-            client_key=client_key.for_paramiko(),
+            host_keys=(host_key.for_paramiko(),),
+            client_keys=(client_key.for_paramiko(),),
             source=CONTROL,
         )
 

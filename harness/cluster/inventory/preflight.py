@@ -19,7 +19,7 @@ from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.connection import WrongHostKeyError
 from splitbrain.cluster.ssh.control import SshHost
-from splitbrain.cluster.ssh.login import JumpError, Login, SshConnections, UnknownHostError
+from splitbrain.cluster.ssh.login import JumpError, Login, SshConnections
 from splitbrain.core.errors import RemoteError, SetupError, UsageError
 
 _LIMIT_S = 30.0
@@ -171,8 +171,6 @@ def _login_problem(entry: NodeEntry) -> Problem | None:
     try:
         with contextlib.closing(SshConnections()) as connections:
             connections.host(entry.login, kind=SshHost)
-    except UnknownHostError as error:
-        return Problem(node=entry.name, what=error.what, advice=str(error.advice))
     except UsageError as error:
         advice = error.advice or ""
         return Problem(node=entry.name, what=str(error).removesuffix(f"; {advice}"), advice=advice)

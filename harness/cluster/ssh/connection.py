@@ -30,14 +30,10 @@ class Endpoint:
 
     node: str
     address: str
-    host_key: paramiko.PKey
-    client_key: paramiko.PKey = field(repr=False)
+    host_keys: tuple[paramiko.PKey, ...]
+    client_keys: tuple[paramiko.PKey, ...] = field(repr=False)
     port: int = 22
     user: str = "root"
-    other_host_keys: tuple[paramiko.PKey, ...] = ()
-    """Accepted as well as `host_key`."""
-    other_client_keys: tuple[paramiko.PKey, ...] = field(default=(), repr=False)
-    """Tried after `client_key`."""
     source: str = ""
     """The address of this machine to connect from; empty to let the kernel choose."""
 
@@ -77,10 +73,9 @@ def authenticated(endpoint: Endpoint, connect: Connect, limit_s: float) -> Share
         transport.set_log_channel(_PARAMIKO_LOG)
         transport.banner_timeout = transport.handshake_timeout = limit_s
         transport.auth_timeout = limit_s
-        pinned = (endpoint.host_key, *endpoint.other_host_keys)
-        transport.get_security_options().key_types = _algorithms(pinned)
+        transport.get_security_options().key_types = _algorithms(endpoint.host_keys)
         transport.start_client(timeout=max(0.1, deadline - time.monotonic()))
-        _require_key(transport.get_remote_server_key(), pinned)
+        _require_key(transport.get_remote_server_key(), endpoint.host_keys)
         _log_in(transport, endpoint)
         transport.set_keepalive(KEEPALIVE_S)
     except BaseException:
@@ -103,14 +98,13 @@ def _require_key(shown: paramiko.PKey, pinned: Iterable[paramiko.PKey]) -> None:
 
 def _log_in(transport: paramiko.Transport, endpoint: Endpoint) -> None:
     """Try one key after another. Raises: AuthenticationException when none is accepted."""
-    keys = (endpoint.client_key, *endpoint.other_client_keys)
-    for position, key in enumerate(keys, start=1):
+    for position, key in enumerate(endpoint.client_keys, start=1):
         try:
             # An SSH agent has one connection, so only one thread may use it at a time.
             with _AGENT if isinstance(key, paramiko.AgentKey) else contextlib.nullcontext():
                 transport.auth_publickey(endpoint.user, key)
         except paramiko.AuthenticationException:
-            if position == len(keys) or not transport.is_active():
+            if position == len(endpoint.client_keys) or not transport.is_active():
                 raise
         else:
             return

@@ -75,16 +75,13 @@ class Login:
             held = ": the agent holds none" if self.agent else ""
             message = f"there is no key to log in with{held}"
             raise UsageError(message, advice='give it with `key = "~/.ssh/..."`, or ssh-add one')
-        pinned = [public_key(line) for line in self.host_keys]
         return Endpoint(
             node=self.name,
             address=self.address,
             port=self.port,
             user=self.user,
-            host_key=pinned[0],
-            other_host_keys=tuple(pinned[1:]),
-            client_key=keys[0],
-            other_client_keys=tuple(keys[1:]),
+            host_keys=tuple(map(public_key, self.host_keys)),
+            client_keys=tuple(keys),
             source=self.source,
         )
 
@@ -97,7 +94,6 @@ class UnknownHostError(UsageError):
         through = None if login.jump is None else login.jump.name
         advice = advice_for_unknown(login.address, login.port, login.pinned_in, through=through)
         super().__init__(message, advice=advice)
-        self.what = message
 
 
 class SshConnections:

@@ -84,14 +84,12 @@ def install_key(
         address=address,
         port=port,
         user=settings["user"],
-        host_key=shown,
-        client_key=read_key(Path(settings["identityfile"]), None),
+        host_keys=(shown,),
+        client_keys=(read_key(Path(settings["identityfile"]), None),),
     )
     host = SshHost(endpoint, connect=connector(libvirt_host), sudo=Sudo())
-    try:
+    with contextlib.closing(host):
         host.run(("sh", "-c", _ENROL, "install_key", key.public), timeout_s=_CONNECT_LIMIT_S)
-    finally:
-        host.close()
     line = f"{shown.get_name()} {shown.get_base64()}"
     return Entrance(node=node, address=address, port=port, host_key=line)
 
