@@ -79,6 +79,13 @@ class AgentChannel(Protocol):
         """Send a line to the program, and return the line that it answers."""
 
 
+class AgentHost(Host, AgentChannel, Protocol):
+    """A host with the agent."""
+
+    def interrupt(self) -> None:
+        """Make everything that waits for it fail soon."""
+
+
 def ask(
     host: AgentChannel, command: str, request: Mapping[str, Value], *, timeout_s: float = 30.0
 ) -> dict[str, Any]:

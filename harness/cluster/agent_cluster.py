@@ -7,9 +7,9 @@ import logging
 from collections import ChainMap
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Generic, Protocol, TypeVar
+from typing import Generic, TypeVar
 
-from splitbrain.cluster.agent_client import AgentChannel, ask
+from splitbrain.cluster.agent_client import AgentHost, ask
 from splitbrain.cluster.clocks import ENVIRONMENT, LayeredClocks, PreloadClocks, RealClocks
 from splitbrain.cluster.daemons import AgentDaemons
 from splitbrain.cluster.host_facets import (
@@ -24,18 +24,11 @@ from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.programs import interrupt_programs
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError
-from splitbrain.core.host import Host, Topology
+from splitbrain.core.host import Topology
 from splitbrain.core.roles import Roles
 from splitbrain.core.value import Value
 
 logger = logging.getLogger(__name__)
-
-
-class AgentHost(Host, AgentChannel, Protocol):
-    """A host with the agent."""
-
-    def interrupt(self) -> None:
-        """Make everything that waits for it fail soon."""
 
 
 H = TypeVar("H", bound=AgentHost)

@@ -8,11 +8,11 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import groupby
-from typing import Any, cast
+from typing import Any
 
 from splitbrain.cluster.agent.fatal_lines import READ_BYTES, fatal_lines
 from splitbrain.cluster.agent.paths import LOGS
-from splitbrain.cluster.agent_client import AgentChannel, NodeRefusedError, ask
+from splitbrain.cluster.agent_client import AgentHost, NodeRefusedError, ask
 from splitbrain.cluster.layers import DaemonLayers, Hold, Target
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.crash import located_error
@@ -49,7 +49,7 @@ class AgentDaemons:
 
     def __init__(
         self,
-        host: Callable[[str], AgentChannel],
+        host: Callable[[str], AgentHost],
         addresses: Mapping[str, str],
         environment: Mapping[str, str],
     ) -> None:
@@ -129,9 +129,7 @@ class AgentDaemons:
             replaced = tuple(self._specs[node].values())
             self._specs[node] = {spec.name: spec for spec in specs}
             self.heal(layer)
-            free = {
-                spec.name: spec for spec in specs if self._layers.held((node, spec.name)) is None
-            }
+            free = self._free(node)
         self._await_ready(node, free)
         return replaced
 
@@ -155,7 +153,7 @@ class AgentDaemons:
 
     def last_lines(self, node: str, name: str) -> str:
         """Return the end of a daemon's output on one line. Raises: HarnessError."""
-        host, log = cast("Host", self._host(node)), log_paths(self._specs[node][name])[0]
+        host, log = self._host(node), log_paths(self._specs[node][name])[0]
         return fatal_lines(host.run(("tail", "-c", str(READ_BYTES), log)).stdout, last=1)
 
     def restart(self, node: str) -> None:
@@ -167,15 +165,15 @@ class AgentDaemons:
         with self._lock:
             if self._ended:
                 return
-            specs = self._specs.get(node, {})
-            free = {
-                name: spec
-                for name, spec in specs.items()
-                if self._layers.held((node, name)) is None
-            }
+            free = self._free(node)
             self._start(node, free)
             self._follow_start(node, free)
         wait_until(lambda: self.starting([node]), _BACK_LIMIT_S, _POLL_S)
+
+    def _free(self, node: str) -> Mapping[str, DaemonSpec]:
+        """Return the daemons of a node that no layer holds."""
+        specs = self._specs.get(node, {})
+        return {name: specs[name] for name in specs if self._layers.held((node, name)) is None}
 
     def _hold(
         self, layer: str, hold: Hold, command: str, nodes: Sequence[str], daemon: str | None
@@ -248,9 +246,8 @@ class AgentDaemons:
             lack = self._ask(node, "await_ready", {spec.name: spec}, waited_s=waited_s)["lacks"]
             if lack is not None:
                 time.sleep(_POLL_S)  # the node runs one command at a time; let others in
-        log = log_paths(spec)[0]
-        host = cast("Host", self._host(node))  # every agent's channel is also a host
-        await_ready(host, spec, log, lambda: self.running(node)[spec.name], self._is_given_up)
+        host = self._host(node)
+        _await_condition(host, spec, lambda: self.running(node)[spec.name], self._is_given_up)
 
     def _ask(
         self, node: str, command: str, specs: Mapping[str, DaemonSpec], **more: Value
@@ -293,16 +290,11 @@ _READY_POLL_S = 0.1
 _SILENT = "its `ready` did not return"
 
 
-def await_ready(
-    host: Host,
-    spec: DaemonSpec,
-    log: str,
-    runs: Callable[[], bool],
-    is_given_up: Callable[[], bool] = lambda: False,
+def _await_condition(
+    host: Host, spec: DaemonSpec, runs: Callable[[], bool], is_given_up: Callable[[], bool]
 ) -> None:
     """Check the condition of a daemon until it holds; errors are retried.
 
-    log: path of the daemon's output on the host.
     runs: returns whether the daemon still runs. is_given_up: whether to return although it is not
     ready.
 
@@ -320,12 +312,12 @@ def await_ready(
             return
         why = why if lack == _SILENT else lack  # the last check may have had no time left
         if not runs():
-            raise _refusal(host, spec, log, "ended before it was ready")
+            raise _refusal(host, spec, "ended before it was ready")
         pause_s = pause_after(time.monotonic() - began_s, _READY_POLL_S)
         left_s = deadline_s - time.monotonic()
         if left_s < _READY_POLL_S:
             what = f"was not ready within {spec.ready_timeout_s:g} s: {why}"
-            raise _refusal(host, spec, log, what)
+            raise _refusal(host, spec, what)
         time.sleep(min(pause_s, left_s / 2))
 
 
@@ -347,9 +339,9 @@ def _check_once(spec: DaemonSpec, host: Host, limit_s: float) -> str | None:
     thread = threading.Thread(target=check, name=f"ready-{spec.name}", daemon=True)
     thread.start()
     thread.join(max(0.0, limit_s))
-    answer = answers[0] if answers else None
     if not answers:
         return _SILENT
+    answer = answers[0]
     if isinstance(answer, Exception):
         return str(answer) if isinstance(answer, HarnessError) else located_error(answer)
     if not isinstance(answer, bool):
@@ -358,6 +350,6 @@ def _check_once(spec: DaemonSpec, host: Host, limit_s: float) -> str | None:
     return None if answer else "its `ready` returns False"
 
 
-def _refusal(host: Host, spec: DaemonSpec, log: str, what: str) -> SetupError:
-    output = host.run(("tail", "-c", str(READ_BYTES), log), check=False).stdout
+def _refusal(host: Host, spec: DaemonSpec, what: str) -> SetupError:
+    output = host.run(("tail", "-c", str(READ_BYTES), log_paths(spec)[0]), check=False).stdout
     return DaemonStartError(f"{host.node}: the daemon {spec.name} {what}: {fatal_lines(output)}")

@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NoReturn
 
-from splitbrain.cluster.agent_client import AgentChannel, ask
+from splitbrain.cluster.agent_client import AgentHost, ask
 from splitbrain.cluster.daemons import AgentDaemons
 from splitbrain.cluster.inventory.cluster import Inventory
 from splitbrain.cluster.inventory.hosts_file import HostList, read_hosts
@@ -93,7 +93,7 @@ class AttachedDaemons(AgentDaemons):
 
     def __init__(
         self,
-        host: Callable[[str], AgentChannel],
+        host: Callable[[str], AgentHost],
         addresses: Mapping[str, str],
         starts: Mapping[str, str | None],
     ) -> None:
