@@ -80,7 +80,7 @@ class LayeredClocks(HostFacet[BasedSkew]):
         item = self._layers.on(node)[layer]
         skew: dict[str, Value] = {"layer": layer, "base_ns": item.base_ns, **asdict(item.skew)}
         answer = ask(self._host(node), self._command, skew, timeout_s=_SKEW_LIMIT_S)
-        self._layers.set(layer, {node: item.based(answer["base_ns"])})
+        self._layers.set(layer, {node: BasedSkew(item.skew, answer["base_ns"])})
         return answer
 
     def _exchange(self, node: str) -> tuple[int, int]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Generic, TypeVar
 
@@ -77,9 +77,6 @@ class BasedSkew:
 
     skew: Skew
     base_ns: int | None = None
-
-    def based(self, base_ns: int) -> BasedSkew:
-        return replace(self, base_ns=base_ns)
 
 
 def skewed_ns(real_ns: int, layers: Iterable[BasedSkew]) -> int:

@@ -13,8 +13,6 @@ from . import keeper, listener, paths, processes
 
 def known() -> list[str]:
     """Return the daemons that were started, or adopted, since the node booted."""
-    if not paths.PIDS.is_dir():
-        return []
     return sorted(path.stem for path in paths.PIDS.glob("*.json"))
 
 

@@ -11,7 +11,7 @@ import errno
 import json
 import os
 import time
-from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -120,7 +120,7 @@ def _launch(spec: dict[str, Any]) -> int:
             environment,
             log_path(name),
             restarts=spec["restarts"],
-            restarted=_restarted(spec, offset),
+            restarted=partial(_note_restart, spec, offset),
         )
     except OSError as error:
         message = f"the daemon {name} cannot be started: {spec['argv'][0]}: {error.strerror}"
@@ -136,16 +136,12 @@ def _record(spec: dict[str, Any], process: dict[str, int], log_offset: int) -> N
     paths.write_whole(paths.PIDS / f"{spec['name']}.json", text)
 
 
-def _restarted(spec: dict[str, Any], log_offset: int) -> Callable[[dict[str, int]], None]:
-    """Return the callback for when the keeper has restarted a daemon that ended by itself."""
-
-    def note(process: dict[str, int]) -> None:
-        _record(spec, process, log_offset)
-        with log_path(spec["name"]).open("a", encoding="utf-8") as log:
-            log.write("splitbrain: it ended by itself, and was started again\n")
-        clock.follow()
-
-    return note
+def _note_restart(spec: dict[str, Any], log_offset: int, process: dict[str, int]) -> None:
+    """Record that the keeper has restarted a daemon that ended by itself."""
+    _record(spec, process, log_offset)
+    with log_path(spec["name"]).open("a", encoding="utf-8") as log:
+        log.write("splitbrain: it ended by itself, and was started again\n")
+    clock.follow()
 
 
 def _missing_condition(spec: dict[str, Any], offset: int, addresses: list[str]) -> str | None:

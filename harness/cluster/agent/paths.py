@@ -68,8 +68,7 @@ def intend(what: str) -> None:
 
 def forget(what: str) -> None:
     """Remove an intent, as its fault is undone."""
-    with contextlib.suppress(FileNotFoundError):
-        (INTENT / what).unlink()
+    (INTENT / what).unlink(missing_ok=True)
 
 
 def intents() -> list[str]:

@@ -13,10 +13,10 @@ import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from types import TracebackType
 from typing import Self
 
 from . import processes
+from .tool import require_success
 
 _CONT, _SINGLESTEP, _GETREGS, _SETREGS, _DETACH = 7, 9, 12, 13, 17
 _SEIZE, _INTERRUPT, _GETSIGMASK, _SETSIGMASK = 0x4206, 0x4207, 0x420A, 0x420B
@@ -67,12 +67,7 @@ class Tracee:
             raise
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._release()
 
     def read(self, address: int, size: int) -> bytes:
@@ -179,10 +174,8 @@ class Tracee:
 
     def _release(self) -> None:
         for thread in self._threads:
-            try:
+            with contextlib.suppress(OSError):  # it was killed meanwhile
                 _ptrace(_DETACH, thread, 0, 0)
-            except OSError:  # it was killed meanwhile
-                continue
         self._threads.clear()
         if self._memory >= 0:
             os.close(self._memory)
@@ -223,6 +216,4 @@ def _ptrace(request: int, thread: int, address: int, data: int) -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     libc.ptrace.argtypes = [ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p]
     libc.ptrace.restype = ctypes.c_long
-    if libc.ptrace(request, thread, address, data) == -1:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code))
+    require_success(libc.ptrace(request, thread, address, data))

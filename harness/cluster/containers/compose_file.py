@@ -15,6 +15,7 @@ from typing import Any
 
 from msgspec import structs
 
+from splitbrain.cluster.agent.tool import errors_as
 from splitbrain.cluster.containers.engine import RestartPolicy
 from splitbrain.cluster.containers.services import (
     add_alias,
@@ -117,11 +118,8 @@ def _resolved(source: str, paths: Sequence[Path], profiles: Sequence[str] = ()) 
 
 
 def _require_services(path: Path, source: str) -> None:
-    try:
+    with errors_as(UsageError, source, advice="name a Docker Compose file"):
         lines = read_settings(path).decode(errors="replace").splitlines()
-    except OSError as error:
-        message = f"{source}: {error.strerror}"
-        raise UsageError(message, advice="name a Docker Compose file") from error
     if not any(line.startswith(("services:", "include:", "{")) for line in lines):
         raise UsageError(f"{source} is not a Docker Compose file: it has no `services:`")
 

@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.cluster.agent.processes import ProcessId
+from splitbrain.cluster.agent.tool import errors_as, start_detached
 from splitbrain.cluster.containers.compose_file import run_compose
 from splitbrain.cluster.containers.engine import Container, Engine, RestartPolicy
 from splitbrain.cluster.containers.host import end_agents
@@ -69,13 +70,10 @@ class RunFolder:
         assert owner is not None
         record = _Record(*owner, socket=socket, source=str(source), project=project)
         path = PARENT / secrets.token_hex(4)
-        try:
-            with _locked():
-                path.mkdir(parents=True, mode=0o755)
-                folder = cls(path, record)
-                folder._write()
-        except OSError as error:
-            raise SetupError(f"cannot create {path}: {error.strerror}") from error
+        with errors_as(SetupError, f"cannot create {path}"), _locked():
+            path.mkdir(parents=True, mode=0o755)
+            folder = cls(path, record)
+            folder._write()
         return folder
 
     def start_compose(self, content: Mapping[str, Any]) -> None:
@@ -97,13 +95,7 @@ class RunFolder:
     def renew_leases(self) -> None:
         """Renew the leases of all nodes, until `remove` or the death of this process."""
         numbers = (str(LEASE_S), str(RENEW_EVERY_S), str(os.getpid()))
-        self._renewer = subprocess.Popen(
-            (sys.executable, "-ISc", _RENEW, str(self.path), *numbers),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            start_new_session=True,
-        )
+        self._renewer = start_detached((sys.executable, "-ISc", _RENEW, str(self.path), *numbers))
 
     def remove(self) -> None:
         """Undo what the run has done to containers, and remove its files.

@@ -124,9 +124,6 @@ class Inventory(SshCluster[_Running]):
         topology = Topology(addresses=known, pace=self._list.pace)
         self._create_facets(topology, real_clock=self._real_clock)
 
-    def entered(self) -> contextlib.AbstractContextManager[None]:
-        return contextlib.nullcontext()
-
     def precheck(self) -> None:
         """Check the hosts' settings without connecting.
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import shutil
 import stat
 from pathlib import Path
 from typing import BinaryIO
 
 _TRAILER = "TRAILER!!!"
-_CHUNK = 1 << 20
 _CHANGED_S = 1_767_225_600
 """The first second of 2026, when the emulated machine boots."""
 
@@ -34,8 +34,7 @@ class Archive:
         self._header(name, mode, size)
         if isinstance(data, Path):
             with data.open("rb") as source:
-                while chunk := source.read(_CHUNK):
-                    self._file.write(chunk)
+                shutil.copyfileobj(source, self._file)
         else:
             self._file.write(data)
         self._pad(size)

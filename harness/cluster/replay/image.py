@@ -147,10 +147,9 @@ class SavedState:
         The state exists after the context if `keep` was called in it.
         """
         with _locked(self.path.with_name(f".{self.path.name}.lock")):
-            if not self.exists:
-                shutil.rmtree(self.path, ignore_errors=True)
             try:
                 if not self.exists:
+                    shutil.rmtree(self.path, ignore_errors=True)
                     self.path.mkdir()
                     self._copy(earlier)
                 yield self.saved

@@ -165,9 +165,8 @@ class SimNode:
 
     def _log_death(self, error: NodeDied) -> None:
         self._note("the node ends by itself:")
-        self.log.append(
-            str(error) or "no reason given"
-        )  # a traceback gets lines of its own, as on a host
+        # A traceback gets lines of its own, as on a host.
+        self.log.append(str(error) or "no reason given")
 
     def query(self, question: str) -> Mapping[str, Value] | None:
         """Answer an operator's query; None when the node is not running, or has no answer."""
@@ -246,9 +245,6 @@ class SimNode:
         except NodeDied as error:
             self._die(error)
             return
-        self._execute(step)
-
-    def _execute(self, step: Step) -> None:
         if not step.writes:
             self._finish(step)
             return
