@@ -89,7 +89,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
     def _lose_clocks(self) -> None:
         """Remove the `clocks` facet: daemons see the machine's own clock."""
         self.clocks = None
-        self.daemons = AgentDaemons(self.host, self._topology.addresses, {})
+        self.daemons = AgentDaemons(self.host, self._topology.addresses, self._variables)
 
     @property
     def hosts(self) -> Hosts | None:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.cli.main import run_command
+from splitbrain.cluster.inventory.attached import AttachedDaemons, AttachedInventory
 from splitbrain.cluster.inventory.cluster import Inventory
 from splitbrain.cluster.inventory.hosts_file import NodeEntry
 from splitbrain.cluster.inventory.preflight import _why_not_root
@@ -187,12 +188,25 @@ def test_old_python_is_reported(refusal, foreign):
     assert line.startswith("n1: /opt/old/python3 is 3.9, and 3.11 is needed (install Python 3.11")
 
 
+@pytest.mark.parametrize("obstacle", [None, "n1: another processor"])
+def test_attached_daemons_do_not_depend_on_the_clock_library(foreign, monkeypatch, obstacle):
+    monkeypatch.setattr("splitbrain.cluster.inventory.cluster._clocks_reason", lambda _: obstacle)
+    cluster = AttachedInventory(foreign.file("attached", nodes={"n1": {}}))
+    try:
+        cluster.up()
+        assert isinstance(cluster.daemons, AttachedDaemons)
+        assert "real_clock = true" in cluster.clocks_reason
+    finally:
+        cluster.down()
+
+
 def test_no_clock_faults_with_musl(foreign):
     host = foreign.cluster.host("n1")
     host.put(
         b"#!/bin/sh\necho 'musl libc (x86_64)' >&2\nexit 1\n", "/usr/local/bin/ldd", mode=0o755
     )
     cluster = Inventory(foreign.file("musl", nodes={"n1": {}, "n2": {}}))
+    cluster.set_environment({"MINE": "kept"})
     try:
         cluster.up()
         assert cluster.clocks is None
@@ -200,6 +214,7 @@ def test_no_clock_faults_with_musl(foreign):
         cluster.start({"n1": [DaemonSpec(name="d", argv=("/bin/sleep", "1000"))], "n2": []})
         environ = cluster.host("n1").run(["sh", "-c", "cat /proc/$(pgrep -x sleep)/environ"]).stdout
         assert b"LD_PRELOAD" not in environ
+        assert b"MINE=kept" in environ
         cluster.stop()
     finally:
         cluster.down()

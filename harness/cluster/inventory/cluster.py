@@ -256,7 +256,7 @@ class Inventory(SshCluster[_Running]):
         if without:
             self.network_reason = f"{', '.join(without)}: there is no nftables"
             self.network = None
-        if self._real_clock:
+        if self._real_clock or self.is_attached:
             return
         reason = _clocks_reason(conditions)
         try:
