@@ -104,7 +104,7 @@ class PodDaemons(AgentDaemons):
     def _await_daemon(self, node: str, spec: DaemonSpec) -> None:
         """Wait until a container runs and is ready. Raises: SetupError if that takes too long."""
         deadline_s = time.monotonic() + START_LIMIT_S
-        while not self._ended:
+        while not (self._ended or self._is_given_up()):
             container = self._container(node, spec.name)
             if container.is_running and self.running(node)[spec.name]:
                 if container.is_ready:

@@ -14,12 +14,13 @@ import pytest
 from splitbrain import catalog
 from splitbrain.cli.main import run_command
 from splitbrain.cluster.agent import program
-from splitbrain.cluster.kubernetes import cluster, preflight
+from splitbrain.cluster.kubernetes import cluster, daemons, preflight
 from splitbrain.cluster.kubernetes.pods import Pod, assigned, pods_in
 from splitbrain.cluster.kubernetes.target import Node, Target
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import DrawContext
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.system import DaemonSpec
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="it creates namespaces")
 
@@ -196,3 +197,12 @@ def test_pods_and_containers_are_found_in_control_groups_of_version_2(tmp_path):
     if "\n0::/" not in "\n" + Path("/proc/self/cgroup").read_text():
         pytest.skip("this machine has no control groups of version 2")
     in_namespaces(VERSION_2, tmp_path)
+
+
+def test_a_pod_is_not_awaited_once_another_has_failed_to_start(monkeypatch):
+    monkeypatch.setattr(daemons, "START_LIMIT_S", 0)
+    host = Mock(return_value=Mock(pod=None))
+    pods = daemons.PodDaemons(host, {})
+    pods._give_up_s = 0
+    pods._await_daemon("db-0", DaemonSpec(name="db", argv=("db",)))
+    host.assert_not_called()
