@@ -239,6 +239,7 @@ def test_nothing_is_left_after_the_fault_pods_are_killed(etcd):
 
 def test_rules_expire_and_cleanup_heals_if_no_fault_pod_comes_back(etcd):
     run = etcd.start_lasting_faults()
+    etcd.kubectl("wait", "pod/etcd-0", "--for=condition=Ready=false", f"--timeout={LIMIT_S}s")
     etcd.signal_fault_pods("STOP")
     etcd.kubectl("delete", "jobs", "--all", "--cascade=orphan")
     etcd.kubectl("delete", "pods", "-l=splitbrain-run", "--grace-period=1")

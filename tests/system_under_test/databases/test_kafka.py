@@ -149,9 +149,12 @@ def test_members_of_queues_that_are_no_longer_used_leave_the_group(addresses, mo
     options = Kafka().client_options(Queues, ONE)
     queues = Queues(addresses, **options)
     queues.open("n1", 0)
+    options["connected"].add(1)  # or all members leave when a timeout disconnects the only client
     for key in "abcbd":
         assert queues.invoke("enqueue", key, 1, LIMIT_S) == Ok()
         queues.invoke("dequeue", key, None, 0.3)
     joined = {topic for (_, topic), member in options["members"].items() if member.consumer}
     queues.close()
+    for member in options["members"].values():
+        member.close()
     assert joined == {queue_topic(1), queue_topic(3)}
