@@ -6,7 +6,7 @@ Whatever happens, every fault is healed, the journal is kept and the cluster is 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -29,7 +29,6 @@ from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Nemesis, Prepares, Schedule, When
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.generator import Generator
-from splitbrain.core.host import Topology
 from splitbrain.core.journal import (
     INTERRUPTED,
     Phase,
@@ -38,16 +37,11 @@ from splitbrain.core.observed import OBSERVED
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.scenario import PLAYED, Played
 from splitbrain.core.schedule_validation import without_kinds
-from splitbrain.core.system import (
-    DaemonSpec,
-    recovery_bound_s,
-)
+from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load, Workload, known_facts
 from splitbrain.coverage.traced_messages import traced_messages
 from splitbrain.runtime.cancellations import Cancellations
-from splitbrain.runtime.client_process import Assignment
-from splitbrain.runtime.client_processes import ClientProgram
 from splitbrain.runtime.collection import Collector, expected_evidence
 from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.conditions import Watch, watch_for
@@ -57,8 +51,8 @@ from splitbrain.runtime.experiment import Experiment, RunOutcome
 from splitbrain.runtime.fault_progress import FaultProgress, without_time_limit
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
 from splitbrain.runtime.fetcher import Fetcher
-from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts
-from splitbrain.runtime.interpreter import GRACE_S, RealTimeInterpreter
+from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts, Specs
+from splitbrain.runtime.interpreter import RealTimeInterpreter
 from splitbrain.runtime.observer import Observer
 from splitbrain.runtime.progress import ProgressReporter
 from splitbrain.runtime.replica_reader import ReplicaReader
@@ -121,7 +115,7 @@ class Lifecycle:
         self._is_loading = False
         self._observer = Observer(experiment.plan, experiment.cluster)
         self._fetcher = Fetcher(experiment.cluster, experiment.system, run.path)
-        self._specs: Mapping[str, Sequence[DaemonSpec]] = {}
+        self._specs: Specs = {}
         self._failure: HarnessError | None = None
         self._nemeses: Mapping[str, Nemesis] = {}
         self._left_out: Mapping[str, str] = {}
@@ -235,13 +229,12 @@ class Lifecycle:
 
     def _start_system(self) -> None:
         specs = self._interruptibly(
-            lambda: self._timing.deploy(self._system, self._cluster, self._plan.seed),
-            grace_s=STEP_GRACE_S,
+            lambda: self._timing.deploy(self._experiment), grace_s=STEP_GRACE_S
         )
         self._control.check()
         self._prepare_faults()
 
-        def starting(due: Mapping[str, Sequence[DaemonSpec]]) -> None:
+        def starting(due: Specs) -> None:
             self._specs = due  # only these can have logs to collect
 
         limit_s, wait_for = self._settler().settle_limit_s(), self._progress.wait_for
@@ -278,7 +271,6 @@ class Lifecycle:
                 nemesis.prepare(testbed)
 
     def _load(self) -> None:
-        topology, load = self._cluster.topology, self._experiment.load
         self._run.write_json("facts.json", self._facts())
         self._choose_faults()
         expected = expected_evidence(
@@ -289,20 +281,10 @@ class Lifecycle:
             schedule=self._fixed_faults(),
         )
         self._phase("setup", limit_s=SETUP_LIMIT_S, expected=expected.to_value())
-        timeout_s = self._plan.operation_timeout_s * topology.pace
-        self._interpreter = self._timing.workers(
-            self._system,
-            self._experiment.vocabulary,
-            topology,
-            journal=self._journal,
-            concurrency=load.concurrency,
-            operation_timeout_s=timeout_s,
-            program=self._client_program(topology, timeout_s),
-            clients=self._clients,
-        )
+        self._interpreter = self._timing.workers(self._experiment, self._journal, self._clients)
         self._settler().settle("the system has not come up")
         self._record_version()
-        self._perform(self._workload.setup(load), SETUP_LIMIT_S)
+        self._perform(self._workload.setup(self._experiment.load), SETUP_LIMIT_S)
         self._control.check()
         if self._before_load is not None:
             self._experiment = replace(self._before_load(), cluster=self._cluster)
@@ -359,30 +341,6 @@ class Lifecycle:
         else:
             self._measured[VERSION] = version
             self._run.write_json("facts.json", self._facts())
-
-    def _client_program(self, topology: Topology, timeout_s: float) -> ClientProgram | None:
-        plan = self._plan
-        if plan.client_processes == 1:
-            return None
-        assignment = Assignment(
-            system=plan.system,
-            options=plan.options,
-            home=plan.home,
-            seed=plan.seed,
-            vocabulary=self._experiment.vocabulary,
-            addresses=topology.addresses,
-            pace=topology.pace,
-            loses_unsynced=topology.loses_unsynced,
-            roles=topology.roles,
-            concurrency=plan.concurrency,
-            timeout_s=timeout_s,
-            limit_s=timeout_s + GRACE_S,
-        )
-        return ClientProgram(
-            processes=plan.client_processes,
-            module=self._experiment.client_module,
-            assignment=assignment,
-        )
 
     def _counts(self) -> Mapping[str, int]:
         return {} if self._interpreter is None else self._interpreter.counts()

@@ -7,7 +7,7 @@ is the same.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
@@ -17,15 +17,15 @@ from splitbrain.core.client import ClientFactory
 from splitbrain.core.cluster import Cluster, daemons_of
 from splitbrain.core.evidence import Message
 from splitbrain.core.facets import CallLater
-from splitbrain.core.host import Topology
 from splitbrain.core.journal import Header, Note
-from splitbrain.core.operation import Vocabulary
 from splitbrain.core.simulated import WALL_NS, SimulatedCluster, require_simulated
-from splitbrain.core.system import DaemonSpec, System
 from splitbrain.deprecated.clients import with_exchange
+from splitbrain.runtime.client_process import Assignment
 from splitbrain.runtime.client_processes import ClientProgram
 from splitbrain.runtime.control import Control
-from splitbrain.runtime.interpreter import Interpreter
+from splitbrain.runtime.experiment import Experiment
+from splitbrain.runtime.hosts import Specs
+from splitbrain.runtime.interpreter import GRACE_S, Interpreter
 from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.runtime.scheduler import LeaderQueries, Scheduler, VirtualScheduler
 from splitbrain.runtime.stall_detector import detecting_overload, detecting_pauses
@@ -65,13 +65,9 @@ class Timing:
         with detecting_pauses(report), detecting_overload(overloaded):
             yield
 
-    def deploy(
-        self,
-        system: System,
-        cluster: Cluster,
-        seed: int,
-    ) -> Mapping[str, Sequence[DaemonSpec]]:
+    def deploy(self, experiment: Experiment) -> Specs:
         """Install on all hosts in parallel, unless the system runs there already."""
+        system, cluster = experiment.system, experiment.cluster
         topology = cluster.topology
         nodes = () if cluster.is_attached else topology.nodes
         with ThreadPoolExecutor(max_workers=INSTALL_WIDTH) as pool:
@@ -82,27 +78,37 @@ class Timing:
         return daemons_of(system, cluster)
 
     def workers(
-        self,
-        system: System,
-        vocabulary: Vocabulary,
-        topology: Topology,
-        *,
-        journal: Journal,
-        concurrency: int,
-        operation_timeout_s: float,
-        program: ClientProgram | None,
-        clients: ClientFactory | None = None,
+        self, experiment: Experiment, journal: Journal, clients: ClientFactory | None
     ) -> Workers:
-        nodes = topology.client_nodes
-        if program is not None:
-            return MultiprocessInterpreter(journal=journal, program=program, nodes=nodes)
-        return Interpreter(
-            journal=journal,
-            client_factory=clients or system.client(vocabulary, topology),
-            nodes=nodes,
-            concurrency=concurrency,
-            operation_timeout_s=operation_timeout_s,
+        """Return the interpreter of a run. clients: the workload's own, if it has such."""
+        plan, topology = experiment.plan, experiment.cluster.topology
+        nodes, timeout_s = topology.client_nodes, plan.operation_timeout_s * topology.pace
+        if plan.client_processes == 1:
+            return Interpreter(
+                journal=journal,
+                client_factory=clients or experiment.system.client(experiment.vocabulary, topology),
+                nodes=nodes,
+                concurrency=plan.concurrency,
+                operation_timeout_s=timeout_s,
+            )
+        assignment = Assignment(
+            system=plan.system,
+            options=plan.options,
+            home=plan.home,
+            seed=plan.seed,
+            vocabulary=experiment.vocabulary,
+            addresses=topology.addresses,
+            pace=topology.pace,
+            loses_unsynced=topology.loses_unsynced,
+            roles=topology.roles,
+            concurrency=plan.concurrency,
+            timeout_s=timeout_s,
+            limit_s=timeout_s + GRACE_S,
         )
+        program = ClientProgram(
+            processes=plan.client_processes, module=experiment.client_module, assignment=assignment
+        )
+        return MultiprocessInterpreter(journal=journal, program=program, nodes=nodes)
 
     @property
     def scheduler(self) -> Callable[..., Scheduler | VirtualScheduler]:
@@ -147,34 +153,21 @@ class VirtualTiming(Timing):
         """Do nothing: virtual time does not pass while the controller is paused."""
         yield
 
-    def deploy(
-        self,
-        system: System,
-        cluster: Cluster,
-        seed: int,
-    ) -> Mapping[str, Sequence[DaemonSpec]]:
+    def deploy(self, experiment: Experiment) -> Specs:
         """Deploy the system to the simulator. Raises: UsageError when it cannot be simulated."""
-        return self._world.deploy(require_simulated(system), seed)
+        return self._world.deploy(require_simulated(experiment.system), experiment.plan.seed)
 
     def workers(
-        self,
-        system: System,
-        vocabulary: Vocabulary,
-        topology: Topology,
-        *,
-        journal: Journal,
-        concurrency: int,
-        operation_timeout_s: float,
-        program: ClientProgram | None,
-        clients: ClientFactory | None = None,
+        self, experiment: Experiment, journal: Journal, clients: ClientFactory | None
     ) -> Workers:
+        system, topology = require_simulated(experiment.system), experiment.cluster.topology
         return VirtualInterpreter(
             world=self._world,
             journal=journal,
-            core_factory=with_exchange(require_simulated(system).client_core(vocabulary, topology)),
+            core_factory=with_exchange(system.client_core(experiment.vocabulary, topology)),
             nodes=topology.client_nodes,
-            concurrency=concurrency,
-            operation_timeout_s=operation_timeout_s,
+            concurrency=experiment.plan.concurrency,
+            operation_timeout_s=experiment.plan.operation_timeout_s * topology.pace,
         )
 
     @property
