@@ -6,8 +6,8 @@ A nemesis of a few lines is enough: missing methods are added here, existing one
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Sequence
-from typing import Protocol, cast
+from collections.abc import Sequence
+from typing import cast
 
 from splitbrain.core.effects import Effect, declared_effects
 from splitbrain.core.errors import ContractError
@@ -24,19 +24,10 @@ from splitbrain.core.fault import (
 )
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value, require_value
-from splitbrain.nemeses import targets
+from splitbrain.nemeses.node_fault import nodes_of
 from splitbrain.nemeses.slots import slots
 
 _ARGUMENTS = {"inject": 2, "heal": 2, "unavailable": 1, "draw": 2, "resolve": 2}
-
-
-class _Optional(Protocol):
-    """The optional methods of a simple nemesis."""
-
-    unavailable: Callable[[Testbed], str | None]
-    prepare: Callable[[Testbed], None]
-    draw: Callable[[Keyed, DrawContext], Sequence[Fault]]
-    resolve: Callable[[Fault, ClusterView], ResolvedFault]
 
 
 def complete(thing: object, name: str) -> Nemesis:
@@ -56,9 +47,7 @@ def complete(thing: object, name: str) -> Nemesis:
             f"{name} is not a nemesis: it lacks {' and '.join(missing)}; "
             "a nemesis has inject(testbed, resolved) and heal(testbed, injection)"
         )
-    for method, count in _ARGUMENTS.items():
-        _require_arguments(made, name, method, count)
-    for method, count in (("prepare", 1), ("varied", 3)):
+    for method, count in {**_ARGUMENTS, "prepare": 1, "varied": 3}.items():
         _require_arguments(made, name, method, count)
     kind = getattr(made, "kind", None) or name.rpartition(":")[2]
     if not isinstance(kind, str):
@@ -73,35 +62,28 @@ def complete(thing: object, name: str) -> Nemesis:
 
 
 class _Completed:
-    """A simple nemesis with the missing methods added."""
+    """A simple nemesis with the missing methods added; its own replace the defaults here."""
 
     def __init__(self, simple: SimpleNemesis, kind: str) -> None:
         self._simple = simple
-        self._optional = cast("_Optional", simple)
         self.kind = kind
-        for name in OPTIONAL_MEMBERS:
+        for name in ("unavailable", "prepare", "draw", "resolve", *OPTIONAL_MEMBERS):
             if hasattr(simple, name):
                 setattr(self, name, getattr(simple, name))
 
     def unavailable(self, testbed: Testbed) -> str | None:
-        return self._optional.unavailable(testbed) if self._has("unavailable") else None
+        return None
 
     def prepare(self, testbed: Testbed) -> None:
-        if self._has("prepare"):
-            self._optional.prepare(testbed)
+        """Do nothing."""
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
-        """Draw the nemesis's own faults, or by default faults of one random node each."""
-        if self._has("draw"):
-            return self._optional.draw(rng, shape)
+        """Draw faults of one random node each."""
         return [slot.fault(self.kind, "one") for slot in slots(rng, shape)]
 
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
-        """Let the nemesis resolve the fault, or by default resolve its target to nodes."""
-        if self._has("resolve"):
-            return self._optional.resolve(fault, view)
-        target = "one" if fault.target is None else fault.target
-        return ResolvedFault(fault=fault, nodes=targets.resolve(target, view))
+        """Resolve the fault's target to nodes."""
+        return ResolvedFault(fault=fault, nodes=nodes_of(fault, view))
 
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
         """Inject the fault; the nemesis may return an Injection, only a proof, or nothing.
@@ -115,9 +97,6 @@ class _Completed:
 
     def heal(self, testbed: Testbed, injection: Injection) -> None:
         self._simple.heal(testbed, injection)
-
-    def _has(self, method: str) -> bool:
-        return hasattr(self._simple, method)
 
 
 def _instance(thing: object, name: str) -> object:
