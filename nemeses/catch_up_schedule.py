@@ -27,7 +27,7 @@ _LEAST_UP_S, _DOWN_S = 0.5, 0.2
 
 def draw_catch_up(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -> Schedule:
     """Draw a long fault of the first kind on one node, and perhaps another kind at its end."""
-    faults, rng = VariedFaults.of(nemeses, seed, context), Keyed.of(seed, "catch-up")
+    faults, rng = VariedFaults(nemeses, seed, context), Keyed.of(seed, "catch-up")
     limit_s, kind = context.time_limit_s, nemeses[0].kind
     start = At(round(rng.uniform(*BEGINS) * limit_s, 3))
     drawn = faults.add(kind, start, rng.uniform(*LASTS, 1) * limit_s, rng.child("long"))

@@ -63,7 +63,7 @@ def draw_mixed(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -> S
     fault lengths of their own, from many short faults to a few long ones. A fault may hit the same
     nodes as the one before.
     """
-    faults = VariedFaults.of(nemeses, seed, context)
+    faults = VariedFaults(nemeses, seed, context)
     limit_s = context.time_limit_s
     interval_s = min(context.interval_s, limit_s)
     root = Keyed.of(seed, "mixed")
@@ -118,7 +118,7 @@ def _episodes(
     drawing: str,
     events: Sequence[Condition] = (),
 ) -> Schedule:
-    faults = VariedFaults.of(nemeses, seed, context, events)
+    faults = VariedFaults(nemeses, seed, context, events)
     limit_s = context.time_limit_s
     interval_s = min(context.interval_s, limit_s)
     root = Keyed.of(seed, drawing)

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.facets import Grudge
+from splitbrain.core.value import Value
 
 
 def split(*groups: Iterable[str]) -> Grudge:
@@ -93,9 +94,9 @@ def _harary_links(count: int, degree: int) -> Iterable[tuple[int, int]]:
             yield index, (index + count // 2) % count
 
 
-def to_value(grudge: Grudge) -> dict[str, list[str]]:
+def to_value(grudge: Grudge) -> dict[str, Value]:
     """Return a grudge as JSON, sorted."""
-    return {victim: sorted(grudge[victim]) for victim in sorted(grudge)}
+    return {victim: [*sorted(grudge[victim])] for victim in sorted(grudge)}
 
 
 def from_value(value: object, nodes: Sequence[str]) -> Grudge:

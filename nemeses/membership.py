@@ -9,7 +9,6 @@ less than a majority of all nodes as members.
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -188,11 +187,11 @@ class _Work:
         if self.testbed.later is not None:
             self._again()
             return True
-        pause, until_s = threading.Event(), time.monotonic() + ATTEMPT_S
+        until_s = time.monotonic() + ATTEMPT_S
         while self._step() is not _Found.DONE:
             if time.monotonic() >= until_s:
                 return False
-            pause.wait(STEP_S)  # the polling interval
+            time.sleep(STEP_S)
         return True
 
     def _again(self) -> None:

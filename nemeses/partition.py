@@ -137,7 +137,7 @@ class Partition(NodeFault[PartitionParameters]):
             grudge = _grudge_of_group(shape, group, parameters.direction, view)
         if not grudge:
             raise HarnessError(f"the partition {fault.id!r} would cut nothing")
-        detail: dict[str, Value] = {"shape": shape, "grudge": _json(grudge)}
+        detail: dict[str, Value] = {"shape": shape, "grudge": grudges.to_value(grudge)}
         nodes = group or tuple(node for node in view.everyone if node in grudge)
         return ResolvedFault(fault=fault, nodes=nodes, detail=detail)
 
@@ -197,7 +197,3 @@ def _grudge_of_group(
         direction = view.rng.child("direction").choice(("deaf", "mute"))
     make = grudges.deaf if direction == "deaf" else grudges.mute
     return make(view.everyone, group)
-
-
-def _json(grudge: Grudge) -> Value:
-    return {victim: list[Value](peers) for victim, peers in grudges.to_value(grudge).items()}

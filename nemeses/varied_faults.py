@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
 
 from msgspec import structs
 
@@ -29,31 +28,23 @@ _LED = ("leader", "leader", "one-follower")
 _SIZES = (1, 1, 2)
 
 
-@dataclass(slots=True)
 class VariedFaults:
     """The faults of one schedule, drawn one after the other."""
 
-    nemeses: Mapping[str, Nemesis]
-    seed: int
-    context: DrawContext
-    events: Sequence[Condition] = ()
-    """Events at which faults start, if there are any."""
-    found: list[Fault] = field(default_factory=list)
-    _usual: dict[str, Sequence[Fault]] = field(default_factory=dict)
-
-    @classmethod
-    def of(
-        cls,
+    def __init__(
+        self,
         nemeses: Iterable[Nemesis],
         seed: int,
         context: DrawContext,
         events: Sequence[Condition] = (),
-    ) -> VariedFaults:
-        """Return an empty collection.
-
-        Raises: UsageError when two nemeses are of one kind.
-        """
-        return cls(dict(sorted(by_kind(nemeses).items())), seed, context, events)
+    ) -> None:
+        """Raises: UsageError when two nemeses are of one kind."""
+        self.nemeses = dict(sorted(by_kind(nemeses).items()))
+        self.seed, self.context = seed, context
+        self.events = events
+        """Events at which faults start, if there are any."""
+        self.found: list[Fault] = []
+        self._usual: dict[str, Sequence[Fault]] = {}
 
     def kinds(self, rng: Keyed, count: int = 1) -> Sequence[str]:
         ends = [kind for kind, nemesis in self.nemeses.items() if only_ends_daemons(nemesis)]
