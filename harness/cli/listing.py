@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from splitbrain import catalog
-from splitbrain.cli.options import STORE, named_values
+from splitbrain.cli.options import STORE, named_values, values_option
 from splitbrain.cli.output import console, ignoring_closed_pipe
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.core.errors import HarnessError, UsageError
@@ -48,13 +48,7 @@ class _Lists(click.Choice[str]):
 @click.argument("search", nargs=-1)
 @STORE
 @click.option("--system", metavar="NAME", help="For `releases` and `runs`: those of this system.")
-@click.option(
-    "--option",
-    "options",
-    multiple=True,
-    metavar="NAME=JSON",
-    help="For `releases`: an option of the system, such as server=valkey.",
-)
+@values_option("option", "For `releases`: an option of the system, such as server=valkey.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 def list_names(
     what: str,

@@ -6,8 +6,9 @@ import re
 import zlib
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache, partial
 from itertools import groupby, islice
 from operator import itemgetter
 from typing import NamedTuple
@@ -63,16 +64,16 @@ class Behaviour(NamedTuple):
 @no_collection()
 def behaviours_of(evidence: Evidence) -> frozenset[Behaviour]:
     """Return the behaviours of a run, at most `RUN_LIMIT`."""
-    faults = ActiveFaults(fault_lives(evidence.faults))
+    faults_at = cache(partial(circumstances, fault_lives(evidence.faults)))
     time = NodeTime(evidence)
     found: set[Behaviour] = set()
     for node, trace in (evidence.traces or {}).items():
-        found.update(_traced(node, trace, faults, time, evidence.traces or {}))
+        found.update(_traced(node, trace, faults_at, time, evidence.traces or {}))
     for log in evidence.logs or ():
-        found.update(_logged(log, faults, time))
+        found.update(_logged(log, faults_at, time))
     if evidence.history is not None:
-        found.update(_answered(evidence.history, faults))
-    found.update(_sent(message, faults) for message in evidence.messages or ())
+        found.update(_answered(evidence.history, faults_at))
+    found.update(_sent(message, faults_at) for message in evidence.messages or ())
     if len(found) <= RUN_LIMIT:
         return frozenset(found)
     return frozenset(sorted(found, key=lambda one: (one.rank, one))[:RUN_LIMIT])
@@ -87,13 +88,13 @@ class _Words(dict[Value, bool]):
 
 
 def _traced(
-    node: str, trace: Trace, faults: ActiveFaults, time: NodeTime, nodes: Collection[str]
+    node: str, trace: Trace, faults_at: ActiveFaults, time: NodeTime, nodes: Collection[str]
 ) -> Iterator[Behaviour]:
     """Yield the events of a trace, each with its fields that are booleans or short words."""
     records = trace.records
     wall_ns = records[0].get("wall_ns") if records else None
     first_ns = time.of(node, wall_ns) if isinstance(wall_ns, int) else None
-    at, is_dated = faults.seen_by(node).at, True
+    at, is_dated = faults_at(node).at, True
     seen: set[tuple[str, tuple[tuple[str, Value], ...]]] = set()
     for piece, times in timed_pieces(records, first_ns):
         is_dated = times is not None
@@ -121,8 +122,8 @@ def _field_text(name: str, value: Value) -> str:
     return name if value else f"not {name}"
 
 
-def _logged(log: Log, faults: ActiveFaults, time: NodeTime) -> Iterator[Behaviour]:
-    seen_by = faults.seen_by(log.node)
+def _logged(log: Log, faults_at: ActiveFaults, time: NodeTime) -> Iterator[Behaviour]:
+    seen_by = faults_at(log.node)
     names: dict[str, str] = {}  # most lines differ from earlier ones only in digits
     for time_ns, line in dated_lines(log, time):
         form = line.translate(_DIGITS)
@@ -133,11 +134,11 @@ def _logged(log: Log, faults: ActiveFaults, time: NodeTime) -> Iterator[Behaviou
             yield Behaviour(f"log {log.daemon} {name}", seen_by.at(time_ns))
 
 
-def _answered(history: History, faults: ActiveFaults) -> Iterator[Behaviour]:
+def _answered(history: History, faults_at: ActiveFaults) -> Iterator[Behaviour]:
     """Yield the results of operations, each with the faults active at the node that was asked."""
     nodes, errors = history.node, history.error
     asked = np.unique(nodes.items, return_counts=True)[0]  # without counts it loads numpy.ma
-    seen_by = {code: faults.seen_by(_text(nodes, code)).at for code in asked.tolist()}
+    seen_by = {code: faults_at(_text(nodes, code)).at for code in asked.tolist()}
     seen: set[tuple[int, int, bool, int, str]] = set()
     for begin in range(0, len(history), AT_ONCE):
         rows = slice(begin, begin + AT_ONCE)
@@ -165,8 +166,8 @@ def _text(column: CodedColumn, code: int) -> str | None:
     return None if code < 0 else str(from_canonical(column.dictionary[code]))
 
 
-def _sent(message: Message, faults: ActiveFaults) -> Behaviour:
-    found = faults.seen_by(message.sender).at(message.sent_ns)
+def _sent(message: Message, faults_at: ActiveFaults) -> Behaviour:
+    found = faults_at(message.sender).at(message.sent_ns)
     return Behaviour(f"message {message.kind} {message.fate}", found)
 
 
@@ -222,18 +223,8 @@ class Circumstances:
         return UNDATED if time_ns is None else self.names[bisect_right(self.bounds, time_ns)]
 
 
-@dataclass(slots=True)
-class ActiveFaults:
-    """The faults of a run, from the point of view of each node."""
-
-    lives: Sequence[FaultLife]
-    _by_node: dict[str | None, Circumstances] = field(default_factory=dict)
-
-    def seen_by(self, node: str | None) -> Circumstances:
-        """Return the active faults for a node, or for a client."""
-        if node not in self._by_node:
-            self._by_node[node] = circumstances(self.lives, node)
-        return self._by_node[node]
+ActiveFaults = Callable[[str | None], Circumstances]
+"""Returns the faults of a run from the point of view of a node, or of a client."""
 
 
 def circumstances(lives: Iterable[FaultLife], node: str | None) -> Circumstances:

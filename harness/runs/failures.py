@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.run import RunResult
-from splitbrain.core.verdict import Anomaly, Failure, Status
+from splitbrain.core.verdict import Anomaly, Failure, Status, found_anomalies
 from splitbrain.store.summary_file import UnknownGroup
 
 _NUMBER = re.compile(r"[0-9]+(\.[0-9]+)?")
@@ -30,11 +30,7 @@ def failures_of(result: RunResult) -> tuple[Failure, ...]:
     if result.failure is not None:
         what = NOT_RUN if result.refused else "the harness failed"
         return (Failure("", f"{what}: {result.failure.splitlines()[0]}"),)
-    found = {
-        Failure(name, anomaly.name)
-        for name, verdict in result.verdicts.items()
-        for anomaly in verdict.anomalies
-    }
+    found = {Failure(name, anomaly.name) for name, anomaly in found_anomalies(result.verdicts)}
     return tuple(sorted(found))
 
 

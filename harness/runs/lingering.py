@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import Future, wait
 from queue import SimpleQueue
 from typing import Any
@@ -11,20 +11,20 @@ from typing import Any
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.runtime.background import in_background
-from splitbrain.runtime.hosts import CleanEnd, RunHosts, Specs, T
+from splitbrain.runtime.hosts import CleanEnd, FreshHosts, Specs, T
 from splitbrain.signals import collected_interrupts
 
 _WAIT_S = 0.1
 
 
-class LingeringHosts(RunHosts):
+class LingeringHosts(FreshHosts):
     """New hosts that stay up until `close`, if their run got as far as collecting evidence.
 
     The run's thread stays as well: it is in the cluster's network, and processes end with it.
     """
 
     def __init__(self, cluster: Cluster, *, keeps_daemons: bool) -> None:
-        self.cluster = cluster
+        super().__init__(cluster)
         self.specs: Specs | None = None
         """The daemons; None if there are no hosts to look at."""
         self._keeps_daemons = keeps_daemons
@@ -50,12 +50,6 @@ class LingeringHosts(RunHosts):
     def entered(self, cluster: Cluster) -> contextlib.AbstractContextManager[None]:
         self._stack.enter_context(cluster.entered())
         return contextlib.nullcontext()
-
-    def bring_up(self, note: Callable[[str], None]) -> None:
-        self.cluster.up()
-
-    def start(self, specs: Specs) -> Mapping[str, float] | None:
-        return self.cluster.start(specs)
 
     def stop(self, cluster: Cluster, specs: Specs) -> None:
         self.specs = specs

@@ -329,9 +329,8 @@ class ActiveSchedule:
             entry.heal_at_s = now + HEAL_AGAIN_S
         if entry.state == FaultState.ACTIVE and hasattr(self.testbed.daemons, "why_over"):
             for node, why in self.testbed.daemons.why_over(entry.fault.id).items():
-                text, entry.heal_at_s = f"{entry.fault.id} ended early: {why}", now
-                with contextlib.suppress(StoreError):
-                    self._append(Note(text=text, time_ns=self.now_ns(), level="warning", node=node))
+                entry.heal_at_s = now
+                self._note("warning", f"{entry.fault.id} ended early: {why}", node=node)
         is_on = entry.state in (FaultState.ACTIVE, FaultState.HEALING)
         if is_on and entry.heal_at_s is not None and now >= entry.heal_at_s:
             self._heal(entry)
@@ -385,7 +384,7 @@ class ActiveSchedule:
         except HarnessError as error:
             self._give_up(entry, str(error))
         except Exception as error:  # noqa: BLE001 - nemeses are third-party code
-            self._note(f"nemesis {entry.fault.kind} failed", traceback.format_exc())
+            self._note("error", f"nemesis {entry.fault.kind} failed", data=traceback.format_exc())
             self._give_up(entry, _crashed(error))
         else:
             entry.state = FaultState.ACTIVE
@@ -495,9 +494,8 @@ class ActiveSchedule:
         error = "?"
         for _ in range(HEAL_ATTEMPTS):
             try:
-                with contextlib.ExitStack() as stack:
-                    if self.hurried():
-                        stack.enter_context(contextlib.suppress(NotReadyYetError))
+                ignored = [NotReadyYetError] if self.hurried() else []
+                with contextlib.suppress(*ignored):
                     nemesis.heal(entry.recorder.testbed, entry.injection)
             except NotHealedYetError as later:  # what blocks it waits for this very thread
                 entry.heal_at_s = self.elapsed_s() + RETRY_S
@@ -547,8 +545,8 @@ class ActiveSchedule:
                 raise  # no fault may begin unless it was journaled first
             # Healing continues without its record: a full disk must not keep a cluster broken.
 
-    def _note(self, text: str, data: str) -> None:
-        note = Note(text=text, time_ns=self.now_ns(), level="error", data=data)
+    def _note(self, level: str, text: str, *, node: str | None = None, data: Value = None) -> None:
+        note = Note(text=text, time_ns=self.now_ns(), level=level, node=node, data=data)
         with contextlib.suppress(StoreError):
             self._append(note)
 

@@ -50,11 +50,11 @@ class RunHosts(Protocol):
         """Remove the hosts, or keep them for another run. clean: None if anything was odd."""
 
 
-@dataclass(frozen=True, slots=True)
 class FreshHosts(RunHosts):
     """Hosts that are made for one run."""
 
-    cluster: Cluster
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
 
     def bring_up(self, note: Callable[[str], None]) -> None:
         self.cluster.up()

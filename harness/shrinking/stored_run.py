@@ -64,7 +64,7 @@ def shrink(
     target = target_of(stored, checker, anomaly or _expected(plan))
     kind = catalog.cluster_kind(plan.cluster)
     is_simulated = kind.is_simulated
-    began, worked = now(), _processor_s()
+    began, worked = now(), processor_s()
     limit_s = time_limit_s or (TIME_LIMIT_S if is_simulated else REAL_TIME_LIMIT_S)
     interrupted = False
     with collected_interrupts() as pressed:
@@ -74,21 +74,21 @@ def shrink(
                 raise KeyboardInterrupt
             if not is_simulated:
                 return now() - began < limit_s
-            return _processor_s() - worked < limit_s and now() - began < limit_s * BUSY
+            return processor_s() - worked < limit_s and now() - began < limit_s * BUSY
 
         trial: SimulatedTrial | RealTrial
         if is_simulated:
             trial = SimulatedTrial(target, has_time, RUN_LIMIT, pressed, say=say)
-            _require_deterministic(path, plan, stored, trial)
-            shrinker = _reproducible(path, plan, stored, target, trial)
+            _require_deterministic(plan, stored, trial)
+            shrinker = _reproducible(plan, stored, trial)
             rest = shrinker.shrink
         elif kind.reproducible:
             trial = RealTrial(target, has_time, repeats=1, say=say)
-            shrinker = _reproducible(path, plan, stored, target, trial, is_slow=True)
+            shrinker = _reproducible(plan, stored, trial, is_slow=True)
             rest = shrinker.shrink_slowly
         else:
             trial = RealTrial(target, has_time, REAL_REPEATS, say=say)
-            shrinker = _real(path, plan, stored, target, trial)
+            shrinker = _real(plan, stored, trial)
             rest = shrinker.drop_faults_alone
         try:
             rest()
@@ -123,7 +123,7 @@ def preserved_anomaly(result: RunResult) -> Anomaly | None:
         return None
 
 
-def _processor_s() -> float:
+def processor_s() -> float:
     """Return the processor time of this program and of the child processes that have ended."""
     times = os.times()
     return times.user + times.system + times.children_user + times.children_system
@@ -194,9 +194,7 @@ def _expected(plan: Plan) -> str | None:
     return None if plan.bug is None else catalog.bug(plan.bug).anomaly
 
 
-def _require_deterministic(
-    path: Path, plan: Plan, stored: RunResult, trial: SimulatedTrial
-) -> None:
+def _require_deterministic(plan: Plan, stored: RunResult, trial: SimulatedTrial) -> None:
     """Repeat the run, and once more if it differs from the stored one.
 
     If the code has changed the run differs too, but in the same way each time.
@@ -207,22 +205,17 @@ def _require_deterministic(
         return
     again = trial.run(plan).trace_hash
     if first is not None and again is not None and first != again:
-        raise UsageError(f"{path} cannot be shrunk: {differs(first, again)}")
+        raise UsageError(f"{stored.path} cannot be shrunk: {differs(first, again)}")
 
 
 def _reproducible(
-    path: Path,
-    plan: Plan,
-    stored: RunResult,
-    target: Failure,
-    trial: Trial,
-    *,
-    is_slow: bool = False,
+    plan: Plan, stored: RunResult, trial: Trial, *, is_slow: bool = False
 ) -> Shrinker:
     """Start with no operations, or the few that prove the anomaly, which is quick and often enough.
 
     Only if that does not fail, repeat the whole run.
     """
+    path, target = stored.path, trial.target
     thresholds = abilities_of(prepare(plan).experiment.system).thresholds
     defaults = catalog.system_defaults(plan.system)
 
@@ -266,7 +259,8 @@ def _recorded(plan: Plan, result: RunResult) -> Plan:
     return replace(plan, operations=planned, schedule=schedule)
 
 
-def _real(path: Path, plan: Plan, stored: RunResult, target: Failure, trial: Trial) -> Shrinker:
+def _real(plan: Plan, stored: RunResult, trial: Trial) -> Shrinker:
+    path, target = stored.path, trial.target
     pinned = resolved_of(stored.evidence)
     known = {item.fault.id for item in pinned}
     faults = Schedule(tuple(item for item in stored.schedule or () if item.id in known))

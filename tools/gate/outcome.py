@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import tempfile
 import time
 from collections.abc import Sequence
@@ -22,6 +21,7 @@ from splitbrain.hunt.search import search
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.plan import PlanOptions
+from splitbrain.shrinking.stored_run import processor_s
 
 LONGEST_S = 256.0
 """So long, since in a shorter run every pause may happen to hit the leader."""
@@ -119,7 +119,7 @@ def hunt(plan: Plan, seed: int, limit_s: float) -> Outcome:
             chooser=Branches(partial(plan_in_turn, plans_of(options))),
             seed=seed_of_run(seed, 0),
             store=Path(store),
-            clock=_busy_s,
+            clock=processor_s,
             limit_s=limit_s,
             fail_fast=True,
             shrinks=False,
@@ -141,11 +141,6 @@ def hunt(plan: Plan, seed: int, limit_s: float) -> Outcome:
 def seed_of_run(hunt_seed: int, number: int) -> int:
     """Return the seed of a hunt's run. number: of the run, from 0 on."""
     return hunt_seed * RUNS_APART + number
-
-
-def _busy_s() -> float:
-    """Return the processor time of this program and of the child processes that have ended."""
-    return sum(os.times()[:4])
 
 
 def outcome_of(result: RunResult, real_s: float) -> Outcome:
