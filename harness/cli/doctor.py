@@ -95,8 +95,8 @@ def _with_sudo(finding: Finding) -> Finding:
     return replace(finding, missing=rows)
 
 
-def _finding(subject: str, missing: Sequence[tuple[str, str]], status: str = "MISSING") -> Finding:
-    return Finding(subject, status if missing else "OK", missing)
+def _finding(subject: str, missing: Sequence[tuple[str, str]]) -> Finding:
+    return Finding(subject, "MISSING" if missing else "OK", missing)
 
 
 def examine_hosts(source: str) -> Sequence[Finding]:

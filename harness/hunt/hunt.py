@@ -39,7 +39,7 @@ from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 SHRINK_S = 50.0
 """Time limit for shrinking a failure in the simulator, in processor time."""
 SHRINK_REAL_S = 300.0
-"""The same on real nodes, where no other runs are executed meanwhile; see `Hunt.shrink_real_s`."""
+"""The same on real nodes, where no other runs are executed meanwhile; see `Hunt.shrink_next_s`."""
 SHRINK_SHARE = 0.3
 """The largest share of a hunt's time that is set aside for shrinking on real nodes."""
 LATE_SHARE = 1.04
@@ -188,17 +188,12 @@ class Hunt(Search):
         return [new for new in self.failures if new.path and not (new.kept or new.error)]
 
     @property
-    def shrink_real_s(self) -> float:
-        """The time limit for shrinking on real nodes: no longer than the hunt's own limit."""
-        return min(SHRINK_REAL_S, self.limit_s or SHRINK_REAL_S)
-
-    @property
     def shrink_next_s(self) -> float:
         """The time limit for the next failure on real nodes: its share of the time that is left."""
         if self.limit_s is None:
-            return self.shrink_real_s
+            return SHRINK_REAL_S
         left_s = self.limit_s - self.elapsed_s
-        return min(self.shrink_real_s, left_s / max(1, len(self.unshrunk)))
+        return min(SHRINK_REAL_S, left_s / max(1, len(self.unshrunk)))
 
     @property
     def _set_aside_s(self) -> float:

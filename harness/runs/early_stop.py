@@ -66,14 +66,14 @@ class JournalStream:
                 yield operation_of(record.invoke, invoke, (index, record))
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class EarlyStop(Control):
     """Stops the run once its journal proves a violation."""
 
-    journal: JournalStream | None = None
-    say: Callable[[str], None] = lambda _line: None
+    journal: JournalStream
+    say: Callable[[str], None]
     """Called with the reason."""
-    every: int = 0
+    every: int
     """In virtual time the journal is read on every n-th call of `stopped`, so that the moment is
     reproducible; 0: when `look` is called."""
     _calls: int = 0
@@ -92,7 +92,7 @@ class EarlyStop(Control):
             self._read()
 
     def _read(self) -> None:
-        if self._stop.is_set() or self.journal is None:
+        if self._stop.is_set():
             return
         wrong = self.journal.look()
         if wrong is not None:

@@ -83,22 +83,11 @@ def execute(
         monitor.started(plan, run.path)
         for warning in ready.warnings:
             monitor.message(f"warning: {warning}")
-        outcome = perform(ready, run, monitor, control or Control(), hosts)
+        run.reserve()
+        run.write_json("checkers.json", list(ready.recipes))
+        outcome = _stored(run, _live(ready.experiment, run, monitor, control or Control(), hosts))
         monitor.message("judging")
         return keep(run, judged(ready, run, outcome))
-
-
-def perform(
-    ready: Prepared,
-    run: RunDirectory,
-    monitor: Monitor,
-    control: Control,
-    hosts: RunHosts | None = None,
-) -> RunOutcome:
-    """Perform a run and store its evidence, which is still to be judged."""
-    run.reserve()
-    run.write_json("checkers.json", list(ready.recipes))
-    return _stored(run, _live(ready.experiment, run, monitor, control, hosts))
 
 
 def judged(ready: Prepared, run: RunDirectory | MemoryRun, outcome: RunOutcome) -> RunResult:

@@ -56,7 +56,6 @@ class FileWatch(Generic[F]):
     def skip(self) -> None:
         self.new = set(self.files)
         self._on_files(self._skip)
-        self.seen = 0
 
     def look(self) -> bool:
         """Read on, and return whether enough lines have matched."""
@@ -125,7 +124,6 @@ class JournalWatch:
 
     def skip(self) -> None:
         _, self.offset = self.source(self.offset)
-        self.seen = 0
 
     def look(self) -> bool:
         """Read on, and return whether enough records have matched."""

@@ -100,7 +100,6 @@ class KeptHosts(RunHosts):
         with self._network:
             if cluster is not None:
                 cluster.down()
-        self._network = contextlib.ExitStack()
 
 
 def _is_harmless(run: CleanEnd) -> bool:

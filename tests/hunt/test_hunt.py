@@ -189,8 +189,8 @@ def test_ctrl_c_while_shrinking_ends_the_hunt(tmp_path, monkeypatch):
 
 
 def test_shrinking_on_real_nodes_is_limited_by_the_hunt(tmp_path):
-    assert begun(tmp_path, limit_s=20.0).shrink_real_s == 20.0
-    assert begun(tmp_path).shrink_real_s == begun(tmp_path, limit_s=3600.0).shrink_real_s
+    assert begun(tmp_path, limit_s=20.0, clock=lambda: 0.0).shrink_next_s == 20.0
+    assert begun(tmp_path).shrink_next_s == begun(tmp_path, limit_s=3600.0).shrink_next_s
 
 
 @pytest.mark.thorough
