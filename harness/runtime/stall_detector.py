@@ -6,8 +6,8 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from types import FrameType
 
@@ -98,10 +98,11 @@ class StallDetector:
         return False
 
 
+@contextmanager
 def reporting_stalls(
     world: SimulatedCluster, say: Callable[[str], None], *, limit_s: float = STILL_S
-) -> AbstractContextManager[None]:
-    """Report from another thread when virtual time stands still in the calling one."""
+) -> Iterator[None]:
+    """Report from another thread when virtual time stands still in the one that enters this."""
     detector = StallDetector(world, threading.current_thread(), limit_s=limit_s)
 
     def look() -> None:
@@ -109,4 +110,5 @@ def reporting_stalls(
         if line is not None:
             say(line)
 
-    return repeating(look, LOOK_S, name="standstill")
+    with repeating(look, LOOK_S, name="standstill"):
+        yield

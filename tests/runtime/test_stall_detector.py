@@ -8,6 +8,7 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -89,7 +90,9 @@ def test_another_thread_reports_a_stall_while_this_one_blocks() -> None:
         messages.append(line)
         received.release()
 
-    with reporting_stalls(world, say, limit_s=0.0):
+    with ThreadPoolExecutor() as other:  # a run makes it before it has a thread of its own
+        reports = other.submit(reporting_stalls, world, say, limit_s=0.0).result()
+    with reports:
         world.run_until()
     assert len(messages) == 1
     assert "virtual time has stood still" in messages[0]
