@@ -454,7 +454,10 @@ def drawn_later(
             start = structs.replace(start, fault=f"later-{start.fault}")
         elif start.after is not None:
             start = structs.replace(start, after=f"later-{start.after}")
-        return structs.replace(fault, id=f"later-{fault.id}", start=start)
+        if isinstance(target := fault.target, dict):
+            references = target.keys() & {"same", "others"}
+            target = target | {name: f"later-{target[name]}" for name in references}
+        return structs.replace(fault, id=f"later-{fault.id}", start=start, target=target)
 
     return Schedule(tuple(map(moved, faults)))
 
