@@ -24,6 +24,7 @@ from splitbrain.core.fault import (
 )
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import FOR_FAILOVER
+from splitbrain.core.schedule_validation import late_faults
 from splitbrain.nemeses.catch_up_schedule import draw_catch_up
 from splitbrain.nemeses.coincidence import with_crashes
 from splitbrain.nemeses.crash_loop_schedule import draw_crash_loop
@@ -171,7 +172,11 @@ def draw(drawing: str, nemeses: Sequence[Nemesis], seed: int, context: DrawConte
     drawn = _BY_NAME[drawing](nemeses, seed, context) if nemeses else Schedule(())
     if drawing == FOR_FAILOVER:  # its episodes have their crashes already
         return drawn
-    return Schedule(tuple(with_crashes(drawn, by_kind(nemeses), seed, context)))
+    joined = Schedule(tuple(with_crashes(drawn, by_kind(nemeses), seed, context)))
+    if len(joined) == len(drawn):
+        return drawn
+    late = {fault.id for fault, _ in late_faults(joined, context.time_limit_s)}
+    return Schedule(tuple(fault for fault in joined if fault.id not in late))
 
 
 _BY_NAME: Mapping[str, Callable[[Sequence[Nemesis], int, DrawContext], Schedule]] = {

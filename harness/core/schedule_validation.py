@@ -7,7 +7,7 @@ start; a run reports these as missed. In a schedule from a user every fault is e
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
 from typing import NoReturn
 
@@ -24,13 +24,19 @@ def require_startable(schedule: Schedule, time_limit_s: float) -> None:
 
     Raises: UsageError naming the fault and the field.
     """
+    for fault, moment_s in late_faults(schedule, time_limit_s):
+        _refuse_late(fault, moment_s, time_limit_s)
+
+
+def late_faults(schedule: Schedule, time_limit_s: float) -> Iterator[tuple[Fault, float]]:
+    """Yield the faults that cannot start during the load, each with its earliest start."""
     faults = {fault.id: fault for fault in schedule}
     earliest_s: dict[str, float] = {}
     for fault in _in_order(faults):
         others_s = [earliest_s[other] for other in _awaited(fault).values()]
         earliest_s[fault.id] = moment_s = max(_earliest(fault, faults, earliest_s), *others_s, 0.0)
         if moment_s >= time_limit_s:
-            _refuse_late(fault, moment_s, time_limit_s)
+            yield fault, moment_s
 
 
 def _in_order(faults: Mapping[str, Fault]) -> Iterable[Fault]:

@@ -141,3 +141,11 @@ def test_faults_of_a_single_node_aim_at_no_other(drawing: str) -> None:
     targets = [fault.target for seed in range(5) for fault in draw(drawing, nemeses, seed, context)]
     assert targets
     assert not [it for it in targets if it == "one-follower" or "others" in str(it)]
+
+
+@pytest.mark.parametrize("drawing", DRAWINGS)
+def test_no_crash_joins_a_fault_after_the_load(drawing: str) -> None:
+    context = DrawContext(nodes=("n1", "n2", "n3"), time_limit_s=1.0, interval_s=2.0)
+    nemeses = [NEMESES[kind] for kind in ("admin", "kill", "packets", "partition")]
+    for seed in range(30):
+        require_startable(draw(drawing, nemeses, seed, context), context.time_limit_s)

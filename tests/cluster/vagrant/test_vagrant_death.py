@@ -52,8 +52,7 @@ def test_machines_whose_controller_is_killed_heal_themselves(
     roster = fleet.roster()
     assert roster is not None
     hosts = {
-        node: fleet.host(entrance, lambda: None)
-        for node, entrance in roster.entrances.items()
+        node: fleet.host(entrance, lambda: None) for node, entrance in roster.entrances.items()
     }
     with contextlib.ExitStack() as stack:
         for host in hosts.values():
