@@ -61,7 +61,7 @@ BLIND ?=
 TIER ?=
 OF_TIER := $(if $(TIER),--tier $(TIER))
 
-.PHONY: install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-embedded test-wheel test-slow databases test-defaults constraints clean
+.PHONY: install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-embedded test-other-hosts test-wheel test-slow databases test-defaults constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
 
@@ -180,11 +180,11 @@ test-all: install
 	@$(SIDE_BY_SIDE) lint test-commands test-running test-judging
 	@$(MAKE) --no-print-directory test-embedded test-wheel
 
+# The tests on hosts take longest and mostly wait, so the others come beside them, one at a time.
 test-rest: install
-	@$(SIDE_BY_SIDE) types test-commands test-running test-judging QUICK=--after-quick
-	@$(MAKE) --no-print-directory test-embedded QUICK=--after-quick
-	$(ON_HOSTS) $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS))
-	@$(MAKE) --no-print-directory test-wheel
+	@$(SIDE_BY_SIDE) -j2 --keep-going QUICK=--after-quick \
+	    test-other-hosts types test-commands test-running test-judging
+	@$(MAKE) --no-print-directory test-embedded test-wheel QUICK=--after-quick
 
 # Of a plug-in that pytest finds by itself, it compiles the whole package anew to rewrite assertions.
 PLUGINS := --disable-plugin-autoload -p splitbrain.pytest_plugin -p timeout -p hypothesispytest
@@ -208,6 +208,9 @@ ALL_HOSTS := tests 'system_under_test/suites/test_reference_systems.py::test_raf
 ON_HOSTS := $(AS_ROOT) $(BIN)/python -m pytest -q $(PLUGINS) -m '(embedded or browser) and not slow' --cluster embedded
 test-embedded: install
 	$(ON_HOSTS) $(if $(QUICK),$(QUICK) $(QUICK_HOSTS),$(ALL_HOSTS))
+
+test-other-hosts: install
+	$(ON_HOSTS) $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS))
 
 test-wheel: install
 	$(BIN)/python -m pytest -q -m wheel tests
