@@ -251,11 +251,6 @@ def severity_of(anomaly: str) -> tuple[Severity, int]:
     return _SEVERITIES.get(anomaly, (Severity.UNRANKED, int(anomaly == "crash-in-log")))
 
 
-def by_severity() -> tuple[str, ...]:
-    """Return all ranked names, the worst first."""
-    return tuple(sorted(_SEVERITIES, key=severity_of))
-
-
 class _StoredResult(msgspec.Struct):
     """The fields of result.json that are needed to show a run."""
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.cli.main import run_command
-from splitbrain.core.verdict import by_severity
+from splitbrain.core.verdict import _SEVERITIES
 
 PAGES = sorted((Path(__file__).parents[2] / "docs/reference/checkers").glob("*.md"))
 EXAMPLE = re.compile(
@@ -30,7 +30,7 @@ def test_every_history_in_the_pages_is_checked() -> None:
 
 def test_every_ranked_anomaly_is_in_the_index() -> None:
     index = (PAGES[0].parents[1] / "anomalies.md").read_text()
-    assert [name for name in by_severity() if f"`{name}`" not in index] == []
+    assert [name for name in _SEVERITIES if f"`{name}`" not in index] == []
 
 
 @pytest.mark.parametrize(("history", "options", "anomaly"), EXAMPLES)

@@ -153,7 +153,7 @@ def test_memory_does_not_grow_with_the_operations():
         write = operation("write", at, at + 8, argument=number)
         read = operation("read", at + 1, at + 9, result=number)
         assert stream.feed(event for _, event in events([write, read])) is None
-        most = max(most, stream.cluster_count)
+        most = max(most, sum(len(key.clusters) for key in stream._keys.values()))
     assert most <= 3
     stale = operation("read", 60_000, 60_001, result=4000)
     assert stream.feed(event for _, event in events([stale])) is not None

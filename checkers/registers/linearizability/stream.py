@@ -46,10 +46,6 @@ class RegisterStream:
         self._phrases = Phrases()
         self.violation: Anomaly | None = None
 
-    @property
-    def cluster_count(self) -> int:
-        return sum(len(key.clusters) for key in self._keys.values())
-
     def feed(self, operations: Iterable[Operation]) -> Anomaly | None:
         """Add operations in the order of the journal, and return the first violation so far.
 

@@ -38,9 +38,6 @@ class Partition(msgspec.Struct, kw_only=True):
     value: list[int] = msgspec.field(default_factory=list)
     expected: list[int] = msgspec.field(default_factory=list)
 
-    def __len__(self) -> int:
-        return len(self.kind)
-
     def add(self, kind: int, call: int, return_: int, *, value: int = 0, expected: int = 0) -> None:
         self.kind.append(kind)
         self.call.append(call)
