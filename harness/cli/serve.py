@@ -38,6 +38,7 @@ def serve(store: Path, port: int) -> int:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             listener.bind((HOST, port))
+            listener.listen()
         except OSError as error:
             raise UsageError(f"port {port} is taken: choose another one with --port") from error
         address = f"http://{HOST}:{listener.getsockname()[1]}/"

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import io
 import json
+import re
+import subprocess
+import sys
 import zipfile
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 from starlette.testclient import TestClient
 
 from splitbrain import catalog
+from splitbrain.cli.main import run_command
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.store.run_directory import RunDirectory, is_under_way
@@ -49,6 +55,26 @@ def test_the_table_has_every_run_the_newest_first(client):
     assert [row["began"] for row in rows] == sorted((row["began"] for row in rows), reverse=True)
     assert {row["verdict"] for row in rows} == {"invalid"}
     assert rows[0]["found"] == ["linearizable: stale-read"]
+
+
+def test_the_terminal_lists_the_same_runs(client, store, capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "200")
+    assert run_command(["list", "runs", "verdict:invalid", "--store", str(store)]) == 0
+    printed = capsys.readouterr().out
+    assert [row["name"] in printed for row in runs(client)] == [True, True]
+
+
+@pytest.mark.thorough
+def test_the_command_serves_at_the_address_that_it_prints(client, store):
+    command = [sys.executable, "-m", "splitbrain", "serve", "--store", store, "--port", "0"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            port = int(re.search(r"http://127.0.0.1:(\d+)/", server.stdout.readline())[1])
+            with closing(HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+                connection.request("GET", "/runs.json")
+                assert json.load(connection.getresponse()) == runs(client)
+        finally:
+            server.terminate()
 
 
 def test_unchanged_pages_are_not_resent(client):
