@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
-from splitbrain.cluster.sim.disk import SimDisk
+from splitbrain.cluster.sim.disk import SimDisk, SimDisks
 from splitbrain.cluster.sim.simulator import Simulator
 from splitbrain.cluster.sim.swarm import CALM, draw_swarm
 from splitbrain.cluster.sim.virtual_time import VirtualTime
 from splitbrain.core.client import Answer, NoReply, Request, Response, Unreachable
 from splitbrain.core.errors import HarnessError
-from splitbrain.core.facets import DiskFault, PacketFault, Skew
+from splitbrain.core.facets import DiskFault, FileCorruption, PacketFault, Skew
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.simulated import WALL_NS, Booted, ClockReading, Event, RequestedBytes, Step
 
@@ -514,3 +515,17 @@ def test_message_records_the_clocks_of_its_sender() -> None:
     assert sent.wall_ns == WALL_NS + sent.sent_ns + 5 * S
     assert (request.boot_ns, request.wall_ns) == (None, None)
     assert reply.boot_ns == reply.sent_ns * 102 // 100
+
+
+@pytest.mark.parametrize("what", ["bitflip", "truncate", "copy", "rollback"])
+def test_corruption_begins_where_its_proof_says(what: str) -> None:
+    before, time = bytes(range(1, 201)), Mock()
+    disk = SimDisk(rng=Keyed.of(1), swarm=CALM, data=bytearray(before))
+    proof = SimDisks({"n1": disk}, time).corrupt({"n1": FileCorruption(what=what, chunk_bytes=10)})
+    if what == "rollback":
+        disk.data[:] = before = bytes(200)
+        _, roll_back, *arguments = time.after.call_args.args
+        roll_back(*arguments)
+    changed = [at for at in range(200) if disk.data[at : at + 1] != before[at : at + 1]]
+    assert changed[0] == proof["n1"]["at"][0]
+    assert len(changed) == {"bitflip": 1, "truncate": 16}.get(what, 10 * len(proof["n1"]["at"]))

@@ -6,6 +6,7 @@ import re
 from dataclasses import replace
 
 import pytest
+from rich.console import Console
 
 from splitbrain import catalog
 from splitbrain.core.fault_history import FaultLife
@@ -13,6 +14,7 @@ from splitbrain.core.journal import FaultState
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import found_anomalies, invalid
 from splitbrain.report.as_json import result_as_json
+from splitbrain.report.console import show_result
 from splitbrain.report.page.cycle_graph import cycle_graph
 from splitbrain.report.page.document import page
 from splitbrain.report.page.drawing import Drawing
@@ -93,6 +95,12 @@ def test_anomalies_that_are_alike_share_a_card(skewed):
     assert len(re.findall('<(?:article|section) class="card">', text)) == len(found)
     assert len(re.findall('<article class="card">', text)) == len({item.name for _, item in found})
     assert re.search(r"<h3>G2-item ×5 ", text)  # noqa: RUF001 - the sign of the headline
+
+
+def test_a_terminal_draws_the_cycle_too(skewed, capsys):
+    show_result(Console(width=100), skewed)
+    printed = capsys.readouterr().out
+    assert re.search(r"╭▸ T1 .*\n.*↓ T1 read .*\n.*│  T2 .*\n.*╰── T2 read ", printed)
 
 
 def test_edges_of_a_cycle_have_their_types(skewed):

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
+import re
+
 import pytest
 from one_node import one_node
 
-from splitbrain import Ok
+from splitbrain import Ok, catalog
 from splitbrain.core import operation
+from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import ADD, READ, REMOVE, Vocabulary
+from splitbrain.core.polling import wait_until
+from splitbrain.core.replica import Replica
 
 pytestmark = pytest.mark.embedded
 
@@ -95,6 +101,10 @@ def check_queue(invoke):
     for job in (1, 2, 3):
         invoke("enqueue", "q/1", job)
     assert [invoke("dequeue", "q/1") for _ in range(4)] == [1, 2, 3, None]
+    if hasattr(invoke.client, "drain"):
+        for job in (4, 5):
+            invoke("enqueue", "q/1", job)
+        assert invoke("drain", "q/1") == [4, 5]
 
 
 def check_log(invoke):
@@ -160,6 +170,8 @@ UNSUPPORTED = {
 }
 SLOW = {"cassandra", "galera", "hazelcast", "kafka", "mongodb", "mysql", "rabbitmq"}
 """These take ten seconds or more to start."""
+WITHOUT_REPLICAS = {"cassandra", "hazelcast", "rabbitmq"}
+"""Their replicas are not compared."""
 WITHOUT_LEADER = {"cassandra", "galera", "hazelcast", "rabbitmq"}
 """All nodes of Cassandra, Galera and Hazelcast are equal; RabbitMQ has one leader per queue, and
 there are no queues yet."""
@@ -191,3 +203,31 @@ def test_data_type_behaves_as_its_workload_expects(started, check):
         check(session)
     finally:
         session.client.close()
+
+
+def test_version_and_drawable_options(started):
+    name, system, topology = started
+    assert re.search(r"[0-9]+[.][0-9]+", system.version(topology))
+    drawable = abilities_of(system).drawable_options
+    for option, values in drawable(system.default_workload).items() if drawable else ():
+        for value in values:
+            assert getattr(catalog.system(name, {option: value}, seed=1), option) == value
+
+
+def test_a_write_changes_the_replica(started):
+    name, system, topology = started
+    if name in WITHOUT_REPLICAS:
+        assert abilities_of(system).read_replica is None
+        return
+
+    def contents():
+        found = system.read_replica(topology, "n1")
+        parts = [found] if isinstance(found, Replica) else found
+        return [part.details() if part.details else part.content for part in parts]
+
+    before = contents()
+    check, f = (check_log, "send") if name == "kafka" else (check_register, "write")
+    session = Session(system, TYPES[check], topology)
+    with contextlib.closing(session.client):
+        session(f, "r/2", 4711)
+    assert wait_until(lambda: "unchanged" if contents() == before else None, 30) is None

@@ -1,4 +1,4 @@
-"""Which requests change the members of NATS and MongoDB."""
+"""Members of databases leave, return, and lose their disks."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def test_members_count_once_their_configuration_is_committed():
 
 @pytest.mark.embedded
 @pytest.mark.slow
-@pytest.mark.parametrize("system", ["nats", "mongodb"])
+@pytest.mark.parametrize("system", ["zookeeper", "nats", "mongodb"])
 def test_a_member_leaves_and_returns(system, tmp_path):
     require_packages(catalog.system(system, {}, seed=1))
     leave = Fault(id="leave", kind="membership", start=At(1.0), duration_s=2.0, target=["n3"])
@@ -115,3 +115,25 @@ def test_a_member_leaves_and_returns(system, tmp_path):
     assert proof["after"] == ["n1", "n2"]
     assert life.is_healed
     assert result.valid
+
+
+@pytest.mark.embedded
+@pytest.mark.slow
+def test_a_member_catches_up_with_an_empty_disk(tmp_path):
+    require_packages(catalog.system("zookeeper", {}, seed=1))
+    wipe = Fault(id="wipe", kind="wipe", start=At(1.0), duration_s=5.0, target="one-follower")
+    plan = Plan(
+        system="zookeeper",
+        workload="set",
+        node_count=3,
+        schedule=Schedule((wipe,)),
+        time_limit_s=20.0,
+        rate_hz=20.0,
+    )
+    result = execute(plan, store=tmp_path, monitor=NullMonitor())
+    (life,) = fault_lives(result.evidence.faults)
+    (proof,) = (event.proof for _, event in result.evidence.faults if event.proof)
+    assert proof[life.nodes[0]]["deleted_files"] > 0
+    assert proof["unsettled"] is None
+    assert result.verdicts["set"].valid
+    assert result.verdicts["convergence"].valid

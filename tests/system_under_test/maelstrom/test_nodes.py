@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from starlette.testclient import TestClient
+
+from splitbrain.web.server import StoreServer
 
 pytestmark = pytest.mark.embedded
 
@@ -115,3 +119,16 @@ def test_a_node_that_does_not_start_is_explained(tmp_path, flaw, words):
     done = maelstrom(tmp_path, f"echo {flaw}", "")
     assert done.returncode == 254
     assert words in " ".join((done.stdout + done.stderr).split())
+
+
+def test_a_hunt_finds_a_wrong_node_and_has_a_page(tmp_path):
+    options = "--node-count 2 --nemesis pause --time-limit 2 --workers 1 --fail-fast --no-shrink"
+    node = ["-w", "echo", "--bin", str(NODE), "echo", "loud"]
+    done = splitbrain(tmp_path, "maelstrom", "hunt", *node, *options.split())
+    assert done.returncode == 1, done.stdout + done.stderr
+    (summary,) = tmp_path.glob("store/*-hunt/seeds-*.json")
+    with contextlib.closing(StoreServer(tmp_path / "store")) as server:
+        client = TestClient(server.application(), base_url="http://127.0.0.1:8400")
+        page = client.get(f"/campaigns/{summary.parent.name}/{summary.name}").text
+    assert "echo: " in page
+    assert "Situations: " in page
