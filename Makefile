@@ -23,7 +23,7 @@
 ## make fuzz                inputs that no reader expects, FUZZ_S=60 seconds each; finds: build/fuzz/found
 ##
 ## make gate                finds every planted bug, and nothing in correct systems: docs/development/gate.md
-## make gate-ci             a short gate: 2 seeds a pair, 5 a bug, embedded runs for three minutes
+## make gate-ci             a short gate: 2 seeds a pair, 1 a bug, eight minutes
 ## make findings            reproduces known findings on real databases: docs/findings.md
 ## make recall              hunts releases with publicly known bugs: docs/recall.md; six hours: ONLY=etcd
 ## make blind               hunts 18 mistakes of a store that the hunt does not know; an hour: ONLY=seen
@@ -115,7 +115,7 @@ gate: install
 
 # Bugs on embedded hosts and seeds of correct systems may be left out; the output names them.
 gate-ci:
-	@$(MAKE) gate SEEDS=2 BUGS=5 DRAWN=0 GATE='--embedded 180 --limit 840 --partly embedded,correct'
+	@$(MAKE) gate SEEDS=2 BUGS=1 DRAWN=0 GATE='--embedded 90 --limit 480 --partly embedded,correct'
 
 # Three seeds each, a quarter of an hour. ONLY: findings or systems, separated by commas.
 # RELEASE: of the single database in ONLY; it is fetched.

@@ -12,6 +12,7 @@ MARKS = frozenset({"slow", "vagrant", "replay", "containers", "kubernetes"})
 """A test with one of these needs a tier."""
 
 _BUGS = "gate/test_directed_schedules.py::"
+_ADMIN = "test_every_command_of_administration_is_carried_out"
 _COMPOSE = "cluster/containers/test_compose_runs.py::"
 _DEFAULTS = "system_under_test/databases/test_defaults_are_valid.py::"
 _FAULTS = "runs/test_embedded_faults.py::"
@@ -29,7 +30,9 @@ EVERY_RUN = {
         "docs/test_own_nemeses.py::test_they_work_on_embedded_hosts",
         "cluster/test_rootless.py::test_run_of_an_ordinary_user_owns_its_files",
         "system_under_test/databases/test_data_types.py",
+        "system_under_test/databases/test_members.py::test_a_member_catches_up",
         f"{_DEFAULTS}test_defaults_are_valid[patroni-register-1]",
+        f"{_DEFAULTS}{_ADMIN}[etcd]",
         "system_under_test/protocols/",
     ),
     "vagrant-smoke": ("cluster/vagrant/test_vagrant_run.py",),
@@ -46,6 +49,7 @@ TURNS = {
     "checkers": ("checkers/",),
     "bugs": (_BUGS,),
     "simulator": ("system_under_test/node/", "system_under_test/test_store_runs.py"),
+    "shrinking-raft": (f"{_SHRINKING}test_every_planted_bug_shrinks[raft-",),
     "shrinking": (_SHRINKING,),
     "faults": (_FAULTS, "cluster/test_embedded_"),
     "seeds": (f"{_SEEDS}[100]",),
@@ -57,6 +61,7 @@ TURNS = {
         "system_under_test/databases/test_members.py",
         "system_under_test/databases/test_release_sources.py",
     ),
+    "admin": (f"{_DEFAULTS}{_ADMIN}",),
     "vagrant": ("cluster/vagrant/",),
     "replay": ("cluster/replay/",),
     "containers": ("cluster/containers/",),

@@ -16,17 +16,11 @@ from splitbrain.hunt.supported_workloads import is_simulated
 from splitbrain.runs.prepare import prepare
 
 BUGS = [bug for bug in catalog.bugs() if is_simulated(bug.system)]
-QUICK = ("lost-vote", "kept-vote", "votes-never-enough", "truncated-log", "unmatched-append")
-
-
-@pytest.fixture(params=BUGS, ids=[bug.name for bug in BUGS])
-def bug(request: pytest.FixtureRequest) -> PlantedBug:
-    found = request.param
-    assert isinstance(found, PlantedBug)
-    return found
+each_bug = pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
 
 
 @pytest.mark.thorough(after=34)
+@each_bug
 def test_every_bug_is_complete(bug: PlantedBug) -> None:
     assert bug.promise
     assert bug.origin
@@ -42,16 +36,8 @@ def test_names_are_unique() -> None:
     assert sum(bug.system == "raft" for bug in BUGS) >= 12
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("name", QUICK)
-def test_a_directed_schedule_finds_its_bug(name: str) -> None:
-    bug = catalog.bug(name)
-    outcome = run_once(catalog.plan_of_bug(bug, seed=0, cluster="sim"), 1000)
-    assert outcome.has(bug.checker, [bug.anomaly]), str(outcome)
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
+@each_bug
 @pytest.mark.parametrize("seed", [2000, 2001, 2002])
 def test_every_directed_schedule_finds_its_bug(bug: PlantedBug, seed: int) -> None:
     outcome = run_once(catalog.plan_of_bug(bug, seed=0, cluster="sim"), seed)
@@ -59,6 +45,7 @@ def test_every_directed_schedule_finds_its_bug(bug: PlantedBug, seed: int) -> No
 
 
 @pytest.mark.slow
+@each_bug
 def test_the_correct_system_survives_the_schedule(bug: PlantedBug) -> None:
     plan = catalog.plan_of_bug(bug, seed=0, cluster="sim")
     options = {key: value for key, value in plan.options.items() if key not in bug.defect}

@@ -194,9 +194,9 @@ def test_replay_refuses_options_of_the_stored_run(option, name, tmp_path, capsys
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [bug.name for bug in catalog.bugs()])
-def test_every_planted_bug_shrinks(name, tmp_path):
-    bug, result = failing(name, tmp_path)
+@pytest.mark.parametrize("bug", catalog.bugs(), ids=lambda bug: f"{bug.system}-{bug.name}")
+def test_every_planted_bug_shrinks(bug, tmp_path):
+    _, result = failing(bug.name, tmp_path)
     require_small(bug, result, tmp_path)
 
 
@@ -207,3 +207,14 @@ def test_every_planted_bug_shrinks(name, tmp_path):
 def test_bug_with_clients_that_change_nodes_shrinks(name, seed, tmp_path):
     bug, result = failing(name, tmp_path, seed)
     require_small(bug, result, tmp_path)
+
+
+@pytest.mark.embedded
+def test_a_shrunk_run_is_tried_on_embedded_hosts(tmp_path, capsys):
+    _, result = failing("stale-read", tmp_path)
+    options = ["--try-embedded", "1", "--time-limit", "2", "--store", str(tmp_path), "--json"]
+    assert run_command(["shrink", str(result.path), *options]) == 1
+    (has_failed,) = json.loads(capsys.readouterr().out)["shrunk"]["embedded"]
+    assert load_run(tmp_path / "latest").plan.cluster == "embedded"
+    verdicts = json.loads((tmp_path / "latest/result.json").read_text())["verdicts"]
+    assert has_failed == ("stale-read" in str(verdicts["linearizable"]))
