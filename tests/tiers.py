@@ -62,6 +62,7 @@ TURNS = {
         "system_under_test/databases/test_release_sources.py",
     ),
     "admin": (f"{_DEFAULTS}{_ADMIN}",),
+    "vagrant-cleanup": ("cluster/vagrant/test_vagrant_death.py",),
     "vagrant": ("cluster/vagrant/",),
     "replay": ("cluster/replay/",),
     "containers": ("cluster/containers/",),

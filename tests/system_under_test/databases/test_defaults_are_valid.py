@@ -140,11 +140,13 @@ def test_every_command_of_administration_is_carried_out(system: str, tmp_path: P
     experiment = prepare(plan).experiment
     require_packages(experiment.system)
     commands = [*abilities_of(experiment.system).admin_commands]
+    # Each call of nodetool starts a JVM.
+    target, limit_s = ("one", 45.0) if system == "cassandra" else ("all", 15.0)
     faults = [
-        Fault(id=name, kind="admin", start=At(1.0), target="all", params={"command": name})
+        Fault(id=name, kind="admin", start=At(1.0), target=target, params={"command": name})
         for name in commands
     ]
-    plan = replace(plan, schedule=Schedule(tuple(faults)), time_limit_s=15.0)
+    plan = replace(plan, schedule=Schedule(tuple(faults)), time_limit_s=limit_s)
     result = execute(plan, store=tmp_path, monitor=NullMonitor())
     lives = fault_lives(result.evidence.faults)
     assert {life.id: life.took_hold or life.reason for life in lives} == dict.fromkeys(
