@@ -18,7 +18,7 @@ from splitbrain import catalog
 from splitbrain.checking.checked_level import with_level
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
-from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
@@ -141,12 +141,13 @@ def test_every_command_of_administration_is_carried_out(system: str, tmp_path: P
     require_packages(experiment.system)
     commands = [*abilities_of(experiment.system).admin_commands]
     # Each call of nodetool starts a JVM.
-    target, limit_s = ("one", 45.0) if system == "cassandra" else ("all", 15.0)
+    target, limit_s = ("one", 45.0) if system == "cassandra" else ("all", 20.0)
+    starts = [At(1.0), *(After(name) for name in commands[:-1])]
     faults = [
-        Fault(id=name, kind="admin", start=At(1.0), target=target, params={"command": name})
-        for name in commands
+        Fault(id=name, kind="admin", start=start, target=target, params={"command": name})
+        for name, start in zip(commands, starts, strict=True)
     ]
-    plan = replace(plan, schedule=Schedule(tuple(faults)), time_limit_s=limit_s)
+    plan = replace(plan, schedule=Schedule(tuple(faults)), time_limit_s=limit_s, rate_hz=10.0)
     result = execute(plan, store=tmp_path, monitor=NullMonitor())
     lives = fault_lives(result.evidence.faults)
     assert {life.id: life.took_hold or life.reason for life in lives} == dict.fromkeys(
