@@ -86,7 +86,7 @@ def test_a_server_of_ones_own_is_hunted_as_printed(repository: Path, folder: Pat
     system.write_text(
         system.read_text().replace("class Mine", f"{methods}import socket\nclass Mine")
     )
-    calm, hunt = (f"{command} --nodes 1".split() for command in COMMAND.findall(step))
+    calm, hunt = (f"{command} --nodes 2".split() for command in COMMAND.findall(step))
     assert run_command(calm) == VALID
     assert run_command([*hunt, "--nemesis", "kill"]) == INVALID
 
