@@ -180,10 +180,10 @@ test-all: install
 	@$(SIDE_BY_SIDE) lint test-commands test-running test-judging
 	@$(MAKE) --no-print-directory test-embedded test-wheel
 
-# The tests on hosts take longest and mostly wait, so the others come beside them, one at a time.
+# The tests on hosts take longest and mostly wait, so the others come beside them, two at a time.
 test-rest: install
-	@$(SIDE_BY_SIDE) -j2 --keep-going QUICK=--after-quick \
-	    test-other-hosts types test-commands test-running test-judging
+	@$(SIDE_BY_SIDE) -j3 --keep-going QUICK=--after-quick \
+	    test-other-hosts test-commands test-judging test-running types
 	@$(MAKE) --no-print-directory test-embedded test-wheel QUICK=--after-quick
 
 # Of a plug-in that pytest finds by itself, it compiles the whole package anew to rewrite assertions.
