@@ -105,7 +105,7 @@ fuzz: install
 	    grep -a number_of_executed_units build/fuzz/$$reader.log; \
 	done
 
-# The same inputs each time, so that what passed once passes again.
+# A fixed seed and number of inputs. Which inputs follow from them depends on the code.
 fuzz-ci:
 	@$(MAKE) fuzz FUZZ='-seed=1 -runs=2000'
 

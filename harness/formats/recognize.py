@@ -44,7 +44,7 @@ def format_of(path: Path) -> Format:
     found = next((item for item in known.KNOWN if suffix in item.suffixes), None)
     begins = _begins(path) if path.is_file() else b""
     if found in (None, known.JSON_LINES):
-        found = _json_of(begins) or found
+        found = _json_of(begins, path) or found
     if found is not None and begins:
         return found
     _require_text(path, begins)
@@ -92,7 +92,7 @@ def _begins(path: Path) -> bytes:
         return file.read(_BEGINNING_BYTES).removeprefix(codecs.BOM_UTF8)
 
 
-def _json_of(begins: bytes) -> Format | None:
+def _json_of(begins: bytes, path: Path) -> Format | None:
     """Return the format of a text that begins with JSON; None for other texts.
 
     Raises: MalformedHistoryError for a printed Python dict.
@@ -104,7 +104,7 @@ def _json_of(begins: bytes) -> Format | None:
         return known.DBCOP
     if re.match(rb"\{\s*'", text):
         message = "this is a printed Python dict, not JSON: write it with json.dumps(event)"
-        raise MalformedHistoryError(message, line=1)
+        raise MalformedHistoryError(message, path=path, line=1)
     if not re.match(rb'(?:\[\s*)?\{\s*"', text):
         return None
     if not _INVOCATION.search(text) and _has_operations(text):
