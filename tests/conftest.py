@@ -17,7 +17,7 @@ from tiers import TIERS, may_contain, tier_of
 from splitbrain.cluster.embedded import user_namespace
 from splitbrain.cluster.embedded.state import parent
 
-pytest_plugins = ["headless_browser"]
+pytest_plugins = ["headless_browser", "installed_wheel"]
 
 IN_CI = "SPLITBRAIN_CI" in os.environ
 REPOSITORY = Path(__file__).parent.parent

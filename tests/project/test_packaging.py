@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 import tomllib
-import venv
 import zipfile
 from pathlib import Path
 
@@ -65,36 +61,6 @@ def test_constraints_contain_only_versions(repository: Path) -> None:
     assert all("==" in line for line in text.splitlines() if line.strip())
 
 
-@pytest.fixture(scope="module")
-def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("dist")
-    repository = Path(__file__).parents[2]
-    copy = tmp_path_factory.mktemp("source") / "tree"
-    _copy_tracked(repository, copy)
-    subprocess.run(
-        [sys.executable, "-m", "build", "--wheel", "--no-isolation", "--outdir", folder, copy],
-        check=True,
-        capture_output=True,
-    )
-    (built,) = folder.glob("*.whl")
-    return built
-
-
-def _copy_tracked(repository: Path, target: Path) -> None:
-    """Copy the sources without the files of earlier builds."""
-    target.mkdir()
-    for name in [*SOURCES, *DATA, "pyproject.toml", "README.md", "LICENSE"]:
-        source = repository / name
-        if source.is_dir():
-            for file in source.rglob("*"):
-                if file.is_file() and "__pycache__" not in file.parts:
-                    copy = target / file.relative_to(repository)
-                    copy.parent.mkdir(parents=True, exist_ok=True)
-                    copy.write_bytes(file.read_bytes())
-        elif source.exists():
-            (target / name).write_bytes(source.read_bytes())
-
-
 @pytest.mark.wheel
 def test_the_wheel_holds_every_source_file(wheel: Path, repository: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
@@ -116,48 +82,19 @@ def test_the_wheel_holds_every_source_file(wheel: Path, repository: Path) -> Non
 
 
 @pytest.mark.wheel
-def test_a_project_with_its_own_checkers_folder_uses_the_installed_wheel(
-    wheel: Path, tmp_path: Path
-) -> None:
-    environment = tmp_path / "environment"
-    venv.create(environment, with_pip=False, system_site_packages=False, symlinks=True)
-    python = environment / "bin" / "python"
-    site = _site_packages(python)
-    with zipfile.ZipFile(wheel) as archive:
-        archive.extractall(site)
-    # The dependencies are those of this environment: only splitbrain comes from the wheel.
-    (site / "dependencies.pth").write_text(f"{_site_packages(Path(sys.executable))}\n")
-    project = tmp_path / "project"
-    (project / "checkers").mkdir(parents=True)
+def test_a_project_with_its_own_checkers_folder_uses_the_installed_wheel(wheel_project) -> None:
+    project = wheel_project.folder
+    (project / "checkers").mkdir()
     (project / "checkers" / "__init__.py").write_text("")
     (project / "checkers" / "sevens.py").write_text(CHECKER_OF_A_USER)
     (project / "history.jsonl").write_text(HISTORY)
-    command = [
-        *(python, "-m", "splitbrain.cli.main", "check", "history.jsonl", "--json"),
+    done = wheel_project.run(
+        *("python", "-m", "splitbrain.cli.main", "check", "history.jsonl", "--json"),
         *("--checker", "checkers.sevens:NoSevens", "--checker", "linearizable"),
-    ]
-    done = subprocess.run(
-        command,
-        cwd=project,
-        env={**os.environ, "PYTHONPATH": str(project)},
-        capture_output=True,
-        text=True,
-        check=False,
+        status=1,
+        PYTHONPATH=str(project),
     )
-    assert done.returncode == 1, done.stderr
     assert '"seven"' in done.stdout
     assert '"linearizable": {"verdict": "valid"' in done.stdout
-    where = subprocess.run(
-        [python, "-c", "import splitbrain; print(splitbrain.__file__)"],
-        cwd=project,
-        capture_output=True,
-        text=True,
-        check=True,
-    )
-    assert where.stdout.startswith(str(environment))
-
-
-def _site_packages(python: Path) -> Path:
-    code = "import sysconfig; print(sysconfig.get_paths()['purelib'])"
-    done = subprocess.run([python, "-c", code], check=True, capture_output=True, text=True)
-    return Path(done.stdout.strip())
+    where = wheel_project.run("python", "-c", "import splitbrain; print(splitbrain.__file__)")
+    assert where.stdout.startswith(str(wheel_project.environment))

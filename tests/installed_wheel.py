@@ -1,0 +1,114 @@
+"""Fixtures that use splitbrain as its users do: from a wheel, in a project outside the checkout.
+
+    @pytest.mark.wheel
+    def test_it(example):
+        project = example("NAME")  # a copy of examples/NAME
+        done = project.run("splitbrain", "run", "--time-limit", "5")
+        assert (project.folder / "store").is_dir(), done.stdout
+
+The wheel is built once in a session. Its dependencies are those of the tests' environment, so
+nothing is downloaded. A test that has a tier, such as one marked `vagrant`, needs no mark `wheel`.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import sysconfig
+import venv
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+REPOSITORY = Path(__file__).parent.parent
+_FOLDERS = ("harness", "checkers", "nemeses", "system_under_test", "tools", "workloads", "vagrant")
+_FILES = ("pyproject.toml", "README.md", "LICENSE")
+# What trying an example inside the checkout leaves there.
+_LEFTOVERS = ("__pycache__", "store", "build", "*.egg-info", ".vagrant", ".venv", "venv")
+
+
+@dataclass(frozen=True)
+class Project:
+    """A user's folder, and a virtual environment with the wheel in it."""
+
+    folder: Path
+    environment: Path
+
+    @property
+    def variables(self) -> dict[str, str]:
+        """The variables of a shell that has activated the environment."""
+        variables = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+        variables["PATH"] = f"{self.environment / 'bin'}{os.pathsep}{os.environ['PATH']}"
+        variables["VIRTUAL_ENV"] = str(self.environment)
+        return variables
+
+    def run(
+        self, *command: str | Path, status: int | None = 0, **variables: str
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a command in the folder, and assert its exit status unless that is None."""
+        done = subprocess.run(
+            command,
+            cwd=self.folder,
+            env=self.variables | variables,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        if status is not None and done.returncode != status:
+            pytest.fail(f"{command} ended with {done.returncode}:\n{done.stdout}{done.stderr}")
+        return done
+
+
+@pytest.fixture(scope="session")
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The wheel, built from a copy of the sources that has no files of earlier builds."""
+    source, output = tmp_path_factory.mktemp("source"), tmp_path_factory.mktemp("dist")
+    for name in _FOLDERS:
+        shutil.copytree(
+            REPOSITORY / name, source / name, ignore=shutil.ignore_patterns("__pycache__")
+        )
+    for name in _FILES:
+        shutil.copy(REPOSITORY / name, source)
+    build = [sys.executable, "-m", "build", "--wheel", "--no-isolation"]
+    subprocess.run([*build, "--outdir", output, source], check=True)
+    (built,) = output.glob("*.whl")
+    return built
+
+
+@pytest.fixture
+def wheel_project(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Project:
+    """An empty project. Each test has its own environment, and may install plug-ins into it."""
+    environment = tmp_path_factory.mktemp("environment")
+    venv.create(environment, symlinks=True)
+    python = environment / "bin" / "python"
+    install = [sys.executable, "-m", "uv", "pip", "install", "--quiet", "--offline", "--no-cache"]
+    subprocess.run([*install, "--no-deps", "--python", python, wheel], check=True)
+    # Python reads no .pth files in a folder that is added this way, so the checkout stays unseen.
+    (packages,) = environment.glob("lib/python*/site-packages")
+    (packages / "dependencies.pth").write_text(f"{sysconfig.get_path('purelib')}\n")
+    for name in ("pip", "pytest"):
+        script = environment / "bin" / name
+        script.write_text(f'#!/bin/sh\nexec "{python}" -P -m {name} "$@"\n')
+        script.chmod(0o755)
+    return Project(tmp_path_factory.mktemp("project"), environment)
+
+
+@pytest.fixture
+def example(wheel_project: Project) -> Callable[[str], Project]:
+    """A function that copies a folder of examples/ into the project."""
+
+    def copy(name: str) -> Project:
+        shutil.copytree(
+            REPOSITORY / "examples" / name,
+            wheel_project.folder,
+            ignore=shutil.ignore_patterns(*_LEFTOVERS),
+            dirs_exist_ok=True,
+        )
+        return wheel_project
+
+    return copy
