@@ -51,6 +51,9 @@ class Anomaly:
     edges: tuple[str, ...] = ()
     """For each item of `cycle` the type of its dependency: "ww", "wr", "rw", "process" or
     "realtime". Empty in results of earlier releases."""
+    signature: str | None = None
+    """A line that tells this anomaly from others of its name, and is the same whenever it recurs.
+    For a crash it is the message and the innermost frames. Hunts group their findings by it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,6 +1,9 @@
 package main
 
-import "errors"
+import (
+	"errors"
+	"strings"
+)
 
 // README.md and unseen.md in the directory above describe these.
 var (
@@ -31,10 +34,13 @@ func mistake(name string) *bool {
 	return mistakes[name]
 }
 
-func switchOn(name string) error {
-	if mistakes[name] == nil {
-		return errors.New("no such mistake")
+// switchOn takes one name, or several joined by "+".
+func switchOn(names string) error {
+	for _, name := range strings.Split(names, "+") {
+		if mistakes[name] == nil {
+			return errors.New("no such mistake")
+		}
+		*mistakes[name] = true
 	}
-	*mistakes[name] = true
 	return nil
 }

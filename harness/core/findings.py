@@ -1,0 +1,142 @@
+"""The values that describe a finding: how it shows, and which faults it needs.
+
+A finding is one cause of failures. It often has several symptoms: a write that was not synced is
+a `lost-write` in one run, a `stale-read` in the next, and a `lost-element` with another workload.
+The name of an anomaly therefore says little about its cause, and the faults that it needs say more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from splitbrain.core.effects import Effect
+from splitbrain.core.verdict import Anomaly, Failure, Verdict, found_anomalies
+
+OUTAGES = frozenset(
+    {"no-recovery", "daemon-down", "no-leader", "unavailable-key", "low-availability"}
+    | {"crash-in-log"}
+)
+"""The anomalies in which a system stops working. In all others it does something wrong."""
+
+EFFECT_NAMES: Mapping[Effect, str] = {
+    Effect.LOSES_ALL_DATA: "a wiped disk",
+    Effect.DAMAGES_FILES: "a corrupted file",
+    Effect.LOSES_UNSYNCED: "a power cut",
+    Effect.DENIES_WRITES: "a disk error",
+    Effect.UPGRADES: "an upgrade",
+    Effect.CHANGES_MEMBERS: "a membership change",
+    Effect.CHANGES_CLOCKS: "a wrong clock",
+    Effect.REBOOTS: "a reboot",
+    Effect.ENDS_PROCESS: "a crash",
+    Effect.PAUSES_PROCESS: "a pause",
+    Effect.CUTS_MESSAGES: "a partition",
+    Effect.ADMINISTERS: "an admin command",
+    Effect.BREAKS_REQUESTS: "interrupted requests",
+    Effect.DELAYS_MESSAGES: "late or lost packets",
+    Effect.SLOWS_DISK: "a slow disk",
+    Effect.BREAKS_DNS: "a DNS fault",
+    Effect.SLOWS_PROCESS: "stress",
+}
+"""What reports call a fault with each effect, the gravest effect first."""
+
+
+class Symptom(msgspec.Struct, frozen=True):
+    """One way in which a finding shows. The checker "" is the harness itself."""
+
+    checker: str
+    anomaly: str
+    signature: str | None = None
+    """As in `Anomaly`."""
+
+    @property
+    def failure(self) -> Failure:
+        return Failure(self.checker, self.anomaly)
+
+    @property
+    def is_outage(self) -> bool:
+        return self.anomaly in OUTAGES
+
+    def is_like(self, other: Symptom) -> bool:
+        """Return whether two symptoms count as one finding, if the same faults lead to both."""
+        if not (self.checker and other.checker):
+            return self == other
+        if self.signature or other.signature:
+            return self.signature == other.signature
+        return self.is_outage == other.is_outage
+
+    def __str__(self) -> str:
+        return f"{self.failure}: {self.signature}" if self.signature else str(self.failure)
+
+
+def symptoms_of(verdicts: Mapping[str, Verdict]) -> Mapping[Symptom, Sequence[Anomaly]]:
+    """Return the symptoms of a run, the worst first, each with its anomalies."""
+    symptoms: dict[Symptom, list[Anomaly]] = {}
+    for checker, anomaly in found_anomalies(verdicts):
+        symptoms.setdefault(Symptom(checker, anomaly.name, anomaly.signature), []).append(anomaly)
+    return symptoms
+
+
+class Tally(msgspec.Struct, frozen=True):
+    """How many runs showed a finding, of those that had a verdict and whose faults took hold."""
+
+    failed: int = 0
+    runs: int = 0
+
+    def __str__(self) -> str:
+        return f"{self.failed} of {self.runs}"
+
+
+class NeededFault(msgspec.Struct, frozen=True):
+    """A fault that a finding needs, or is suspected to need."""
+
+    kind: str
+    effect: Effect
+    """The gravest of its effects."""
+    nodes: int = 1
+    """How many nodes it hit."""
+    target: str = ""
+    """Those nodes in words, such as "the leader" or "all nodes"."""
+
+    def __str__(self) -> str:
+        name = EFFECT_NAMES.get(self.effect, f"the fault {self.kind}")
+        if not self.target:
+            return name
+        return f"{name} {'of' if self.effect in _OF_NODES else 'on'} {self.target}"
+
+
+_OF_NODES = frozenset(
+    {Effect.LOSES_UNSYNCED, Effect.REBOOTS, Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS}
+    | {Effect.CUTS_MESSAGES, Effect.UPGRADES, Effect.CHANGES_MEMBERS}
+)
+
+
+def faults_text(faults: Sequence[NeededFault]) -> str:
+    """Return faults as "a pause of the leader and a crash of one node (2 times)"."""
+    names = [str(fault) for fault in faults]
+    *first, last = (
+        name if names.count(name) == 1 else f"{name} ({names.count(name)} times)"
+        for name in dict.fromkeys(names)
+    )
+    return f"{', '.join(first)} and {last}" if first else last
+
+
+class Needs(msgspec.Struct, frozen=True):
+    """What experiments have shown about the faults that a finding needs."""
+
+    faults: tuple[NeededFault, ...]
+    with_faults: Tally
+    """Of runs with these faults and no others."""
+    without_faults: Tally = Tally()
+    """Of the same runs without any fault."""
+
+    def __str__(self) -> str:
+        runs = f"{self.with_faults} {'run' if self.with_faults.runs == 1 else 'runs'}"
+        if not self.faults:
+            return f"needs no fault: {runs} without any"
+        faults, them = faults_text(self.faults), "it" if len(self.faults) == 1 else "them"
+        if not self.without_faults.runs:
+            return f"occurs with {faults}: {runs}; not tested without {them}"
+        verb = "does not need" if self.without_faults.failed else "needs"
+        return f"{verb} {faults}: {runs} with {them}, {self.without_faults} without"
