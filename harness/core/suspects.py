@@ -1,0 +1,138 @@
+"""Ranks the faults that may have led to an anomaly.
+
+A run has dozens of faults, and an anomaly usually needs one or two. Only experiments can tell
+which, and on real nodes each experiment takes many seconds. This ranking says which to try first.
+
+The proof of an anomaly spans a period, such as from a write to the read that missed it. A fault
+that began after that period is innocent. The others are weighed by how grave their effect is, and
+by how near they were. Nearness is counted in faults, not in seconds, so that the ranking suits both
+quick and slow systems. It is a guess: reports mark it as untested, and no verdict rests on it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import inf
+
+from splitbrain.core.effects import Effect
+from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.findings import EFFECT_NAMES, OUTAGES, NeededFault
+from splitbrain.core.verdict import Anomaly, Severity, severity_of
+
+LASTING = frozenset(
+    {Effect.LOSES_ALL_DATA, Effect.DAMAGES_FILES, Effect.LOSES_UNSYNCED, Effect.DENIES_WRITES}
+    | {Effect.UPGRADES, Effect.CHANGES_MEMBERS}
+)
+"""Effects that change what a node has stored. The damage may show long after they are healed."""
+MILD = frozenset(
+    {Effect.DELAYS_MESSAGES, Effect.SLOWS_DISK, Effect.SLOWS_PROCESS, Effect.BREAKS_DNS}
+)
+"""Effects that make races last longer. Hunts keep some for a whole run, so they are always near."""
+
+_MILD_WEIGHT = 0.2
+"""Puts a mild fault behind the two last ordinary faults before the anomaly."""
+_LASTING_WEIGHT = 1.5
+"""Puts lasting damage before an ordinary fault that is as near."""
+_OTHER_NODE_WEIGHT = 0.7
+"""For a fault that hit no node of the proof. It is still likely, since it can cause a failover."""
+_FADING, _LASTING_FADING = 0.5, 0.6
+"""What is left of a weight after each step back in time."""
+_TARGET_NAMES = {"leader": "the leader", "primaries": "the leader", "one-follower": "a follower"}
+
+
+@dataclass(frozen=True, slots=True)
+class Suspect:
+    """A fault that began before an anomaly was complete."""
+
+    fault: FaultLife
+    effect: Effect
+    """The gravest of its effects."""
+    distance: int
+    """0 if it overlaps the anomaly's period, 1 for the last fault before that, and so on."""
+    weight: float
+
+
+def suspects_of(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Sequence[Suspect]:
+    """Return the faults that may have led to an anomaly, the likeliest first."""
+    from_ns, until_ns = period_of(anomaly)
+    nodes = nodes_of(anomaly)
+    earlier = [fault for fault in faults if _had_effect(fault) and _begin_ns(fault) <= until_ns]
+    steps_ns = [_begin_ns(fault) for fault in earlier if gravest_effect(fault) not in MILD]
+    suspects = []
+    for fault in earlier:
+        effect, distance = gravest_effect(fault), 0
+        if fault.healed_ns is not None and fault.healed_ns < from_ns:
+            distance = 1 + sum(fault.healed_ns < step_ns < from_ns for step_ns in steps_ns)
+        if effect in LASTING:
+            weight = _LASTING_WEIGHT * _LASTING_FADING**distance
+        else:
+            weight = (_MILD_WEIGHT if effect in MILD else 1.0) * _FADING**distance
+        if nodes and nodes.isdisjoint(fault.nodes):
+            weight *= _OTHER_NODE_WEIGHT
+        suspects.append(Suspect(fault, effect, distance, weight))
+    # Of equals, the earliest is likeliest: a write is most often lost soon after it was made.
+    return sorted(suspects, key=lambda suspect: (-suspect.weight, _begin_ns(suspect.fault)))
+
+
+def period_of(anomaly: Anomaly) -> tuple[float, float]:
+    """Return when the proof of an anomaly begins and ends; infinity is the end of the run."""
+    operations = anomaly.operations
+    if not operations:
+        times = [item.get("time_ns") for item in anomaly.evidence if isinstance(item, dict)]
+        known = [time for time in times if isinstance(time, int)]
+        if anomaly.name in OUTAGES:
+            return (min(known), max(known)) if known else (inf, inf)
+        return -inf, inf  # the records of nodes have the times of their own clocks
+    from_ns = min(operation.start_ns for operation in operations)
+    if anomaly.name in OUTAGES:
+        return from_ns, from_ns
+    is_loss = severity_of(anomaly.name)[0] is Severity.LOST or anomaly.name == "unseen"
+    if is_loss and len(operations) == 1 and operations[0].argument is not None:
+        return from_ns, inf  # the proof is only the write
+    ends_ns = [item.end_ns if item.took_effect else None for item in operations]
+    return from_ns, max(end or item.start_ns for end, item in zip(ends_ns, operations, strict=True))
+
+
+def earliest(anomalies: Sequence[Anomaly]) -> Anomaly:
+    """Return the anomaly that was complete first. The later ones may only follow from it."""
+    return min(anomalies, key=lambda anomaly: period_of(anomaly)[1])
+
+
+def nodes_of(anomaly: Anomaly) -> frozenset[str]:
+    """Return the nodes that the proof of an anomaly names."""
+    recorded = [item.get("node") for item in anomaly.evidence if isinstance(item, dict)]
+    asked = [operation.node for operation in anomaly.operations]
+    return frozenset(node for node in (*recorded, *asked) if isinstance(node, str))
+
+
+def gravest_effect(fault: FaultLife) -> Effect:
+    """Return the effect that reports name a fault by."""
+    effects = fault.effects
+    return next((effect for effect in EFFECT_NAMES if effect in effects), Effect.UNKNOWN)
+
+
+def described(fault: FaultLife, node_count: int) -> NeededFault:
+    """Return a fault in terms that hold for other runs too: without its time and node names."""
+    effect, count = gravest_effect(fault), len(fault.nodes)
+    match fault.resolved:
+        case _ if node_count == 1:
+            target = "the only node"
+        case _ if count == 0 or (count == node_count and effect is Effect.CUTS_MESSAGES):
+            target = ""
+        case _ if count == node_count:
+            target = "all nodes"
+        case {"fault": {"target": str(name)}} if name in _TARGET_NAMES and count == 1:
+            target = _TARGET_NAMES[name]
+        case _:
+            target = "one node" if count == 1 else f"{count} nodes"
+    return NeededFault(fault.kind, effect, count, target)
+
+
+def _had_effect(fault: FaultLife) -> bool:
+    """A power cut after which a daemon does not start may never count as active."""
+    return fault.took_hold or bool(fault.recorded)
+
+
+def _begin_ns(fault: FaultLife) -> int:
+    return fault.begun_ns or fault.active_ns or 0
