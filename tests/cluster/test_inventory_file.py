@@ -229,12 +229,12 @@ def test_hosts_from_the_ssh_configuration(ssh_config, tmp_path):
     ssh_config(f"192.0.2.1 {PUBLIC}\n[192.0.2.2]:2202 {OTHER}\n[gw.example.org]:99 {OTHER}\n", "kh")
     ssh_config(
         """
+Include more
 Host db1
   HostName 192.0.2.1
   User root
   ProxyJump hop@gw:99
   IdentitiesOnly yes
-Include more
 Host gw
   HostName gw.example.org
 Host *
@@ -269,10 +269,9 @@ def test_file_can_use_the_ssh_configuration(write, ssh_config):
 @pytest.mark.parametrize(
     ("text", "expected_error"),
     [
-        ("Host a\n  ProxyCommand nc %h %p\n", "a has a ProxyCommand, which is not supported; use"),
-        ("Host a\n  Port many\n", "the port of a is 'many'"),
-        ("Host a\n  ProxyJump a\n", "the ProxyJump of a leads in a circle"),
-        ("Include config\n", "files are included too deeply"),
+        ("Host a\n  Port many\n", "config cannot be used: .*port.* 'many'"),
+        ("Host a\n  ProxyJump b\nHost b\n  ProxyJump a\n", "the ProxyJump of a leads in a circle"),
+        ("Include config\n", "config cannot be used: .*include"),
     ],
 )
 def test_unsupported_ssh_configuration(ssh_config, text, expected_error):

@@ -226,8 +226,9 @@ def _limited(source: str, names: Sequence[str], limit: int | None) -> Sequence[s
 def _require_distinct(path: Path, entries: Iterable[NodeEntry]) -> None:
     seen: dict[tuple[str, object], str] = {}
     for entry in entries:
+        route = entry.login.jump or entry.login.proxy_command
         own: dict[str, object] = {
-            "address": (entry.login.address, entry.login.port, entry.login.jump),
+            "address": (entry.login.address, entry.login.port, route),
             "peer_address": entry.peer_address or entry.name,
         }
         for item in own.items():
@@ -306,16 +307,18 @@ class _Reader:
     def _login(self, name: str, own: _Table, table: _Table, *, depth: int) -> Login:
         content, settings = table.content, None
         base = Login(name=name, address=content.get("address", ""))
+        if not 1 <= content.get("port", base.port) <= 65535:
+            raise table.refused(field="port", why=f"must be from 1 to 65535, not {content['port']}")
         if "ssh" in own.content:
-            settings = self._config.look_up(content["ssh"])
+            settings = self._config.look_up(
+                content["ssh"], user=content.get("user", ""), port=content.get("port")
+            )
             base = _login_from_ssh(name, self._config, settings)
         elif "address" not in content:
             why = 'is missing (or `ssh = "a name of your ssh config"`)'
             raise own.refused(field="address", why=why)
         address = content.get("address", base.address)
         port = content.get("port", base.port)
-        if not 1 <= port <= 65535:
-            raise table.refused(field="port", why=f"must be from 1 to 65535, not {port}")
         known_as = address if settings is None else settings.known_as
         host_keys, pinned_in = _pinned(table, settings, known_as, port)
         return replace(
@@ -326,6 +329,10 @@ class _Reader:
             host_keys=host_keys,
             pinned_in=pinned_in,
             key_files=_key_files(table) or base.key_files,
+            keys_from_ssh=base.keys_from_ssh and not _key_files(table),
+            new_keys=None if "host_key" in content or "known_hosts" in content else base.new_keys,
+            agent_socket=base.agent_socket if content.get("agent", True) else None,
+            proxy_command="" if "jump" in content else base.proxy_command,
             passphrase=_passphrase(name, table),
             agent=content.get("agent", base.agent),
             jump=self._jump(table, depth) if "jump" in content else base.jump,
@@ -354,15 +361,16 @@ def _login_from_ssh(
     if depth == 0:
         raise UsageError(f"{config.path}: the ProxyJump of {name} leads in a circle")
     for listed in settings.jumps:  # each is reached through the one before
-        user, _, target = listed.rpartition("@")
-        host, _, port = target.partition(":")
-        found = config.look_up(host)
-        before = jump
-        jump = _login_from_ssh(host, config, found, depth - 1)
-        jump = replace(jump, user=user or jump.user, jump=before or jump.jump)
-        if port.isdigit():
-            keys = known_keys([Path(f) for f in found.known_hosts], found.known_as, int(port))
-            jump = replace(jump, port=int(port), host_keys=keys)
+        user, _, target = listed.removeprefix("ssh://").rpartition("@")
+        host, port = target, None
+        if with_port := re.fullmatch(r"(.+):(\d+)", target):
+            host, port = with_port[1], int(with_port[2])
+        host = host.strip("[]")
+        hop = config.look_up(host, user=user, port=port)
+        if jump is None:
+            jump = _login_from_ssh(host, config, hop, depth - 1)
+        else:
+            jump = replace(_login_from_ssh(host, config, replace(hop, jumps=())), jump=jump)
     files = [Path(file) for file in settings.known_hosts]
     return Login(
         name=name,
@@ -372,7 +380,13 @@ def _login_from_ssh(
         host_keys=known_keys(files, settings.known_as, settings.port),
         pinned_in=settings.known_hosts[0],
         key_files=settings.key_files,
+        keys_from_ssh=True,
+        certificates=settings.certificates,
         agent=settings.agent,
+        agent_socket=settings.agent_socket,
+        new_keys=settings.new_keys,
+        proxy_command=settings.proxy_command,
+        source=settings.source,
         jump=jump,
     )
 

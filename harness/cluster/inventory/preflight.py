@@ -6,6 +6,7 @@ It changes nothing.
 from __future__ import annotations
 
 import contextlib
+import os
 import socket
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -20,6 +21,7 @@ from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.connection import WrongHostKeyError
 from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.ssh.login import JumpError, Login, SshConnections
+from splitbrain.cluster.ssh.proxy import ProxyError
 from splitbrain.core.errors import RemoteError, SetupError, UsageError
 
 _LIMIT_S = 30.0
@@ -288,14 +290,17 @@ def _connection_problem(login: Login, error: RemoteError) -> tuple[str, str]:
     where = f"{login.address}:{login.port}"
     if isinstance(cause, JumpError):
         return str(cause), "try it by hand with ssh -J"
+    if isinstance(cause, ProxyError):
+        return str(cause), "try it by hand with ssh"
     if isinstance(cause, WrongHostKeyError | IncompatiblePeer):
         what = f"{where} shows another host key than the one in {login.pinned_in}"
         advice = "if the host was reinstalled, remove the old key with ssh-keygen -R; "
         return what, advice + "if not, the connection may be intercepted"
     if isinstance(cause, paramiko.AuthenticationException):
-        keys = [*login.key_files, *(["the agent's"] if login.agent else [])]
+        files = [file for file in login.key_files if os.access(file, os.F_OK)]
+        keys = [*files, *(["the agent's"] if login.agent else [])]
         what = f"{login.user} is not let in at {where} with the key {' or '.join(keys)}"
-        first = login.key_files[0] if login.key_files else "~/.ssh/id_ed25519"
+        first = files[0] if files else "~/.ssh/id_ed25519"
         return what, f"ssh-copy-id -i {first} -p {login.port} {login.user}@{login.address}"
     reason = str(error).rpartition(": ")[2]
     return f"it cannot be reached at {where}: {reason}", "check address, port and firewall"

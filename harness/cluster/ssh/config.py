@@ -1,36 +1,60 @@
-"""Reads a host's settings from the user's OpenSSH configuration."""
+"""Reads a host's settings from the user's OpenSSH configuration.
+
+Only OpenSSH knows exactly what Match, Include and quoting mean, so we ask it: `ssh -G HOST` prints
+the resulting options without connecting. Where ssh is not installed, paramiko parses the file.
+"""
 
 from __future__ import annotations
 
 import getpass
-from collections.abc import Iterator
+import hashlib
+import os
+import pwd
+import re
+import shlex
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 import paramiko
 
+from splitbrain.cluster.agent.tool import errors_as
+from splitbrain.cluster.ssh.known_hosts import NewKeys, entry_name
 from splitbrain.core.errors import UsageError
 
 DEFAULT = Path("~/.ssh/config")
 DEFAULT_KNOWN_HOSTS = ("~/.ssh/known_hosts", "~/.ssh/known_hosts2", "/etc/ssh/ssh_known_hosts")
 _DEFAULT_KEYS = ("~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa")
 _INCLUDE_DEPTH = 16
+_SSH_LIMIT_S = 60.0
+"""How long `ssh -G` may take: `Match exec` runs commands, which may renew a certificate."""
+
+_Options = dict[str, list[str]]
+"""The values of each option, by its name in lower case."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SshSettings:
-    """The SSH settings of a host."""
+    """The SSH settings of a host. `Login` describes the fields that it shares."""
 
     address: str
     port: int
     user: str
     key_files: tuple[str, ...]
+    certificates: tuple[str, ...]
     agent: bool
+    agent_socket: str | None
     known_as: str
     """The name under which its key is stored."""
     known_hosts: tuple[str, ...]
+    new_keys: NewKeys | None
     jumps: tuple[str, ...]
     """The jump hosts in the order of ProxyJump, the first one first."""
+    proxy_command: str
+    source: str
 
 
 class SshConfigFile:
@@ -38,65 +62,205 @@ class SshConfigFile:
 
     def __init__(self, path: Path) -> None:
         self.path = path.expanduser()
-        try:
-            text = "\n".join(_lines(self.path, _INCLUDE_DEPTH))
-            self._config = paramiko.SSHConfig.from_text(text)
-        except FileNotFoundError:
-            if path != DEFAULT:
-                raise UsageError(f"there is no file {path}") from None
-            self._config = paramiko.SSHConfig.from_text("")
-        except (OSError, ValueError, paramiko.ConfigParseError) as error:
-            raise self._refused(error) from error
+        self._is_default = path == DEFAULT
+        if not self._is_default and not self.path.exists():
+            raise UsageError(f"there is no file {path}")
 
-    def look_up(self, alias: str) -> SshSettings:
-        """Return the settings of a host.
+    def look_up(self, alias: str, *, user: str = "", port: int | None = None) -> SshSettings:
+        """Return the settings of a host; `user` and `port` are like ssh's -l and -p.
 
-        Raises: UsageError where the file has an option that is not supported.
+        Raises: UsageError if the configuration is invalid.
         """
-        try:
-            found = self._config.lookup(alias)
-        except (ImportError, ValueError, paramiko.SSHException) as error:
-            raise self._refused(error) from error
-        if found.get("proxycommand"):
-            message = f"{self.path}: {alias} has a ProxyCommand, which is not supported"
-            raise UsageError(message, advice="use ProxyJump instead")
-        port = str(found.get("port", 22))
-        if not port.isdigit():
-            raise UsageError(f"{self.path}: the port of {alias} is {port!r}")
-        files = [file for file in found.get("identityfile", ()) if file.lower() != "none"]
-        named = files or [file for file in _DEFAULT_KEYS if Path(file).expanduser().is_file()]
-        jumps = str(found.get("proxyjump", "none"))
-        own = " ".join(DEFAULT_KNOWN_HOSTS[:2])
-        known = f"{found.get('userknownhostsfile', own)} {DEFAULT_KNOWN_HOSTS[2]}"
-        address = str(found.get("hostname", alias))
-        return SshSettings(
-            address=address,
-            port=int(port),
-            user=str(found.get("user", getpass.getuser())),
-            key_files=tuple(str(Path(file).expanduser()) for file in named),
-            agent=str(found.get("identitiesonly", "no")).lower() != "yes",
-            known_as=str(found.get("hostkeyalias", address)),
-            known_hosts=tuple(str(Path(file).expanduser()) for file in known.split()),
-            jumps=() if jumps.lower() == "none" else tuple(jumps.replace(" ", "").split(",")),
+        errors = (
+            OSError,
+            ImportError,
+            ValueError,
+            paramiko.SSHException,
+            subprocess.TimeoutExpired,
         )
+        with errors_as(UsageError, f"{self.path} cannot be used", errors):
+            read = self._ask_ssh if shutil.which("ssh") else self._parse
+            return _settings(alias, read(alias, user, port))
 
-    def _refused(self, error: Exception) -> UsageError:
-        reason = error.strerror if isinstance(error, OSError) else str(error)
-        return UsageError(f"{self.path} cannot be used: {reason}")
+    def _ask_ssh(self, alias: str, user: str, port: int | None) -> _Options:
+        argv = ["ssh", "-G", "-T"]
+        # -F hides /etc/ssh/ssh_config, so it is given only if ssh would not find the file.
+        if not self._is_default or Path.home() != _account_home():
+            argv += ["-F", str(self.path) if self.path.exists() else os.devnull]
+        if user:
+            argv += ["-l", user]
+        if port is not None:
+            argv += ["-p", str(port)]
+        done = subprocess.run(
+            [*argv, "--", alias],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_SSH_LIMIT_S,
+            check=False,
+        )
+        if done.returncode != 0:
+            raise ValueError("; ".join(done.stderr.decode(errors="replace").splitlines()))
+        options: _Options = {}
+        for line in os.fsdecode(done.stdout).splitlines():
+            name, _, value = line.partition(" ")
+            options.setdefault(name, []).append(value)
+        return options
+
+    def _parse(self, alias: str, user: str, port: int | None) -> _Options:
+        lines = []
+        if user:
+            lines.append(f"User {user}")
+        if port is not None:
+            lines.append(f"Port {port}")
+        if self.path.exists():
+            lines += _lines(self.path, _INCLUDE_DEPTH, "Host *")
+        parsed: Mapping[str, str | list[str]]
+        parsed = paramiko.SSHConfig.from_text("\n".join(lines)).lookup(alias)
+        return {
+            name: value if isinstance(value, list) else [value]
+            for name, value in parsed.items()
+            if value
+        }
 
 
-def _lines(path: Path, depth: int) -> Iterator[str]:
-    """Yield a file's lines, with included files inserted."""
+def _settings(alias: str, options: _Options) -> SshSettings:
+    first = {name: values[0] for name, values in options.items()}
+    address = first.get("hostname", alias)
+    user = first.get("user") or getpass.getuser()
+    port = first.get("port", "22")
+    if not port.isdigit():
+        raise ValueError(f"the port of {alias} is {port!r}")
+    tokens = _tokens(alias, address, port, user, first.get("hostkeyalias", alias))
+
+    def paths(files: list[str]) -> tuple[str, ...]:
+        return tuple(_path(file, tokens) for file in files if file.lower() != "none")
+
+    own_files = _split_paths(first.get("userknownhostsfile", " ".join(DEFAULT_KNOWN_HOSTS[:2])))
+    global_files = _split_paths(first.get("globalknownhostsfile", DEFAULT_KNOWN_HOSTS[2]))
+    known_hosts = (_with_home(paths(own_files)) or (os.devnull,)) + paths(global_files)
+    jumps = first.get("proxyjump", "none")
+    return SshSettings(
+        address=address,
+        port=int(port),
+        user=user,
+        key_files=paths(options.get("identityfile", list(_DEFAULT_KEYS))),
+        certificates=paths(options.get("certificatefile", [])),
+        agent=first.get("identitiesonly", "no").lower() != "yes",
+        agent_socket=_agent_socket(first.get("identityagent", "SSH_AUTH_SOCK"), tokens),
+        known_as=first.get("hostkeyalias", address),
+        known_hosts=known_hosts,
+        new_keys=_new_keys(first, address, int(port), known_hosts),
+        jumps=() if jumps.lower() == "none" else tuple(jumps.replace(" ", "").split(",")),
+        proxy_command=_proxy_command(first.get("proxycommand", "none"), tokens),
+        source=first.get("bindaddress", ""),
+    )
+
+
+def _new_keys(
+    options: Mapping[str, str], address: str, port: int, files: tuple[str, ...]
+) -> NewKeys | None:
+    """Return how unknown host keys are accepted; None for "yes", and for "ask": we ask nobody."""
+    checking = options.get("stricthostkeychecking", "ask").lower()
+    is_local = address == "localhost" or re.fullmatch(r"127[.\d]+|::1", address)
+    if is_local and options.get("nohostauthenticationforlocalhost") == "yes":
+        checking = "no"
+    if checking not in ("accept-new", "no", "off", "false"):
+        return None
+    return NewKeys(
+        name=options.get("hostkeyalias", entry_name(address, port)).lower(),
+        files=files,
+        may_change=checking != "accept-new",
+        hashed=options.get("hashknownhosts") == "yes",
+    )
+
+
+def _agent_socket(value: str, tokens: Mapping[str, str]) -> str | None:
+    if value == "none":
+        return None
+    if value == "SSH_AUTH_SOCK":
+        return ""
+    if re.fullmatch(r"\$\w+", value):
+        return os.environ.get(value[1:]) or None
+    return _path(value, tokens)
+
+
+def _proxy_command(value: str, tokens: Mapping[str, str]) -> str:
+    if value.lower() == "none":
+        return ""
+    # The process that renews leases runs it too, from another directory.
+    return f"cd {shlex.quote(str(Path.cwd()))} && exec {_expand(value, tokens)}"
+
+
+def _tokens(alias: str, address: str, port: str, user: str, key_alias: str) -> dict[str, str]:
+    """Return the TOKENS of ssh_config(5), which `ssh -G` leaves in some options."""
+    local = socket.gethostname()
+    connection = f"{local}{address}{port}{user}".encode()
+    return {
+        "%%": "%",
+        "%C": hashlib.sha1(connection, usedforsecurity=False).hexdigest(),
+        "%d": str(Path.home()),
+        "%h": address,
+        "%i": str(os.getuid()),
+        "%k": key_alias,
+        "%L": local.partition(".")[0],
+        "%l": local,
+        "%n": alias,
+        "%p": port,
+        "%r": user,
+        "%u": getpass.getuser(),
+    }
+
+
+def _expand(text: str, tokens: Mapping[str, str]) -> str:
+    return re.sub("%.", lambda token: tokens.get(token[0], token[0]), text)
+
+
+def _path(text: str, tokens: Mapping[str, str]) -> str:
+    text = re.sub(r"\$\{(\w+)\}", lambda name: os.getenv(name[1], name[0]), _expand(text, tokens))
+    # Unlike Path.expanduser, this accepts the home of an unknown user, as a missing file.
+    return str(Path(os.path.expanduser(text)).absolute())  # noqa: PTH111
+
+
+def _split_paths(text: str) -> list[str]:
+    """Split a list of paths; `ssh -G` does not quote those with spaces."""
+    return re.split(r" +(?=[/~%$]|\.\.?/)", text)
+
+
+def _account_home() -> Path:
+    """Return the home directory that ssh uses, which ignores $HOME."""
+    try:
+        return Path(pwd.getpwuid(os.getuid()).pw_dir)
+    except KeyError:
+        return Path.home()
+
+
+def _with_home(files: tuple[str, ...]) -> tuple[str, ...]:
+    """Put the same file of $HOME/.ssh before each of the account's; in CI jobs they may differ."""
+    folder = _account_home() / ".ssh"
+    both = []
+    for file in map(Path, files):
+        if file.is_relative_to(folder):
+            both.append(Path.home() / ".ssh" / file.relative_to(folder))
+        both.append(file)
+    return tuple(map(str, dict.fromkeys(both)))
+
+
+def _lines(path: Path, depth: int, section: str) -> Iterator[str]:
+    """Yield a file's lines, with included files inserted. section: the Host line in force."""
     if depth == 0:
         raise ValueError(f"{path}: files are included too deeply")
-    for line in path.read_text(encoding="utf-8").splitlines():
-        word, _, rest = line.strip().replace("=", " ", 1).partition(" ")
+    for commented in path.read_text(encoding="utf-8").splitlines():
+        line = re.sub(r"\s#.*", "", commented)
+        word, _, rest = re.sub(r"[\s=]+", " ", line.strip(), count=1).partition(" ")
+        if word.lower() in ("host", "match"):
+            section = line
         if word.lower() != "include":
             yield line
             continue
-        for pattern in rest.split():
-            for file in _matching(pattern.strip('"')):
-                yield from _lines(file, depth - 1)
+        for pattern in shlex.split(rest):
+            for file in _matching(pattern):
+                yield from _lines(file, depth - 1, section)
+                yield section
 
 
 def _matching(pattern: str) -> list[Path]:

@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 
 import paramiko
 
+from splitbrain.cluster.ssh.known_hosts import NewKeys
+from splitbrain.cluster.ssh.proxy import ProxyError, ProxySocket
 from splitbrain.cluster.ssh.transport import SharedTransport
 
 _PARAMIKO_LOG = "splitbrain.ssh"
@@ -36,6 +38,8 @@ class Endpoint:
     user: str = "root"
     source: str = ""
     """The address of this machine to connect from; empty to let the kernel choose."""
+    new_keys: NewKeys | None = None
+    """Decides about other keys than `host_keys`; None refuses them."""
 
 
 Line = socket.socket | paramiko.Channel
@@ -73,13 +77,21 @@ def authenticated(endpoint: Endpoint, connect: Connect, limit_s: float) -> Share
         transport.set_log_channel(_PARAMIKO_LOG)
         transport.banner_timeout = transport.handshake_timeout = limit_s
         transport.auth_timeout = limit_s
-        transport.get_security_options().key_types = _algorithms(endpoint.host_keys)
+        options = transport.get_security_options()
+        algorithms = _algorithms(endpoint.host_keys)
+        if endpoint.new_keys is not None:
+            algorithms += tuple(name for name in options.key_types if name not in algorithms)
+        options.key_types = algorithms
         transport.start_client(timeout=max(0.1, deadline - time.monotonic()))
-        _require_key(transport.get_remote_server_key(), endpoint.host_keys)
+        _require_key(transport.get_remote_server_key(), endpoint)
         _log_in(transport, endpoint)
         transport.set_keepalive(KEEPALIVE_S)
-    except BaseException:
+    except BaseException as error:
         transport.end()
+        never_answered = isinstance(error, Exception) and not transport.remote_version
+        if isinstance(sock, ProxySocket) and never_answered:
+            sock.close()
+            raise ProxyError(f"its ProxyCommand failed: {sock.complaint or 'no answer'}") from error
         raise
     return transport
 
@@ -91,8 +103,10 @@ def _algorithms(keys: Iterable[paramiko.PKey]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name for names in listed for name in names))
 
 
-def _require_key(shown: paramiko.PKey, pinned: Iterable[paramiko.PKey]) -> None:
-    if shown.asbytes() not in {key.asbytes() for key in pinned}:
+def _require_key(shown: paramiko.PKey, endpoint: Endpoint) -> None:
+    if shown.asbytes() in {key.asbytes() for key in endpoint.host_keys}:
+        return
+    if endpoint.new_keys is None or not endpoint.new_keys.accept(shown):
         raise WrongHostKeyError("the host shows another key than its own")
 
 
@@ -111,8 +125,8 @@ def _log_in(transport: paramiko.Transport, endpoint: Endpoint) -> None:
 
 
 def _tune(line: Line) -> None:
-    if isinstance(line, paramiko.Channel):
-        return  # the connection to the jump host has these options already
+    if isinstance(line, paramiko.Channel | ProxySocket):
+        return  # the TCP connection is that of the jump host or the command
     line.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     line.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     if hasattr(socket, "TCP_USER_TIMEOUT"):  # macOS lacks it: calls have timeouts of their own

@@ -1,4 +1,4 @@
-"""Reads the accepted keys of hosts from OpenSSH's known_hosts files. It never adds any.
+"""The accepted keys of hosts, in OpenSSH's known_hosts files.
 
 Lines are matched as `ssh` does (sshd(8), SSH_KNOWN_HOSTS FILE FORMAT): names regardless of case,
 patterns with * and ?, exceptions with !, hashed names, and [name]:port before the name alone.
@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import base64
 import binascii
+import contextlib
 import hashlib
 import hmac
+import os
 import re
 import shlex
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -35,6 +38,48 @@ class _Line(NamedTuple):
     names: str
     key: str
     """Type and base64."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewKeys:
+    """Accepts unknown keys of a host, as StrictHostKeyChecking `accept-new` and `no` ask."""
+
+    name: str
+    """The host's name in the files."""
+    files: tuple[str, ...]
+    may_change: bool
+    """Any key is accepted that is not revoked. Otherwise only the first is, and it is stored."""
+    hashed: bool = False
+    """Whether the name is stored as a hash."""
+
+    def accept(self, shown: paramiko.PKey) -> bool:
+        """Return whether the host may have this key."""
+        key = f"{shown.get_name()} {shown.get_base64()}"
+        # Another connection or process may have stored a key meanwhile.
+        lines = [line for file in self.files for line in _lines(Path(file))]
+        if any(line.marker == _REVOKED and line.key == key for line in lines):
+            return False
+        if self.may_change:
+            return True
+        known = [line.key for line in lines if not line.marker and _matches(line.names, self.name)]
+        if known:
+            return key in known
+        with contextlib.suppress(OSError):  # ssh goes on too if the file is read-only
+            self._store(key)
+        return True
+
+    def _store(self, key: str) -> None:
+        path = Path(self.files[0])
+        name = paramiko.HostKeys.hash_host(self.name) if self.hashed else self.name
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        with path.open("a", encoding="utf-8") as file:
+            is_line_open = path.read_bytes()[-1:] not in (b"", b"\n")
+            file.write(f"\n{name} {key}\n" if is_line_open else f"{name} {key}\n")
+
+
+def entry_name(address: str, port: int) -> str:
+    """Return the name under which ssh stores a host's key."""
+    return address if port == SSH_PORT else f"[{address}]:{port}"
 
 
 def known_keys(files: Sequence[Path], name: str, port: int) -> tuple[str, ...]:
@@ -67,6 +112,8 @@ def known_keys(files: Sequence[Path], name: str, port: int) -> tuple[str, ...]:
 
 def advice_for_unknown(name: str, port: int, file: str, *, through: str | None) -> str:
     """Return the command that fetches a host's key and shows its fingerprint for comparison."""
+    if file == os.devnull:
+        return "set StrictHostKeyChecking no, or a UserKnownHostsFile that can hold its key"
     scan = "ssh-keyscan -t ed25519" + (f" -p {port}" if port != 22 else "")
     scan += f" {shlex.quote(name)}"
     scan = scan if through is None else f"ssh {shlex.quote(through)} {shlex.quote(scan)}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import os
 import threading
 import time
 from dataclasses import dataclass, field
@@ -24,8 +25,10 @@ from splitbrain.cluster.ssh.connection import (
     error_text,
 )
 from splitbrain.cluster.ssh.control import SshHost
-from splitbrain.cluster.ssh.known_hosts import advice_for_unknown
+from splitbrain.cluster.ssh.identities import agent_keys, keys_of_file, with_certificates
+from splitbrain.cluster.ssh.known_hosts import NewKeys, advice_for_unknown
 from splitbrain.cluster.ssh.passwords import Sudo
+from splitbrain.cluster.ssh.proxy import ProxySocket
 from splitbrain.cluster.ssh.transport import SharedTransport
 from splitbrain.core.errors import UsageError
 
@@ -59,22 +62,27 @@ class Login:
     """The jump host."""
     source: str = ""
     """See `Endpoint.source`."""
+    new_keys: NewKeys | None = None
+    """See `Endpoint.new_keys`."""
+    keys_from_ssh: bool = False
+    """Whether `key_files` are identity files of ssh, which may be missing or only in the agent."""
+    certificates: tuple[str, ...] = ()
+    """Files with certificates for the keys, besides KEY-cert.pub."""
+    agent_socket: str | None = ""
+    """Where the agent listens: empty for $SSH_AUTH_SOCK, None if no agent may be asked."""
+    proxy_command: str = ""
+    """A shell command that connects to the host, unless there is a jump host."""
 
     def endpoint(self) -> Endpoint:
         """Return the endpoint, with the keys read from their files.
 
         Raises: UsageError naming an unusable key file, or when there is no key; UnknownHostError
-        when no key of the host is pinned, as unknown keys are never accepted.
+        when no key of the host is pinned, and new keys are not accepted.
         """
-        if not self.host_keys:
+        if not self.host_keys and self.new_keys is None:
             raise UnknownHostError(self)
-        keys = [read_key(Path(file), self.passphrase) for file in self.key_files]
-        if self.agent:
-            keys += _agent_keys()
-        if not keys:
-            held = ": the agent holds none" if self.agent else ""
-            message = f"there is no key to log in with{held}"
-            raise UsageError(message, advice='give it with `key = "~/.ssh/..."`, or ssh-add one')
+        certificates = [*self.certificates, *(f"{file}-cert.pub" for file in self.key_files)]
+        keys = with_certificates(self._client_keys(), certificates)
         return Endpoint(
             node=self.name,
             address=self.address,
@@ -83,7 +91,37 @@ class Login:
             host_keys=tuple(map(public_key, self.host_keys)),
             client_keys=tuple(keys),
             source=self.source,
+            new_keys=self.new_keys,
         )
+
+    def _client_keys(self) -> list[paramiko.PKey]:
+        in_agent: list[paramiko.PKey] = []
+        if self.agent_socket is not None and (self.agent or self.keys_from_ssh):
+            in_agent = agent_keys(self.agent_socket)
+        keys, unusable = [], []
+        for file in self.key_files:
+            held = keys_of_file(file, in_agent)
+            try:
+                keys.append(read_key(Path(file), self.passphrase))
+            except UsageError as error:
+                if not held and not self.keys_from_ssh:
+                    raise
+                if os.access(file, os.F_OK) or len(self.key_files) == 1:
+                    unusable.append(error)
+            keys += held
+        if self.agent:
+            keys += in_agent
+        if not keys and unusable:
+            raise unusable[0]
+        if not keys:
+            why = ": the agent holds none" if self.agent else ""
+            message = f"there is no key to log in with{why}"
+            raise UsageError(message, advice='give it with `key = "~/.ssh/..."`, or ssh-add one')
+        # sshd allows few attempts, so no key is offered twice.
+        distinct: dict[tuple[str, bytes], paramiko.PKey] = {}
+        for key in keys:
+            distinct.setdefault((key.get_name(), key.asbytes()), key)
+        return list(distinct.values())
 
 
 class UnknownHostError(UsageError):
@@ -93,6 +131,8 @@ class UnknownHostError(UsageError):
         message = f"the key of {login.address} is not in {login.pinned_in}"
         through = None if login.jump is None else login.jump.name
         advice = advice_for_unknown(login.address, login.port, login.pinned_in, through=through)
+        if login.proxy_command and login.pinned_in != os.devnull:
+            advice = "log in once with ssh, and compare the fingerprint that it shows"
         super().__init__(message, advice=advice)
 
 
@@ -113,6 +153,8 @@ class SshConnections:
                 jump.close()
 
     def _connect(self, login: Login) -> Connect:
+        if login.jump is None and login.proxy_command:
+            return lambda _endpoint, _timeout_s: ProxySocket(login.proxy_command)
         if login.jump is None:
             return connect_directly
         before = self._connect(login.jump)
@@ -209,7 +251,8 @@ def read_key(path: Path, passphrase: str | None) -> paramiko.PKey:
             return kind.from_private_key_file(str(path), passphrase)
         except paramiko.PasswordRequiredException as error:
             message = f"the key {path} is encrypted"
-            advice = "name the variable that holds its passphrase with passphrase_env, or use agent"
+            advice = "name the variable with its passphrase in passphrase_env, or ssh-add the key"
+            advice += " (with `key`, also set `agent = true`)"
             raise UsageError(message, advice=advice) from error
         except (paramiko.SSHException, ValueError, IndexError):
             continue
@@ -217,10 +260,3 @@ def read_key(path: Path, passphrase: str | None) -> paramiko.PKey:
     raise UsageError(
         f"the key {path} cannot be used{wrong}: it is not an ed25519, ECDSA or RSA private key"
     )
-
-
-def _agent_keys() -> list[paramiko.PKey]:
-    try:
-        return list(paramiko.Agent().get_keys())
-    except (OSError, paramiko.SSHException):
-        return []

@@ -1,0 +1,88 @@
+"""The keys of the user's SSH agent, and certificates for keys."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import os
+import socket
+import weakref
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+import paramiko
+from paramiko.agent import AgentSSH
+from paramiko.pkey import PublicBlob, UnknownKeyType
+
+_CERTIFICATE = "-cert-v01@openssh.com"
+
+
+class _Agent(AgentSSH):
+    """An agent at any socket; paramiko's own class knows only $SSH_AUTH_SOCK."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__()
+        connection = socket.socket(socket.AF_UNIX)
+        weakref.finalize(self, connection.close)
+        connection.connect(path)
+        self._connect(connection)  # type: ignore[attr-defined]
+
+
+def agent_keys(path: str) -> list[paramiko.PKey]:
+    """Return the keys of the agent at a socket, or else at $SSH_AUTH_SOCK; none if it is away."""
+    path = path or os.environ.get("SSH_AUTH_SOCK", "")
+    if not path:
+        return []
+    try:
+        keys = _Agent(path).get_keys()
+    except (OSError, paramiko.SSHException):
+        return []
+    for key in keys:
+        key.public_blob = (
+            PublicBlob(key.name, key.blob) if key.name.endswith(_CERTIFICATE) else None
+        )
+    return list(keys)
+
+
+def keys_of_file(file: str, keys: Sequence[paramiko.PKey]) -> list[paramiko.PKey]:
+    """Return those keys that an identity file stands for, though it be encrypted or public."""
+    contents = []
+    for path in (Path(file), Path(f"{file}.pub")):
+        with contextlib.suppress(OSError, ValueError, IndexError):
+            text = path.read_text(encoding="utf-8")
+            # OpenSSH's format for private keys has the public key in the clear.
+            encoded = text.split("-----")[2] if text.startswith("-----") else text.split()[1]
+            contents.append(base64.b64decode(encoded))
+    matching = []
+    for key in keys:
+        public = key.asbytes() if key.public_blob is None else _certified_key(key.public_blob)
+        if any(public in content for content in contents):
+            matching.append(key)
+    return matching
+
+
+def _certified_key(certificate: PublicBlob) -> bytes:
+    """Return the public key in a certificate; all of it for a type that paramiko does not know."""
+    kind = certificate.key_type.removesuffix(_CERTIFICATE)
+    try:
+        return paramiko.PKey.from_type_string(kind, certificate.key_blob).asbytes()
+    except (paramiko.SSHException, UnknownKeyType):
+        return certificate.key_blob
+
+
+def with_certificates(
+    keys: Iterable[paramiko.PKey], files: Iterable[str]
+) -> Iterator[paramiko.PKey]:
+    """Yield each key with each of its certificates among the files, and then without one."""
+    certificates = []
+    for file in dict.fromkeys(files):
+        with contextlib.suppress(OSError, ValueError):
+            blob = PublicBlob.from_file(file)
+            certificates.append((_certified_key(blob), blob))
+    for key in keys:
+        for public, blob in certificates:
+            if public == key.asbytes() and key.public_blob is None:
+                twin = object.__new__(type(key))  # copy.copy recurses forever on an agent's key
+                vars(twin).update(vars(key), public_blob=blob)
+                yield twin
+        yield key

@@ -1,0 +1,165 @@
+"""We log in wherever `ssh db1` does, and nowhere else: both try a real sshd on an embedded host."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from splitbrain.cluster.inventory.hosts_file import read_hosts
+from splitbrain.cluster.ssh.config import SshConfigFile
+from splitbrain.cluster.ssh.control import SshHost
+from splitbrain.cluster.ssh.keys import KeyPair
+from splitbrain.cluster.ssh.login import Login, SshConnections
+from splitbrain.core.errors import HarnessError
+
+_KEY_FILES = """set -e
+for name in locked 'a key of root' only_public; do cp -p id_ed25519 "$name"; done
+ssh-keygen -q -p -a 1 -N sesame -f locked
+ssh-keygen -y -f only_public > only_public.pub; rm only_public
+for name in authority signed held; do ssh-keygen -q -t ed25519 -N '' -f $name; done
+ssh-keygen -q -s authority -I test -n root signed.pub held.pub
+SSH_AUTH_SOCK=$1 ssh-add -q id_ed25519 held
+rm held held-cert.pub
+sed 's/^[^ ]*/@revoked */' known_hosts > revoked
+"""
+KEY = "IdentityFile id_ed25519"
+AGENT = "IdentityAgent {agent};IdentitiesOnly yes"
+
+
+@pytest.fixture(scope="module")
+def agent(foreign, wait_until):
+    """Write key files of all kinds, and return the socket of an agent that holds some of them."""
+    with tempfile.TemporaryDirectory() as short_folder:
+        path = Path(short_folder, "agent")
+        with subprocess.Popen(["ssh-agent", "-D", "-a", path], stdout=subprocess.DEVNULL) as agent:
+            try:
+                wait_until(path.exists, "the agent listens")
+                subprocess.run(["sh", "-c", _KEY_FILES, "-", path], cwd=foreign.folder, check=True)
+                (foreign.folder / "changed").write_text(f"* {KeyPair.generate().public}\n")
+                line = "cert-authority " + (foreign.folder / "authority.pub").read_text()
+                append = 'echo "$1" >> /etc/foreign/authorized_keys'
+                foreign.cluster.host("n1").run(["sh", "-c", append, "-", line])
+                yield path
+            finally:
+                agent.terminate()
+
+
+@pytest.fixture
+def configure(foreign, agent, monkeypatch):
+    """Write a configuration for db1, with options that are separated by semicolons."""
+    monkeypatch.chdir(foreign.folder)
+    monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
+
+    def write(options, fields=""):
+        text = (
+            f"Host db1;HostName {foreign.address('n1')};{options.format(agent=agent)};"
+            f"Host gate;HostName {foreign.address('n4')};{KEY};"
+            "Host *;Port 2222;User root;UserKnownHostsFile known_hosts;UpdateHostKeys no;"
+        )
+        Path("config").write_text(text.replace(";", "\n"))
+        Path("db.toml").write_text(f'ssh_config = "config"\n[nodes.db1]\nssh = "db1"\n{fields}')
+
+    return write
+
+
+def ssh_logs_in():
+    argv = ["ssh", "-n", "-F", "config", "-o", "BatchMode=yes", "db1", "true"]
+    return subprocess.run(argv, check=False, timeout=60).returncode == 0
+
+
+def log_in():
+    (node,) = read_hosts("db.toml").nodes
+    # As in the process that renews leases, which gets it as JSON and runs in /.
+    login = msgspec.json.decode(msgspec.json.encode(node.login), type=Login)
+    with (
+        contextlib.chdir("/"),
+        contextlib.closing(SshConnections()) as connections,
+        contextlib.closing(connections.host(login, kind=SshHost)) as host,
+    ):
+        return host.run(["id", "-un"]).stdout.decode().strip()
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize(
+    "options",
+    [
+        f"IdentityFile missing;IdentityFile locked;IdentityFile only_public.pub;{KEY}",
+        f"{AGENT};IdentityFile locked",
+        f"{AGENT};IdentityFile only_public.pub",
+        f"{AGENT};IdentityFile only_public",
+        "IdentityAgent {agent};IdentityFile missing",
+        'IdentityFile "a key of %r"',
+        "IdentityFile signed",
+        f"Match originalhost db1 exec true;{KEY} # a comment",
+        f"{KEY};UserKnownHostsFile /dev/null;StrictHostKeyChecking no",
+        f"{KEY};UserKnownHostsFile changed;StrictHostKeyChecking no",
+        f"{KEY};ProxyJump ssh://powerless@gate:2222",
+        f"{KEY};ProxyCommand ssh -F config -W %h:%p gate",
+    ],
+)
+def test_logs_in_like_ssh(configure, options):
+    configure(options)
+    assert log_in() == "root"
+    assert ssh_logs_in()
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize(
+    ("options", "expected_error"),
+    [
+        ("IdentityFile missing;IdentityFile locked", "locked is encrypted.* ssh-add"),
+        (f"{AGENT};IdentityFile authority", "Authentication failed"),
+        (f"{KEY};UserKnownHostsFile /dev/null", "set StrictHostKeyChecking no"),
+        (f"{KEY};UserKnownHostsFile changed;StrictHostKeyChecking accept-new", "another key"),
+        (f"{KEY};UserKnownHostsFile revoked;StrictHostKeyChecking accept-new", "another key"),
+        (f"{KEY};ProxyCommand cat no_token", "ProxyCommand failed: cat: no_token"),
+    ],
+)
+def test_is_refused_like_ssh(configure, options, expected_error):
+    configure(options)
+    with pytest.raises(HarnessError, match=expected_error):
+        log_in()
+    assert not ssh_logs_in()
+
+
+@pytest.mark.embedded
+def test_certificate_that_only_the_agent_holds(configure):
+    configure(f"{AGENT};IdentityFile held.pub")
+    assert log_in() == "root"
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize("naming", ["HashKnownHosts yes", "HostKeyAlias Other"])
+def test_accepted_key_is_stored_for_ssh(configure, tmp_path, naming):
+    file = tmp_path / "new hosts"
+    file.write_text("# no end of line")
+    options = f'{KEY};{naming};UserKnownHostsFile "{file}";StrictHostKeyChecking'
+    configure(f"{options} accept-new")
+    assert log_in() == log_in() == "root"
+    assert len(file.read_text().splitlines()) == 2
+    configure(f"{options} yes")
+    assert ssh_logs_in()
+
+
+@pytest.mark.embedded
+def test_host_key_of_the_inventory_is_always_checked(configure):
+    configure(f"{KEY};StrictHostKeyChecking no", f'host_key = "{KeyPair.generate().public}"')
+    with pytest.raises(HarnessError, match="another key"):
+        log_in()
+
+
+@pytest.mark.parametrize("has_ssh", [True, False])
+def test_included_host_ends_with_its_file(tmp_path, monkeypatch, has_ssh):
+    if not has_ssh:
+        monkeypatch.setattr(shutil, "which", lambda _name: None)
+    (tmp_path / "more").write_text("Host other\n  Port 23\n")
+    config = tmp_path / "config"
+    config.write_text(f"Include {tmp_path}/more\nUser admin\nHost db1\n  HostName a.test # ours\n")
+    settings = SshConfigFile(config).look_up("db1")
+    assert (settings.user, settings.address, settings.port) == ("admin", "a.test", 22)
