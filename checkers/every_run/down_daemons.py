@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from splitbrain.checkers.every_run.crash_reports import Crash
+from splitbrain.checkers.every_run.crash_times import crash_time_text
+from splitbrain.checkers.every_run.daemon_exits import find_exits
+from splitbrain.checkers.every_run.log_messages import without_prefix
+from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives, nodes_hit
-from splitbrain.core.gaps import GapKind, recorded_gaps
+from splitbrain.core.gaps import Gap, GapKind, recorded_gaps
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.verdict import Anomaly, Verdict, invalid
 
@@ -30,9 +35,24 @@ def with_down_daemons(verdict: Verdict, history: History, evidence: Evidence) ->
             gaps.append(gap)
     if accused:
         name = "daemon-down" if verdict.stats.get("recovery_s", 0) is not None else "no-recovery"
-        found = [
-            Anomaly(name=name, explanation=gap.text, evidence=({"node": gap.node},))
-            for gap in accused
-        ]
+        found = [_anomaly(name, gap, evidence) for gap in accused]
         verdict = invalid([*found, *verdict.anomalies], **verdict.stats)
     return verdict.with_gaps(gaps)
+
+
+def _anomaly(name: str, gap: Gap, evidence: Evidence) -> Anomaly:
+    what, _, last_lines = gap.text.partition(": ")
+    explanation = gap.text
+    crash = Crash(without_prefix(last_lines) or "exit without output")
+    for log in evidence.logs or ():
+        if (log.node, log.daemon) == (gap.node, gap.daemon) and not log.is_cut:
+            ending = find_exits(log, has_died=True)[-1]
+            crash = Logs().final_crash(log, evidence) or ending.last_words
+            when = crash_time_text(evidence, log, ending.line, ending)
+            explanation = f"{what}{when}: {crash.description}"
+    return Anomaly(
+        name=name,
+        explanation=explanation,
+        evidence=({"node": gap.node, "daemon": gap.daemon},),
+        signature=crash.signature,
+    )

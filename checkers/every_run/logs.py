@@ -12,11 +12,16 @@ from __future__ import annotations
 import re
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import cache, partial
 from typing import Any
 
 import re2
 
+from splitbrain.checkers.every_run.crash_reports import Crash, read_crash
+from splitbrain.checkers.every_run.crash_times import crash_time_text
+from splitbrain.checkers.every_run.daemon_exits import Exit, find_exits
+from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, report_lines
 from splitbrain.checkers.every_run.stack_traces import (
     DAMAGE_ERRORS,
     DISK_ERRORS,
@@ -32,16 +37,14 @@ from splitbrain.core.history import FAIL_CODE, OK_CODE
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown
 
-LINE_LIMIT = 2_000
-"""Number of characters of a line that are searched."""
 MESSAGE_LINES = 5
 """Number of lines after an alarming one that may show that it is ordinary."""
 ANOMALY_LIMIT = 20
+"""Beyond so many anomalies, a crash that was reported for another node is left out."""
 WARNING_LIMIT = 3
 TRACEBACK = r"^(?:\s*\+ Exception Group )?Traceback \(most recent call last\)"
 TRACEBACK_LINES = 200
 """Maximum number of lines in a Python traceback."""
-TEXT_LIMIT = 300
 
 PATTERNS: Mapping[str, str] = {
     r"(?:^|[\s\])])panic: ": "panic: ",
@@ -68,6 +71,7 @@ PATTERNS: Mapping[str, str] = {
         "sanitizer"
     ),
     r"^fatal error: ": "fatal error",
+    r"^fatal runtime error: ": "fatal runtime error",
     r"\bfatal error has been detected by the Java Runtime Environment": "fatal error has",
     r"\binsufficient memory for the Java Runtime Environment": "insufficient memory",
     r"^terminate called ": "terminate called",
@@ -104,7 +108,13 @@ _TRACEBACK = re.compile(TRACEBACK)
 _GO_PANIC = re.compile(r"\s*panic: (.+?)(?: \[recovered.*\])?\s*")
 _OF_A_REQUEST = "Exception occurred during processing of request from "
 """Written by Python's `socketserver` before a request's traceback. It goes on serving others."""
-_EXIT = re.compile(r"splitbrain: (?:it|the container) ended by itself(?! with status 1(?:37|43))")
+_ECHO = re.compile(
+    rf"{ABORT}|^SUMMARY: |^fatal (?:runtime )?error: (?:out of memory|failed to initiate panic)"
+    r"|\d +Segmentation fault|panicked at .*core/src/panicking"
+)
+"""How a runtime, a shell or a parent process reports once more the crash just before."""
+_PANIC_STATUSES = (101, -6, 134)
+"""A Rust program that panics exits with 101, or aborts."""
 _SIMULATED_EXIT = "the node ends by itself:"
 _OF_MAIN = re.compile(r"""thread ["']main["']|, in <module>$""")
 _CLIENT_LEFT = re.compile(r": (?:BrokenPipe|ConnectionReset|ConnectionAborted)Error\b")
@@ -117,6 +127,13 @@ class _Match:
     text: str
     pattern: str
     is_survived: bool
+    crash: Crash
+    last_line: int
+    next_exit: Exit | None
+    is_fatal: bool
+    """Whether it led to `next_exit`."""
+    is_final: bool
+    """Whether it ended the daemon for the last time."""
 
 
 class Logs:
@@ -168,18 +185,28 @@ class Logs:
             injected = [self._network_errors] if any(life.nodes for life in lives) else []
             injected += [self._disk_errors] * (log.node in nodes_hit(lives, Effect.DENIES_WRITES))
             injected += [self._damage_errors] * (log.node in nodes_hit(lives, Effect.DAMAGES_FILES))
-            for match in self._matches(log, injected, evidence):
-                name = (log.node, log.daemon, match.pattern, match.is_survived)
-                firsts.setdefault(name, match)
+            for match in _one_per_crash(self._matches(log, injected, evidence)):
+                name = (log.node, log.daemon, match.crash.signature, match.is_survived)
+                first = firsts.setdefault(name, match)
+                if match.is_final:
+                    firsts[name] = replace(first, is_final=True)
                 counts[name] += 1
-        found = [(match, _anomaly(match, counts[name])) for name, match in firsts.items()]
-        anomalies = [anomaly for match, anomaly in found if not match.is_survived]
-        survived = [anomaly.explanation for match, anomaly in found if match.is_survived]
+        anomalies: list[Anomaly] = []
+        warnings: list[str] = []
+        reported: set[str] = set()
+        for name, match in firsts.items():
+            is_needed = match.is_final or match.crash.signature not in reported
+            if match.is_survived:
+                if len(warnings) < WARNING_LIMIT:
+                    warnings.append(_warning(match, counts[name], evidence))
+            elif is_needed or len(anomalies) < ANOMALY_LIMIT:
+                anomalies.append(_anomaly(match, counts[name], evidence))
+                reported.add(match.crash.signature)
         if anomalies and _never_started(evidence):
             return unknown(f"the system never started: {anomalies[0].explanation}")
         return Verdict(
             status=Status.INVALID if anomalies else Status.VALID,
-            anomalies=tuple(anomalies[:ANOMALY_LIMIT]),
+            anomalies=tuple(anomalies),
             reasons=tuple(
                 f"the log of {log.daemon} on {log.node} was cut: its end was not read"
                 for log in logs
@@ -191,8 +218,14 @@ class Logs:
                 "matches": counts.total(),
             },
             judges=bool(anomalies),
-            warnings=tuple(f"a stack trace without a crash: {t}" for t in survived[:WARNING_LIMIT]),
+            warnings=tuple(warnings),
         )
+
+    def final_crash(self, log: Log, evidence: Evidence) -> Crash | None:
+        """Return the crash that ended a daemon for the last time, even if a fault explains it."""
+        matches = _one_per_crash(self._matches(log, (), evidence))
+        final = [match.crash for match in matches if match.is_final]
+        return final[0] if final else None
 
     def _matches(self, log: Log, injected: Sequence[Any], evidence: Evidence) -> Iterator[_Match]:
         """Yield lines that look like a crash.
@@ -208,18 +241,31 @@ class Logs:
         disk_error = -ABORT_LINES  # the last line that a disk fault explains
         explained: deque[str] = deque(maxlen=MESSAGE_LINES)
         searched = [*self._patterns, *[self._disk_errors] * is_failing]
-        for number, pattern, before, lines in _matching(log, searched):
-            text = lines[0][:LINE_LIMIT]
+        exits = cache(partial(find_exits, log, has_died=has_died))  # most logs have no match
+        for number, pattern, before, logged in _matching(log, searched):
+            text = logged[0][:LINE_LIMIT]
             data = text.encode(errors="surrogateescape")
             if number < skipped and not self._defect.search(data):
                 continue
-            if length := self._explained_lines(pattern, lines, injected, has_died=has_died):
+            if pattern == DISK_ERRORS:
+                disk_error = number
+                explained.append(text)
+                continue
+            lines, crash = report_lines(logged), read_crash(logged)
+            last_line = number + crash.length - 1
+            next_exit = next((ending for ending in exits() if ending.line >= number), None)
+            has_ended = next_exit is not None and _leads_to(next_exit, lines, number, last_line)
+            is_prefixed = pattern in PATTERNS and pattern.startswith("^") and lines[0] != text
+            lines[0] = lines[0] if is_prefixed else text  # other patterns may match the prefix
+            if length := self._explained_lines(pattern, lines, injected, has_ended=has_ended):
                 skipped = number + length
             if is_failing and any(_found(self._disk_errors, lines[: length or 1])):
                 disk_error = number
                 explained.append(text)
                 continue
-            if length or self._is_ordinary(lines[: 1 + MESSAGE_LINES]):
+            if length or any(
+                self._is_ordinary(form[: 1 + MESSAGE_LINES]) for form in (logged, lines)
+            ):
                 continue
             is_deliberate = pattern in self._fatal or self._abort.search(data)
             is_deliberate = is_deliberate or _repeats(text, explained)
@@ -231,22 +277,33 @@ class Logs:
                 disk_error = number
                 explained.append(text)
                 continue
-            if _TRACEBACK.match(text):
+            if _TRACEBACK.match(lines[0]):
                 raised = _exception(lines[1:])
-                if before.startswith(_OF_A_REQUEST) and _CLIENT_LEFT.search(raised):
+                if _OF_A_REQUEST in before and _CLIENT_LEFT.search(raised):
                     continue
                 text += raised
             is_crash = (
                 not has_served
-                or any(one.search(data) for one in graver)
+                or any(any(_found(one, lines[:1])) for one in graver)
                 or before.endswith(_SIMULATED_EXIT)
-                or _has_ended(lines[StackTrace.at(lines).length :], has_died=has_died)
+                or has_ended
                 or (not marks_exits and any(map(_OF_MAIN.search, lines[:MESSAGE_LINES])))
             )
-            yield _Match(log, number, _printable(text), pattern, not is_crash)
+            yield _Match(
+                log=log,
+                line=number,
+                text=_printable(text),
+                pattern=pattern,
+                is_survived=not is_crash,
+                crash=crash,
+                last_line=last_line,
+                next_exit=next_exit,
+                is_fatal=has_ended,
+                is_final=has_died and has_ended and next_exit is exits()[-1],
+            )
 
     def _explained_lines(
-        self, pattern: str, lines: Sequence[str], injected: Sequence[Any], *, has_died: bool
+        self, pattern: str, lines: Sequence[str], injected: Sequence[Any], *, has_ended: bool
     ) -> int:
         """Return the length of the stack trace that begins here if a fault explains it, else 0.
 
@@ -260,7 +317,6 @@ class Logs:
             return 0
         if self._disk_errors in causes and not trace.has_failed_handler:
             return trace.length
-        has_ended = _has_ended(lines[trace.length :], has_died=has_died)
         return trace.length if PATTERNS[pattern] in SURVIVABLE and not has_ended else 0
 
     def _is_ordinary(self, lines: Sequence[str]) -> bool:
@@ -284,11 +340,54 @@ def _has_died(log: Log, evidence: Evidence) -> bool:
     return any(gap.node == log.node and gap.daemon in names for gap in gaps)
 
 
-def _has_ended(after: Sequence[str], *, has_died: bool) -> bool:
-    """Return whether a daemon ended soon after a stack trace. after: the lines that follow it."""
-    said = [line for line in after if line[:1].strip()]  # a backtrace may follow, indented
-    is_last = len(said) <= MESSAGE_LINES and len(after) < TRACEBACK_LINES // 2
-    return any(map(_EXIT.search, said[:MESSAGE_LINES])) or (has_died and is_last)
+def _leads_to(ending: Exit, lines: Sequence[str], first_line: int, last_line: int) -> bool:
+    """Return whether a report made its daemon exit. lines: those from its first line on."""
+    if last_line >= ending.last_messages_line:
+        return True
+    if ending.status is None or ending.last_messages_line - last_line > ABORT_LINES:
+        return False
+    # A program may log much while it shuts down. Then the kind of report has to fit the exit.
+    later = lines[last_line - first_line + 1 : ending.line - first_line]
+    if any("panicked at" in line or _OF_MAIN.search(line) for line in later):
+        return False
+    if "panicked at" in lines[0] and ending.status in _PANIC_STATUSES:
+        return True
+    return _OF_MAIN.search(lines[0]) is not None
+
+
+def _one_per_crash(matches: Iterable[_Match]) -> Iterator[_Match]:
+    """Join the matches that are lines of one report, such as a panic and its signal."""
+    current: _Match | None = None
+    for match in matches:
+        if current is None:
+            current = match
+        elif _continues(current, match):
+            # The runtime's own report says more than the line with which a program announces it.
+            is_announced = current.pattern not in PATTERNS and match.pattern in PATTERNS
+            current = replace(
+                match if is_announced and not _ECHO.search(match.text) else current,
+                last_line=max(current.last_line, match.last_line),
+                is_survived=current.is_survived and match.is_survived,
+                is_fatal=current.is_fatal or match.is_fatal,
+                is_final=current.is_final or match.is_final,
+            )
+        else:
+            yield current
+            current = match
+    if current is not None:
+        yield current
+
+
+def _continues(report: _Match, match: _Match) -> bool:
+    """Return whether a match is about the same crash as the report before it."""
+    if match.next_exit is not report.next_exit or match.line > report.last_line + MESSAGE_LINES:
+        return False
+    if match.line <= report.last_line:
+        return True
+    if _ECHO.search(match.text):
+        return match.crash.signature != report.crash.signature
+    is_declared = report.pattern not in PATTERNS or match.pattern not in PATTERNS
+    return is_declared and (match.is_fatal or _repeats(match.text, [report.text]))
 
 
 def _never_started(evidence: Evidence) -> bool:
@@ -314,10 +413,26 @@ def _matching(log: Log, searched: Sequence[Any]) -> Iterator[tuple[int, str, str
         for at in own if patterns else ():
             data = lines[at][:LINE_LIMIT].encode(errors="surrogateescape")
             for pattern in patterns:
-                if pattern.search(data):
+                if pattern.search(data) or _matches_behind_prefix(pattern, lines, at):
                     following = lines[at : at + 1 + TRACEBACK_LINES]
                     yield first + at, pattern.pattern, lines[at - 1], following
                     break
+
+
+def _matches_behind_prefix(pattern: Any, lines: Sequence[str], at: int) -> bool:  # noqa: ANN401
+    """Return whether a built-in pattern for the start of a line matches after a logger's prefix.
+
+    A program may log "fatal error: " and go on, so more of a report has to follow.
+    """
+    words = PATTERNS.get(pattern.pattern)
+    if words is None or words not in lines[at][:LINE_LIMIT].lower():
+        return False
+    if not any(_found(pattern, report_lines([lines[at]]))):
+        return False
+    crash = read_crash(lines[at : at + 1 + TRACEBACK_LINES])
+    if words == "fatal error":
+        return any("goroutine " in line for line in lines[at : at + crash.length])
+    return crash.length > 1
 
 
 def _windows(pieces: Iterable[str]) -> Iterator[tuple[int, Sequence[str], range]]:
@@ -357,18 +472,30 @@ def _compiled(text: str) -> Any:  # noqa: ANN401 - the library has no types
         raise UsageError(f"{text!r} is not a regular expression of RE2: {error}") from error
 
 
-def _anomaly(match: _Match, count: int) -> Anomaly:
+def _anomaly(match: _Match, count: int, evidence: Evidence) -> Anomaly:
     log = match.log
     more = f" ({count} lines like it)" if count > 1 else ""
+    when = crash_time_text(evidence, log, match.line, match.next_exit if match.is_fatal else None)
     line: dict[str, Value] = {"node": log.node, "daemon": log.daemon, "line": match.line}
+    line |= {"text": match.text, "pattern": match.pattern}
+    if match.is_final:
+        line["stays_down"] = True
     return Anomaly(
         name="crash-in-log",
         explanation=(
-            f"{log.daemon} on {log.node} wrote in line {match.line} of its log: "
-            f"{match.text[:TEXT_LIMIT]!r}{more}"
+            f"{log.daemon} on {log.node} wrote in line {match.line} of its log{when}: "
+            f"{match.crash.description}{more}"
         ),
-        evidence=(line | {"text": match.text, "pattern": match.pattern},),
+        evidence=(line,),
+        signature=match.crash.signature,
     )
+
+
+def _warning(match: _Match, count: int, evidence: Evidence) -> str:
+    what = "a stack trace without a crash"
+    if match.next_exit is not None:
+        what = f"a stack trace {match.next_exit.line - match.last_line} lines before an exit"
+    return f"{what}: {_anomaly(match, count, evidence).explanation}"
 
 
 def _printable(text: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from splitbrain.checkers.shared.compose import judging
+from splitbrain.checking.crash_signatures import with_logged_signatures
 from splitbrain.checking.lost_evidence import affecting, limited, with_missing_evidence
 from splitbrain.checking.overload import unless_overloaded
 from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
@@ -29,7 +30,7 @@ def overall(verdicts: Mapping[str, Verdict], *, sound: bool = True) -> Status:
 
 def judge_run(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, Verdict]:
     """Run the checkers of a run; missing evidence is listed with their verdicts."""
-    verdicts = judge_all(checkers, evidence)
+    verdicts = with_logged_signatures(judge_all(checkers, evidence))
     return with_missing_evidence(verdicts, missing_evidence(evidence))
 
 

@@ -112,14 +112,20 @@ class _Report:
             yield Indented(Text(f"and {more}", style="dim"))
 
     def _cards(self) -> Iterator[RenderableType]:
-        """Yield the first anomaly of each checker and name; all if verbose."""
+        """Yield the first anomaly of each checker and name, and each crash; all if verbose."""
         shown = found_anomalies(self._result.verdicts)
         total = len(shown)
         if not self._verbose:
-            by_name: dict[tuple[str, str], tuple[str, Anomaly]] = {}
+            by_name: dict[tuple[str, str, str | None], tuple[str, Anomaly]] = {}
             for name, anomaly in shown:
-                by_name.setdefault((name, anomaly.name), (name, anomaly))
-            shown = list(by_name.values())[:CARDS_SHOWN]
+                by_name.setdefault((name, anomaly.name, anomaly.signature), (name, anomaly))
+            firsts = list(by_name.values())
+            shown = firsts[:CARDS_SHOWN]
+            signatures = {None, *(anomaly.signature for _, anomaly in shown)}
+            for name, anomaly in firsts[CARDS_SHOWN:]:
+                if anomaly.signature not in signatures:
+                    signatures.add(anomaly.signature)
+                    shown.append((name, anomaly))
         for name, anomaly in shown:
             yield anomaly_card(anomaly, name, self._scene)
             if command := self._scene.look_inside(anomaly):

@@ -125,7 +125,8 @@ def without_proofs(result: RunResult) -> RunResult:
             stats={},
             anomalies=tuple(
                 replace(item, operations=(), evidence=(), cycle=(), edges=())
-                for item in verdict.anomalies[:ANOMALIES_WITHOUT_PROOF]
+                for count, item in enumerate(verdict.anomalies)
+                if count < ANOMALIES_WITHOUT_PROOF or item.signature
             ),
         )
         for name, verdict in result.verdicts.items()

@@ -32,10 +32,13 @@ JAVA = "\tat kv.Main.start(Main.java:3)\n" * 50
             "error: no flag --x\n" + "  -v verbose\n" * 9,
             "error: no flag --x | ... | -v verbose | -v verbose",
         ),
+        ("Segmentation fault\n#0 commit\n#1 start\n", "Segmentation fault | #0 commit"),
+        ("panicked at a.rs:1:2:\ntorn\nBACKTRACE:\n 0: kv::f\n", "panicked at a.rs:1:2: torn"),
+        (f"SIGBUS: bus error\nPC=0x1 m=0\n{GOROUTINE}rax    0x0\n", "SIGBUS: bus error"),
         ("    only indented\n", "only indented"),
         ("\n", "no output"),
     ],
-    ids=range(7),
+    ids=range(10),
 )
 def test_the_fatal_line_is_shown(output, expected):
     assert fatal_lines(output.encode()) == expected

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -75,7 +76,9 @@ def test_a_daemon_that_does_not_start_again_is_named_with_its_last_line(run, is_
     for judged in (result, check_path(result.path, CheckOptions())):
         [anomaly] = judged.verdicts["recovery"].anomalies
         assert anomaly.name == name
-        assert anomaly.explanation == "the daemon kv on n1 has exited and stays down: torn log"
+        expected = r"the daemon kv on n1 has exited and stays down \(at .* kill .*n1.*\): torn log"
+        assert re.fullmatch(expected, anomaly.explanation)
+        assert anomaly.signature == "torn log"
 
 
 @pytest.mark.parametrize(("fails", "status"), [("2", Status.VALID), ("[2-9]", Status.INVALID)])

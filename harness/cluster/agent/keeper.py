@@ -13,6 +13,7 @@ import fcntl
 import json
 import os
 import subprocess
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -134,7 +135,8 @@ def _await_children(first: subprocess.Popen[bytes], name: str, log: Path) -> Non
                 code = os.waitstatus_to_exitcode(how)
                 if code not in _NO_FAILURES and not _stays_down(name).exists():
                     with contextlib.suppress(OSError), log.open("a", encoding="ascii") as output:
-                        output.write(f"splitbrain: it ended by itself with status {code}\n")
+                        how_and_when = f"with status {code} at Unix time {time.time():.3f}"
+                        output.write(f"splitbrain: it ended by itself {how_and_when}\n")
                 paths.write_whole(_status(name), str(code))
 
 

@@ -28,10 +28,10 @@ Found = tuple[str, Anomaly]
 
 
 def alike(anomalies: Sequence[Found]) -> Sequence[Sequence[Found]]:
-    """Group anomalies that one checker found under one name, in the order of the first ones."""
-    groups: dict[tuple[str, str], list[Found]] = {}
+    """Group anomalies by checker, name and signature, in the order of the first ones."""
+    groups: dict[tuple[str, str, str | None], list[Found]] = {}
     for checker, anomaly in anomalies:
-        groups.setdefault((checker, anomaly.name), []).append((checker, anomaly))
+        groups.setdefault((checker, anomaly.name, anomaly.signature), []).append((checker, anomaly))
     return list(groups.values())
 
 

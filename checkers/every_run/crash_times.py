@@ -1,0 +1,75 @@
+"""Says when a daemon crashed, and which faults were active then."""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import replace
+from itertools import islice
+from math import inf
+
+from splitbrain.checkers.every_run.daemon_exits import Exit, log_lines
+from splitbrain.core.evidence import Evidence, Log
+from splitbrain.core.fault_history import FaultLife, fault_lives
+from splitbrain.core.node_time import NodeTime, dated_lines
+
+_DATED_LINES = 200
+"""A timestamp further up says little about the time of a crash."""
+
+
+def crash_time_text(evidence: Evidence, log: Log, line: int, ending: Exit | None) -> str:
+    """Return a text such as " (at 3.20 s, during disk full on n1)"; empty if no time is known.
+
+    line: where the crash is in the log. ending: the exit that it led to.
+    """
+    if evidence.origin_ns is None:
+        return ""
+    lives = [life for life in fault_lives(evidence.faults) if life.begun_ns is not None]
+    time_ns: int | None
+    if ending is not None and ending.wall_ns is not None and evidence.epoch_ns is not None:
+        how = "at"
+        time_ns = ending.wall_ns - evidence.epoch_ns - _offset_ns(evidence, log.node, lives)
+    else:
+        how = "last timestamp at"
+        lines = deque(islice(log_lines(log), line), maxlen=_DATED_LINES)
+        excerpt = replace(log, text="\n".join(lines) + "\n", whole=log.pieces())
+        *_, (time_ns, _) = dated_lines(excerpt, NodeTime(evidence))
+    if time_ns is None:
+        return ""
+    if time_ns < evidence.origin_ns:
+        return f" ({how} start-up)"
+    return f" ({how} {(time_ns - evidence.origin_ns) / 1e9:.2f} s, {_faults_text(lives, time_ns)})"
+
+
+def _offset_ns(evidence: Evidence, node: str, lives: list[FaultLife]) -> int:
+    """Return how far a node's clock is off while no fault skews it."""
+    for _, sample in evidence.clocks or ():
+        if sample.node == node and not _active(lives, sample.time_ns):
+            return sample.offset_ns if abs(sample.offset_ns) > sample.uncertainty_ns else 0
+    return 0
+
+
+def _active(lives: list[FaultLife], time_ns: int) -> list[FaultLife]:
+    return [
+        life
+        for life in lives
+        if life.took_hold and (life.begun_ns or 0) <= time_ns <= (life.healed_ns or inf)
+    ]
+
+
+def _faults_text(lives: list[FaultLife], time_ns: int) -> str:
+    if active := _active(lives, time_ns):
+        return "during " + " and ".join(map(_fault_text, active))
+    healed = {
+        life.healed_ns: life
+        for life in lives
+        if life.took_hold and life.healed_ns is not None and life.healed_ns < time_ns
+    }
+    if not healed:
+        return "before any fault took hold"
+    last_ns = max(healed)
+    return f"{(time_ns - last_ns) / 1e9:.2f} s after {_fault_text(healed[last_ns])} was healed"
+
+
+def _fault_text(life: FaultLife) -> str:
+    name = f"{life.kind} {life.shape}".strip()
+    return f"{name} on {' '.join(life.nodes)}" if life.nodes else name

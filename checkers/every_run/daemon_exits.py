@@ -1,0 +1,126 @@
+"""Finds in a log where its daemon exited, and what it wrote last.
+
+A log spans all restarts of a daemon, and splitbrain adds a line whenever it exits by itself. A
+crash may be thousands of lines before that, since runtimes print every frame of every thread. So
+the distance to an exit is counted in messages: lines that are no part of a stack.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from splitbrain.checkers.every_run.crash_reports import Crash, read_crash
+from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, without_prefix
+from splitbrain.checkers.every_run.stack_frames import is_part_of_stack
+from splitbrain.core.evidence import Log
+
+LAST_MESSAGES = 5
+"""A report that is among so many last messages of a process has ended it."""
+_KEPT_LINES = 50_000
+"""Enough for the stacks of some thousand goroutines."""
+_REPORT_LINES = 200
+"""Enough to reach the innermost frames."""
+_SHELL_SIGNALS = 128
+"""Shells and container engines report a signal as this number plus its own."""
+_SIGNALS = {4: "SIGILL", 6: "SIGABRT", 7: "SIGBUS", 8: "SIGFPE", 11: "SIGSEGV", 13: "SIGPIPE"}
+"""By their numbers on the nodes, which run Linux."""
+
+_MARK = re.compile(
+    r"splitbrain: (?:it|the container) ended by itself(?! with status 1(?:37|43))"
+    r"(?: with status (?P<status>-?\d{1,3}))?(?: at Unix time (?P<time>\d{1,11}\.\d+))?"
+)
+_FATAL = re.compile(r"(?i:(?<!non-)\b(?:fatal|panic|critical)\b)|\[FTL\]|^F\d{4} ")
+_ERROR = re.compile(r"(?i)error|fail|cannot|corrupt|invalid|assert|abort|unexpected|overflow")
+_FAREWELL = re.compile(
+    r"(?i)\W*(?:\w+:? )?(?:exit(?:ing|ed)?|shut(?:ting)? ?down|stopp(?:ed|ing)|closing|bye)\b[^:]*$"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Exit:
+    """The end of one process of a daemon."""
+
+    line: int
+    """The number of the line that marks it, or of the one after the log."""
+    last_messages_line: int
+    """The number of the line at which its last messages begin."""
+    status: int | None
+    wall_ns: int | None
+    """When it happened, by the node's clock without the skew of faults."""
+    last_words: Crash
+    """Why it ended, for a process that wrote no report of a crash."""
+
+
+def log_lines(log: Log) -> Iterator[str]:
+    """Yield all lines of a log, however long it is."""
+    rest = ""
+    for piece in log.pieces():
+        *lines, rest = (rest[:LINE_LIMIT] + piece).split("\n")
+        yield from lines
+    yield rest
+
+
+def find_exits(log: Log, *, has_died: bool) -> Sequence[Exit]:
+    """Return the exits in a log. has_died: the daemon did not run when the log was collected."""
+    exits: list[Exit] = []
+    output: deque[str] = deque(maxlen=_KEPT_LINES)
+    number, awaits_restart, is_restarted = 0, False, False
+    for number, line in enumerate(log_lines(log), 1):
+        mark = _MARK.search(line)
+        if mark is None:
+            output.append(line)
+            continue
+        is_restarted = mark["status"] is None
+        if is_restarted and awaits_restart:  # the second mark of the same exit
+            output.append("")
+        else:
+            output.append(line[: mark.start()])  # its last line may lack a newline
+            exits.append(_exit([*output], number, mark))
+            output.clear()
+        awaits_restart = not is_restarted
+    if has_died and (not exits or any(map(str.strip, output))):
+        last = _exit([*output, ""], number + 1, None)
+        # In a crash loop the log may end while the next process starts.
+        if not is_restarted or last.last_words.frames:
+            exits.append(last)
+    return exits
+
+
+def _exit(output: Sequence[str], line: int, mark: re.Match[str] | None) -> Exit:
+    """Return the exit after a process's output, whose last line has this number."""
+    messages: list[int] = []
+    for index in reversed(range(len(output))):
+        if not is_part_of_stack(without_prefix(output[index]).removeprefix("# ")):
+            messages.append(index)
+        if len(messages) == LAST_MESSAGES:
+            break
+    first = messages[-1] if len(messages) == LAST_MESSAGES else 0
+    status = int(mark["status"]) if mark and mark["status"] else None
+    return Exit(
+        line=line,
+        last_messages_line=line - (len(output) - 1 - first),
+        status=status,
+        wall_ns=int(float(mark["time"]) * 1e9) if mark and mark["time"] else None,
+        last_words=_last_words(output, messages, status),
+    )
+
+
+def _last_words(output: Sequence[str], messages: Sequence[int], status: int | None) -> Crash:
+    """Return why a process ended. messages: the indexes of its last ones, the latest first."""
+    fatal = [index for index in messages if _FATAL.search(output[index][:LINE_LIMIT])]
+    telling = [index for index in messages if not _FAREWELL.match(without_prefix(output[index]))]
+    signal = None
+    if status is not None:
+        signal = _SIGNALS.get(-status if status < 0 else status - _SHELL_SIGNALS)
+    if messages:
+        start = (fatal or telling or messages)[0]
+        crash = read_crash(output[start : start + _REPORT_LINES])
+        explains_abort = signal == "SIGABRT" and _ERROR.search(crash.message)
+        if signal is None or fatal or crash.frames or explains_abort:
+            return crash
+    if signal is not None:  # whatever it had logged before is unrelated
+        return Crash(f"killed by {signal}")
+    return Crash("exit without output" if status is None else f"exit with status {status}")

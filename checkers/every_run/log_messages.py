@@ -1,0 +1,124 @@
+"""The message in a line of a log, without what differs between nodes and runs.
+
+Loggers and supervisors put times, levels and process ids before a line, and the message itself has
+counts, addresses and file names. Both must go before two crashes can be compared. These are
+heuristics: an id that consists only of letters looks like a word, and stays.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+
+LINE_LIMIT = 2_000
+"""Number of characters of a line that are searched."""
+
+_COLOUR = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
+_MONTH = r"(?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)"
+_TIME = (
+    r"(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? )?"
+    rf"(?:\d{{4}}[-/]\d\d[-/]\d\d[ T]|\d\d?[ -]{_MONTH}[ -]\d{{4}}[ :]+|{_MONTH} +\d\d? )?"
+    r"\d\d?:\d\d:\d\d(?:[.,]\d+)?(?:Z| ?[+-]\d\d:?\d\d| UTC)?"
+)
+_PREFIX_PARTS = (
+    rf"{_TIME}:?",
+    r"\d+\.\d{3,}",  # seconds
+    r"\[(?!signal |Errno )[^\]]{0,100}\]+:?",
+    r"(?:TRACE|DEBUG|INFO|WARN|WARNING|ERROR|FATAL|CRITICAL)(?: -)?",
+    r"[\w.-]{1,60} +\|",  # Compose
+    r"(?:[\w.-]{1,60} )?[\w.-]{1,60}\[\d+\]:",  # syslog
+    r"std(?:err|out)(?: [FP]|:)",  # Kubernetes
+    r"[IWEF]\d{4} [\d:.]+(?: +\d+)? [\w.-]+:\d+\]",  # glog
+    r"\d+:[CMSX]",  # Redis
+    r"(?:time|ts|level)=(?:\"[^\"]*\"|\S+)",  # logfmt
+)
+_PART = rf"(?:{'|'.join(_PREFIX_PARTS)})(?:\s|$)"
+_PREFIX = re.compile(rf"(?:{_PART}(?: {{0,2}}{_PART}){{0,8}})?")
+_REPORT_START = re.compile(
+    r"(?<![^\s\]])(?:panic: |fatal error: |thread '|terminate called "
+    r"|Exception in thread (?!Thread\[)"
+    r"|(?:  \+ Exception Group )?Traceback \(most|Fatal Python error|==\d+==|SIG[A-Z]{3,4}: )"
+)
+
+_PATH = re.compile(r"(?<![\w/.@+~-])(?:(?:[\w.@+~-]*/){2,}|\.?/)([\w.@+~-]+)")
+_FILE_NAME = re.compile(r"(?<![\w.-])[\w.-]+\.(?:tmp|temp|part)\b|\.?\btmp[\w.]{6,}")
+_VARYING = re.compile(
+    rf"{_TIME}|\b[0-9a-fA-F]{{8}}(?:-[0-9a-fA-F]{{4}}){{3}}-[0-9a-fA-F]{{12}}\b"
+    r"|\b0x[0-9a-fA-F]+|\b(?:\d+(?:\.\d+)?(?:[nuµm]?s|m|h| ?[kKMG]i?B)){1,3}\b"
+    r"|\bb'[^']*'|\bb\"[^\"]*\""
+)
+_WORD = re.compile(r"(?i:\b(?:signal|errno|os error|status):? \d{1,3}\b)|[A-Za-z0-9]+")
+_NAME_WITH_WIDTH = re.compile(r"(?i:u?int|float|[uif]|utf|crc|sha|base)(?:8|16|32|64|128|256)")
+_HEXADECIMAL = re.compile(r"[0-9a-fA-F]+")
+_NUMBERS = re.compile(r"(?:(?<!\w)-)?\bN(?:[-.:, /]{1,3}N\b)*\b")
+_ID_LENGTH = 8
+"""No English word of this length has only the letters a to f."""
+
+
+@lru_cache(1024)  # the lines after one report are read again for the next
+def without_prefix(line: str) -> str:
+    """Return a line without colours and the prefixes of common loggers; its indentation stays."""
+    return _PREFIX.sub("", _plain(line), count=1)
+
+
+def report_lines(lines: Sequence[str]) -> list[str]:
+    """Return the lines of a crash report as the language's runtime wrote them.
+
+    Whatever precedes the report in its first line is a prefix, so that it needs no known form.
+    """
+    first = _plain(lines[0])
+    start = None if json_fields(lines[0]) else _REPORT_START.search(first)
+    if start is None or not start.start():
+        return [without_prefix(line) for line in lines]
+    prefix = first[: start.start()]
+    shape = re.escape(prefix.removesuffix(" "))
+    same_prefix = re.compile(re.sub(r"\d+", r"\\d+", shape) + " ?")
+    stripped = [first[start.start() :]]
+    for line in map(_plain, lines[1:]):
+        repeated = same_prefix.match(line)
+        stripped.append(line[repeated.end() :] if repeated else without_prefix(line))
+    return stripped
+
+
+def json_fields(line: str) -> Mapping[str, object]:
+    """Return the fields of a line of a structured log; none if it is plain text."""
+    if not line.startswith('{"'):
+        return {}
+    try:
+        fields: dict[str, object] = json.loads(line)
+    except (ValueError, RecursionError):
+        return {}
+    return fields
+
+
+def normalised(message: str) -> str:
+    """Return a message with N for each number, time and id, and with paths cut to file names."""
+    text = _VARYING.sub("N", message[:LINE_LIMIT])
+    text = _PATH.sub(lambda path: _file_name(path[1]), text)
+    text = _FILE_NAME.sub("N.tmp", text)
+    text = _WORD.sub(lambda word: _word(word[0]), text)
+    return " ".join(_NUMBERS.sub("N", text).split())
+
+
+def _word(word: str) -> str:
+    if " " in word or _NAME_WITH_WIDTH.fullmatch(word):
+        return word  # the number of a signal or an error says what happened
+    if word.isalpha():
+        return "N" if len(word) >= _ID_LENGTH and _HEXADECIMAL.fullmatch(word) else word
+    return word if word.endswith(("Error", "Exception")) else "N"
+
+
+def _file_name(name: str) -> str:
+    """Replace the parts in mixed case, which is how `mkstemp` and its like fill in a name."""
+
+    def replaced(part: re.Match[str]) -> str:
+        is_word = part[0].islower() or part[0].isupper() or part[0].istitle()
+        return part[0] if is_word or part[0].startswith("tmp") else "N"
+
+    return re.sub(r"[A-Za-z0-9]+", replaced, name)
+
+
+def _plain(line: str) -> str:
+    return _COLOUR.sub("", line[:LINE_LIMIT]).rstrip("\r")

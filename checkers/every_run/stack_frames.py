@@ -1,0 +1,123 @@
+"""Frames in stack traces of Go, Rust, C, C++, the JVM, Node.js and Python.
+
+The innermost frames of most crashes are the same: the runtime's code that panics, aborts or prints
+the stack. So a frame also says whether it is the program's own.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import groupby
+
+_PYTHON = re.compile(r'[\s|]+File "(?P<file>[^"]*)", line \d+,? in (?P<name>\S+)')
+_JAVA = re.compile(r"\s*at (?:[\w.@-]*/){0,2}(?P<name>[\w$.<>/]+) ?\((?P<file>[^)]*)\)")
+_GO = re.compile(r"(?P<name>panic|[\w/%@~-]+\.[\w./%@~*()\[\]-]+)\((?:[{0._][^()]*)?\)$")
+_RUST = re.compile(r"\s*\d{1,4}: +(?:0x[0-9a-f]+ - )?(?P<name><.*|\S+::.*|\w+)$")
+_DEBUGGER = re.compile(  # also of sanitizers and glog
+    r"\s*(?:#\d+ +(?:0x[0-9a-f]+ +)?|@ +0x[0-9a-f]+ +)(?:in )?"
+    r"(?P<name>(?:\(anonymous namespace\)|<[^()]*>|[^\s(])*)(?P<file>.*)"
+)
+_GLIBC = re.compile(
+    r"\s*(?P<file>[^\s(]+(?: [^\s(]+)?)\((?P<name>[^+)]*)(?:\+\w+)?\) ?\[0x[0-9a-f]+\]$"
+)
+_JVM_NATIVE = re.compile(r"# [CV] +\[(?P<file>[^\]+]*)[^\]]*\] +(?P<name>[\w:]+)")
+
+_NATIVE_RUNTIME = re.compile(
+    r"[<&]*(?:std|core|alloc|backtrace|tokio|futures\w*|google|absl)::|<\w as core::|__|rust_"
+    r"|(?:_start|abort|raise|gsignal|pthread_kill|start_thread|clone3?|\?\?|<unknown>|<signal.*|)$"
+)
+_RUNTIME_NAMES = {
+    _JAVA: re.compile(r"(?:javax?|jdk|sun|scala|kotlin|clojure)\.|.*\$\$Lambda"),
+    _GO: re.compile(
+        r"panic$|(?:runtime|internal|sync|log|reflect|syscall|os|io|net|fmt|bytes|strings|encoding)"
+        r"[./]|go\.uber\.org/zap|.*/(?:logrus|zerolog|[gk]log|capnslog)[./]|.*\.(?:Panic|Fatal)f?$"
+    ),
+    _RUST: _NATIVE_RUNTIME,
+    _DEBUGGER: _NATIVE_RUNTIME,
+    _GLIBC: _NATIVE_RUNTIME,
+}
+_RUNTIME_FILE = re.compile(
+    r"/lib(?:64)?/python[\d.]+/(?!(?:site|dist)-packages)|^<frozen |^node:|sanitizer"
+    r"|\blib(?:c|pthread|stdc\+\+|gcc_s|[at]san)[.-]"
+)
+_RAISES = re.compile(
+    r"panic$|(?:core|std)::panicking::(?:panic_fmt|begin_panic|\w*with_hook)|.*rust_begin_unwind"
+    r"|(?:__GI_)?(?:abort|raise)$|__restore_rt|<signal"
+)
+_HANDLER_FRAMES = 4
+"""A signal handler and what it calls to print the stack are at most so many frames."""
+_BUILD_DETAIL = re.compile(
+    r"\[[0-9a-f]{8,}\]|::h[0-9a-f]{16}$|::<.*>$|::\{\{?closure[^}]*\}+|\[\.\.\.\]|\+0x[0-9a-f]+"
+)
+_BETWEEN_FRAMES = re.compile(
+    r"\s|$|#|goroutine \d+ |created by |\[signal |PC=0x|signal arrived |runtime stack:|Caused by"
+    r"|\.\.\.|note: |={5}|-{5}|[a-z]\w{1,6} +0x[0-9a-f]+$|(?:Current t|T)hread 0x"
+    r"|(?i:(?:stack )?(?:back|stack ?)trace:?\s*$|(?:previous )?(?:read|write) (?:of size|at) )"
+    r"|==\d+==(?!ERROR|WARNING)"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Frame:
+    """A function on a stack."""
+
+    name: str
+    is_own: bool
+    """False for the language's runtime, its standard library, and loggers."""
+    file: str = ""
+
+
+@lru_cache(1024)  # a log may repeat one stack trace for every request
+def parse_frame(line: str) -> Frame | None:
+    """Return the frame in a line, or None if it has none."""
+    for form in (_PYTHON, _JAVA, _GO, _RUST, _JVM_NATIVE, _DEBUGGER, _GLIBC):
+        match = form.match(line)
+        if match is None:
+            continue
+        name = _BUILD_DETAIL.sub("", _demangled(match["name"]))
+        name = re.sub(r"^<([\w:]+)>", r"\1", name)  # Rust has two ways to name a method
+        file = match.groupdict().get("file", "")
+        is_runtime = form in _RUNTIME_NAMES and _RUNTIME_NAMES[form].match(name)
+        if form is _PYTHON:
+            name = f"{file.rpartition('/')[2].removesuffix('.py')}.{name}"
+        elif form is _JAVA:
+            name = ".".join(name.split(".")[-2:])
+        elif form is _GO:
+            name = name.rpartition("/")[2]
+        return Frame(name, not (is_runtime or _RUNTIME_FILE.search(file)), file)
+    return None
+
+
+def is_part_of_stack(line: str) -> bool:
+    """Return whether a line is a frame, or what runtimes print around frames."""
+    return bool(_BETWEEN_FRAMES.match(line) or parse_frame(line))
+
+
+def own_functions(stack: Sequence[Frame]) -> tuple[str, ...]:
+    """Return the program's functions that led to a crash. Both lists begin with the innermost.
+
+    Panic hooks and signal handlers are left out, since they run after every crash.
+    """
+    names = [frame.name for frame in stack if frame.is_own]
+    for depth, frame in enumerate(stack):
+        is_signal = depth <= _HANDLER_FRAMES and not frame.name and _RUNTIME_FILE.search(frame.file)
+        if is_signal or _RAISES.match(frame.name):
+            names = [outer.name for outer in stack[depth + 1 :] if outer.is_own] or names
+    return tuple(name for name, _ in groupby(names))  # the depth of a recursion varies
+
+
+def _demangled(symbol: str) -> str:
+    """Return the qualified name in a C++ symbol, as kv::commit for _ZN2kv6commitEc."""
+    start = re.match(r"_Z(N?)[KL]?(St)?", symbol)
+    if start is None:
+        return symbol
+    parts = ["std"] if start[2] else []
+    rest = symbol[start.end() :]
+    while length := re.match(r"\d{1,3}", rest):
+        end = length.end() + int(length[0])
+        parts.append(rest[length.end() : end])
+        rest = rest[end:] if start[1] else ""  # after a name that is not nested come its arguments
+    return "::".join(parts) or symbol

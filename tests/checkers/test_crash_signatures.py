@@ -1,0 +1,181 @@
+"""One crash has one signature. testdata/crashes has the output of small programs that crash."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from splitbrain.checkers.every_run.down_daemons import with_down_daemons
+from splitbrain.checkers.every_run.log_messages import normalised
+from splitbrain.checkers.every_run.logs import ANOMALY_LIMIT, Logs
+from splitbrain.checking.crash_signatures import with_logged_signatures
+from splitbrain.core.evidence import Evidence, ExpectedEvidence, Log
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.history import History
+from splitbrain.core.journal import FaultEvent, FaultState, Phase
+from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.verdict import figures
+
+GO = "main.(*disk).load < main.start"
+RUST = "kv::Disk::load < kv::start < kv::main"
+UNWRAP = (
+    "panic: called `Result::unwrap()` on an `Err` value: "
+    'Os { code: N, kind: NotFound, message: "No such file or directory" }'
+)
+SIGNATURES = {
+    "go-index": f"panic: index out of range [N] with length N, in {GO} < main.main",
+    "go-nil": f"panic: invalid memory address or nil pointer dereference, in {GO} < main.main",
+    "go-fatal": f"fatal error: sync: unlock of unlocked mutex, in {GO} < main.main",
+    "go-logpanic": f"panic: tocommit(N) is out of range, in {GO} < main.main",
+    "go-cgo": f"SIGSEGV: segmentation violation, in main._Cfunc_commit < {GO}",
+    "rust-plain": f"{UNWRAP}, in kv.rs",
+    "rust-backtrace": f"{UNWRAP}, in {RUST}",
+    "rust-full": f"{UNWRAP}, in {RUST}",
+    "rust-eq": f"panic: assertion `left == right` failed, in {RUST}",
+    "c-assert": "Assertion `m!='a'' failed, in kv::commit",
+    "c-backtrace": "Segmentation fault, in kv::commit < start < main",
+    "c-throw": "terminate called after throwing an instance of 'std::runtime_error': bad term N",
+    "c-asan": "AddressSanitizer: heap-use-after-free, in kv::commit < start < main",
+    "java": "java.lang.IndexOutOfBoundsException: Index N out of bounds for length N, in Kv.load",
+    "python": "json.decoder.JSONDecodeError: Expecting value: line N column N (char N), "
+    "in kv.load < kv.start",
+}
+PREFIXES = ("", "2026-01-02T10:11:12.5Z stderr F ", "kv-1  | ", "Jan  2 10:11:12 n1 kv[71]: ")
+READ = Operation(
+    process=0, session=0, f="read", outcome=Outcome.OK, invoke_index=0, complete_index=1
+)
+
+
+def trace(name):
+    return (Path(__file__).parents[1] / f"testdata/crashes/{name}.txt").read_text()
+
+
+def exited(status=2):
+    return f"splitbrain: it ended by itself with status {status} at Unix time 104.500\n"
+
+
+def run_with(text):
+    down = Gap(GapKind.DOWN_DAEMON, "the daemon kv on n1 stays down: ?", "n1", "kv")
+    return Evidence(
+        logs=(Log(node="n1", daemon="kv", text=f"serving\n{text}"),),
+        history=History.of([READ]),
+        expected=ExpectedEvidence(marks_exits=True),
+        notes=((0, down.to_note(0)),),
+    )
+
+
+def recovery(evidence):
+    return with_down_daemons(figures(), evidence.history, evidence)
+
+
+def signatures(verdict):
+    return [anomaly.signature for anomaly in verdict.anomalies]
+
+
+@pytest.mark.parametrize("prefix", PREFIXES)
+@pytest.mark.parametrize("name", SIGNATURES)
+def test_both_checkers_name_message_and_innermost_frames(name, prefix):
+    evidence = run_with(
+        "".join(f"{prefix}{line}\n" for line in trace(name).splitlines()) + exited()
+    )
+    logged = Logs().check(evidence)
+    assert signatures(logged) == signatures(recovery(evidence)) == [SIGNATURES[name]]
+    assert not logged.warnings
+
+
+def test_each_crash_of_a_log_is_reported_once():
+    text = "".join(trace(name) + exited() for name in SIGNATURES)
+    evidence = run_with(text + re.sub(r"0x[0-9a-f]+", "0xabc", text))
+    assert signatures(Logs().check(evidence)) == [*dict.fromkeys(SIGNATURES.values())]
+    assert signatures(recovery(evidence)) == [SIGNATURES["python"]]
+
+
+def test_no_limit_hides_a_crash():
+    text = "".join(f"panic: {'x' * length}y\n" for length in range(2 * ANOMALY_LIMIT))
+    assert len(Logs().check(run_with(text)).anomalies) == 2 * ANOMALY_LIMIT
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "thread 'w' panicked at 'torn 7', src/log.rs:4:5\n",
+        "thread 'w' panicked at 'torn 7\n  left: `1`', src/log.rs:4:5\n",
+        "thread 'w' panicked at src/log.rs:4:5:\ntorn 7\n" + "closing a connection\n" * 30,
+        "10:11:12 ERROR kv: panicked at src/log.rs:4:5:\ntorn 7\nBACKTRACE:\n"
+        + "0: std::f\n" * 900,
+    ],
+    ids=["old format", "old format with two lines", "long shutdown", "long backtrace"],
+)
+def test_a_fatal_panic_is_a_crash(text):
+    verdict = Logs().check(run_with(text + exited(101)))
+    assert signatures(verdict) == ["panic: torn N, in src/log.rs"]
+    assert not verdict.warnings
+
+
+@pytest.mark.parametrize(
+    ("text", "status", "signature"),
+    [
+        (trace("go-logfatal"), 1, "open N.tmp: bad header"),
+        (
+            "ERROR n2 is away\nF0102 10:11:12.1 7 a.go:7] bad term 7\nshutting down\n",
+            1,
+            "bad term N",
+        ),
+        ('{"level":"fatal","ts":1.5,"msg":"no WAL","error":"EOF"}\n', 1, "no WAL: EOF"),
+        ("elected n2\n", -11, "killed by SIGSEGV"),
+        ("elected n2\n", 134, "killed by SIGABRT"),
+        (f"panic: earlier\n{exited()}bad header", 1, "bad header"),
+    ],
+    ids=range(6),
+)
+def test_an_exit_without_a_stack_trace(text, status, signature):
+    assert signatures(recovery(run_with(text + exited(status)))) == [signature]
+
+
+@pytest.mark.parametrize(
+    ("template", "first", "second"),
+    [
+        ("member {} is unknown", "8e9e05c52164694d", "deadbeefcafe"),
+        ("dial {}: refused", "127.0.0.1:80", "n2:2380"),
+        ("open {}: torn", "/data/n1/snap.XkQzPa", "/data/n2/snap.a8Bc0d"),
+        ("open {}: torn", "/tmp/tmpab_cdefg", "/tmp/tmp91kx0aaz"),
+        ("open path={} torn", "/data/abc/wal", "/data/xyz/wal"),
+        ("no quorum of {}", "[1 2 3] in 1m2.5s", "[-1] in 20ms"),
+        ("lost {}", "0a1b2c3d-aaef-4bcd-abcd-0123456789ab", "ffffffff-1111-4111-8111-aaaaaaaaaaaa"),
+    ],
+)
+def test_what_varies_between_runs_is_left_out(template, first, second):
+    assert normalised(template.format(first)) == normalised(template.format(second))
+
+
+def test_a_logged_error_is_not_taken_for_one_of_the_runtime():
+    assert Logs().check(run_with("10:11:12 WARN fatal error: peer left\n  retrying\n")).valid
+
+
+def test_a_declared_line_gives_its_signature_to_the_daemon_that_stays_down():
+    evidence = run_with(f"BOOT FAILED in step 3\nwriting a dump\n{exited()}")
+    logged = Logs(alarming=["BOOT FAILED"]).check(evidence)
+    verdicts = with_logged_signatures({"logs": logged, "recovery": recovery(evidence)})
+    assert signatures(verdicts["recovery"]) == signatures(logged) == ["BOOT FAILED in step N"]
+
+
+def test_a_report_has_the_time_and_the_active_fault():
+    disk = FaultEvent(
+        fault="f",
+        kind="disk",
+        state=FaultState.ACTIVE,
+        time_ns=2 * 10**9,
+        resolved={"nodes": ["n1"]},
+    )
+    evidence = replace(
+        run_with(trace("go-cgo") + exited()),
+        epoch_ns=100 * 10**9,
+        phases=((0, Phase(name="main", time_ns=10**9)),),
+        faults=((1, disk),),
+    )
+    for verdict in (Logs().check(evidence), recovery(evidence)):
+        expected = f"(at 3.50 s, during disk on n1): {SIGNATURES['go-cgo']} (_cgo_gotypes.go:48)"
+        assert verdict.anomalies[0].explanation.endswith(expected)
