@@ -1,7 +1,8 @@
 ## make install             the virtual environment with everything in it, and .venv/bin/splitbrain
 ## make demo                a correct Raft survives, and three planted bugs are found
 ## make vagrant-demo        Raft on three virtual machines: partition, clock, power cut (root)
-## make docs                writes the generated parts of the manual
+## make docs                the manual as a searchable site: build/site/index.html
+## make pages               only writes the generated parts of its Markdown, in seconds
 ## make format              formats the sources
 ##
 ## make check               format, lint, types, import contracts, and the quick tests without hosts
@@ -142,8 +143,16 @@ vagrant-demo: install
 	@sh vagrant/packages.sh
 	@$(BIN)/python -m splitbrain.demos.vagrant
 
-docs: install
+.PHONY: pages
+pages: install
 	@PYTHONPATH=docs $(BIN)/python -m page_generators
+
+docs: pages
+
+site: pages
+	@$(BIN)/python -c 'import furo, myst_parser' 2>/dev/null || \
+	    $(BIN)/python -m pip install --quiet --constraint constraints.txt furo myst-parser sphinx
+	@PYTHONPATH=docs $(BIN)/python -m site_builder build/site
 
 format: install
 	@$(BIN)/ruff format . && $(BIN)/ruff check --fix .

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from page_generators import commands, databases, fault_matrix, python_api, workloads
+from page_generators import commands, databases, fault_matrix, workloads
 
 PAGES: Mapping[str, Callable[[], str]] = {
     "reference/commands.md": commands.page,
     "reference/fault-matrix.md": fault_matrix.page,
-    "reference/python-api.md": python_api.page,
     "reference/workloads.md": workloads.page,
     **{f"databases/{name}.md": partial(databases.page, name) for name in databases.NAMES},
 }

@@ -1,4 +1,4 @@
-"""Writes the generated pages: `make docs`."""
+"""Writes the generated pages: `make pages`."""
 
 from __future__ import annotations
 

@@ -10,8 +10,8 @@ from itertools import product
 from types import UnionType
 from typing import Literal, Union, get_args, get_origin, get_type_hints
 
+from page_generators.field_docs import described
 from page_generators.markers import filled
-from page_generators.python_api import described
 from splitbrain import catalog
 from splitbrain.checking.checked_level import with_level
 from splitbrain.core.errors import UsageError

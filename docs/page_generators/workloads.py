@@ -7,8 +7,8 @@ import json
 from itertools import groupby
 from operator import itemgetter
 
+from page_generators.field_docs import described
 from page_generators.markers import filled
-from page_generators.python_api import described
 from splitbrain import catalog
 from splitbrain.workloads.keyed import KeyedWorkload
 

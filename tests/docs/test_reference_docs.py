@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import importlib
 import io
 import json
 import re
@@ -11,13 +12,13 @@ from pathlib import Path
 
 import pytest
 from page_generators import PAGES
-from page_generators.python_api import listed
+from site_builder.api_reference import listed, public_names
 
 import splitbrain
-from splitbrain import catalog, templates
+from splitbrain import catalog, generators, templates
 from splitbrain.catalog.builtins import PROTOCOLS
 from splitbrain.cli.main import run_command
-from splitbrain.core import system
+from splitbrain.core import operation, system
 from splitbrain.core.client import Ok
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.workload import Load
@@ -33,13 +34,25 @@ def reference(repository: Path) -> Path:
 @pytest.mark.thorough(after=3)
 @pytest.mark.parametrize("name", PAGES)
 def test_generated_pages_are_up_to_date(repository: Path, name: str) -> None:
-    assert (repository / "docs" / name).read_text() == PAGES[name](), "run `make docs`"
+    assert (repository / "docs" / name).read_text() == PAGES[name](), "run `make pages`"
 
 
 def test_every_public_name_is_documented() -> None:
     # `import *` must work without the client libraries that the protocols need.
     protocols = {f"{name}Protocol" for name in PROTOCOLS}
     assert listed("splitbrain") == set(splitbrain.__all__) - {"__version__"} | protocols
+    assert listed("splitbrain.generators") == set(generators.__all__)
+    kinds = (operation.Function, operation.Vocabulary)
+    constants = {name for name, value in vars(operation).items() if isinstance(value, kinds)}
+    assert constants <= listed("splitbrain.core.operation")
+
+
+@pytest.mark.thorough
+def test_every_documented_name_can_be_imported(reference: Path) -> None:
+    names = public_names((reference / "python-api.md").read_text())
+    assert len(names) > 100
+    for module, name in names:
+        assert hasattr(importlib.import_module(module), name), f"{module}.{name}"
 
 
 def test_examples_import_only_stable_names(repository: Path) -> None:
@@ -52,8 +65,6 @@ def test_examples_import_only_stable_names(repository: Path) -> None:
     assert len(named) > 30
 
     def is_stable(module: str, name: str) -> bool:
-        if module == "splitbrain.core.operation" and name.isupper():  # in tables of their own
-            return True
         return name in listed(module) or name in splitbrain.__all__
 
     assert sorted(pair for pair in named if not is_stable(*pair)) == []

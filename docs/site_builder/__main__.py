@@ -1,0 +1,18 @@
+"""Builds the site into the given directory. A broken link, or any other warning, fails."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+from sphinx.cmd.build import build_main
+
+HERE = Path(__file__).parent
+
+site = Path(sys.argv[1])
+# Without --fresh-env, links of unchanged pages to a heading that is gone would pass.
+options = ["--quiet", "--fail-on-warning", "--fresh-env", "--conf-dir", str(HERE)]
+status = build_main([*options, "--doctree-dir", f"{site}.cache", str(HERE.parents[1]), str(site)])
+if status == 0:
+    print(f"the manual is in {site}/index.html")
+sys.exit(status)

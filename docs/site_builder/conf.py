@@ -1,0 +1,67 @@
+"""Sphinx's settings. The source directory is the repository, since pages link beyond docs/."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from sphinx.application import Sphinx
+
+from site_builder.api_reference import as_paragraphs, with_entries
+from site_builder.example_files import with_example_files
+from site_builder.menu import menu_of
+from splitbrain import __version__
+
+project = "splitbrain"
+release = __version__
+extensions = ["myst_parser", "sphinx.ext.autodoc"]
+
+root_doc = "README"
+source_suffix = {".md": "markdown"}
+include_patterns = [
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "benchmarks/**",
+    "decisions/**",
+    "docs/**",
+    "examples/**",
+    "system_under_test/**",
+]
+exclude_patterns = [".*", "**/.*", "build", "store", "**/store/*-hunt", "**/store/claims"]
+
+myst_heading_anchors = 6  # at every level, named as on a git host
+smartquotes = False  # it would turn the -- of an option into a dash
+highlight_language = "text"
+default_role = "code"  # docstrings mark code with single backticks
+suppress_warnings = [
+    "misc.highlighting_failure",  # CSV has no lexer, and excerpts need not parse
+    "ref.python",  # two classes are named Trace
+]
+
+autodoc_default_options = {"members": True, "undoc-members": True, "special-members": "__call__"}
+autodoc_member_order = "bysource"
+python_maximum_signature_line_length = 88  # what fits the theme's column
+toc_object_entries_show_parents = "hide"
+
+html_theme = "furo"
+html_title = f"splitbrain {release}"
+html_extra_path = ["index.html"]
+html_copy_source = False
+html_show_copyright = False
+
+
+def _add_directives(_app: Sphinx, page: str, source: list[str]) -> None:
+    if page == "docs/reference/python-api":
+        source[0] = with_entries(source[0])
+    source[0] = with_example_files(source[0]) + menu_of(page)
+
+
+def _format_docstring(*event: Any) -> None:  # noqa: ANN401 - only its last item matters
+    lines = event[-1]
+    lines[:] = as_paragraphs(lines)
+
+
+def setup(app: Sphinx) -> None:
+    """Register what changes pages as they are read."""
+    app.connect("source-read", _add_directives)
+    app.connect("autodoc-process-docstring", _format_docstring)
