@@ -1,0 +1,42 @@
+"""The checker of docs/extend/checker.md, its commands and its tests work as printed."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from splitbrain.cli.main import run_command
+from splitbrain.core.exit_code import VALID
+
+pytestmark = pytest.mark.thorough
+
+FILE = re.compile(r"Put this into `([^`]+)`:\n\n```python\n(.*?)```", re.DOTALL)
+
+
+@pytest.fixture
+def page(repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+    """Return the page, with its files in the working directory."""
+    text = (repository / "docs/extend/checker.md").read_text()
+    for name, code in FILE.findall(text):
+        (tmp_path / name).write_text(code)
+    monkeypatch.chdir(tmp_path)
+    return text
+
+
+def test_the_checker_judges_a_new_and_a_stored_run(page, capsys):
+    run, check = re.findall(r"^splitbrain (.*)", page, re.MULTILINE)
+    for command in (run, check):
+        assert run_command(command.split()) == VALID
+        assert re.search(r"durable-index +VALID +crashes [1-9]", capsys.readouterr().out)
+
+
+def test_the_tests_of_the_checker_pass(page):
+    (command,) = re.findall(r"^pytest .*", page, re.MULTILINE)
+    argv = [sys.executable, "-m", *command.split()]
+    done = subprocess.run(argv, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "4 passed" in done.stdout
