@@ -55,7 +55,12 @@ TURNS = {
     "seeds": (f"{_SEEDS}[100]",),
     "more-seeds": (_SEEDS,),
     "schedules": ("runs/test_embedded_runs.py",),
-    "hosts": ("cluster/test_inventory_", "cluster/test_rootless.py", "docs/test_own_nemeses.py"),
+    "hosts": (
+        "cluster/test_inventory_",
+        "cluster/test_ownership.py",
+        "cluster/test_rootless.py",
+        "docs/test_own_nemeses.py",
+    ),
     "maelstrom": ("system_under_test/maelstrom/",),
     "databases": (
         "system_under_test/databases/test_members.py",

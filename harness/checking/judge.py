@@ -8,7 +8,7 @@ from splitbrain.checkers.shared.compose import judging
 from splitbrain.checking.crash_signatures import with_logged_signatures
 from splitbrain.checking.lost_evidence import affecting, limited, with_missing_evidence
 from splitbrain.checking.overload import unless_overloaded
-from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
+from splitbrain.core.evidence import LEFTOVER, Evidence, missing_evidence, with_gaps
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.run import RunResult
@@ -62,6 +62,8 @@ def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, V
 
 def _as_promised(name: str, verdict: Verdict, evidence: Evidence) -> Verdict:
     """Return unknown instead of anomalies that the system of a run never ruled out."""
+    if verdict.anomalies and LEFTOVER in evidence.facts:
+        return unknown("the run started with data from before it")
     unpromised = evidence.facts.get(UNPROMISED)
     if not (verdict.anomalies and isinstance(unpromised, Mapping) and name in unpromised):
         return verdict

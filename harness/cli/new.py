@@ -17,6 +17,7 @@ from splitbrain.core.exit_code import VALID
 
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9]*([-_][A-Za-z0-9]+)*")
 _IN_IDENTIFIER = re.compile(r"(?<=_)example|example(?=_|\.py)")
+_UNKNOWN_DATA = r"DATA_DIRS = ()  # such as \1: faults damage them, and each run empties them"
 _COMPOSE_FILE = "compose.yaml"
 _FOR_PODS = {
     "splitbrain-role.yaml": "kubernetes_role.yaml",
@@ -98,6 +99,8 @@ def _files(role: str, name: str, daemon: Path | None) -> Mapping[str, str]:
             made[service] = _text("system_server.py", name)
         else:
             text = made[f"{module}.py"].replace(', "cas"})  #', '})  # add "cas" if you can;')
+            # Only its author knows where the program writes; until then that is observed.
+            text = re.sub(r"DATA_DIRS = (\S+)  #.*", _UNKNOWN_DATA, text)
             made[f"{module}.py"] = text.replace(
                 f'Path(__file__).with_name("{service}")', _path_expression(daemon)
             )

@@ -31,7 +31,7 @@ _AFTER_FAILURE_S = 5.0
 """How long the other nodes are still awaited after one failed to start. They may be waiting for it,
 or be about to fail too: then the first node is the one that is reported."""
 _SENT_FIELDS = (
-    *("name", "argv", "data_dirs", "restarts"),
+    *("name", "argv", "data_dirs", "logs", "restarts"),
     *("ready_port", "ready_line", "ready_timeout_s"),
 )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import subprocess
 import threading
 import time
@@ -36,6 +37,14 @@ OWN_FOLDERS = (
 """What the harness creates on a host."""
 _WITHDRAW_LIMIT_S = 120.0
 _POLL_S = 0.2
+_MOST_FILES = 500
+"""So many paths fit into a command line."""
+_UNWATCHED = (
+    "this host cannot show which files a daemon creates, so its data stays for the next run: "
+    'add `data_dirs=("/PATH",)` to the DaemonSpec'
+)
+
+logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
@@ -72,6 +81,10 @@ R = TypeVar("R", bound=Running)
 class SshCluster(AgentCluster[SshHost], Generic[R]):
     """Hosts that are reached by SSH, and can reboot: the cluster is its own `hosts` facet."""
 
+    outlives_run = True
+    uses_data_dirs = True
+    _undeclared: Sequence[str] = ()
+    """The nodes with a daemon that has no `data_dirs`."""
     _running: R | None = None
     """What exists between `up` and `down`, else None."""
     _libraries: Mapping[str, bytes] = {}
@@ -107,18 +120,24 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         """Start the daemons of all nodes, and wait until each is ready.
 
         Return how many seconds each node took.
-
-        Data folders outside the harness's own are recorded first, to be removed in the end.
         """
-
-        def record(node: str) -> None:
-            folders = [folder for spec in specs[node] for folder in spec.data_dirs]
-            foreign: list[Value] = [f for f in folders if not f"{f}/".startswith(OWN_FOLDERS)]
-            if foreign:
-                ask(self.host(node), "record_installed", {"files": [], "trees": foreign})
-
-        on_nodes(specs, record)
+        self._undeclared = [n for n in specs if not all(spec.data_dirs for spec in specs[n])]
         return self.daemons.start(specs)
+
+    def leftover(self) -> str | None:
+        for node in self._undeclared if self.outlives_run else ():
+            with contextlib.suppress(RemoteError):  # a lost node is reported elsewhere
+                answer = ask(self.host(node), "leftover", {})
+                if answer["text"]:
+                    return f"{node}: {answer['text']}"
+                if answer["unwatched"]:
+                    logger.warning("%s: %s", node, _UNWATCHED)
+        return None
+
+    def data_paths(self, node: str) -> Sequence[str]:
+        if node not in self._undeclared:
+            return ()
+        return [*ask(self.host(node), "undeclared-data", {})["paths"]][:_MOST_FILES]
 
     def log_paths(self, node: str, spec: DaemonSpec) -> Sequence[str]:
         del node
@@ -197,7 +216,12 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
 
     def _prepare(self, node: str) -> None:
         """Prepare a node that has booted: start its watchdog, and take the lease."""
-        ask(self.host(node), "prepare", {"lease_s": LEASE_S}, timeout_s=30 * self.topology.pace)
+        request: dict[str, Value] = {
+            "lease_s": LEASE_S,
+            "outlives_run": self.outlives_run,
+            "loses_power": self.topology.loses_unsynced,
+        }
+        ask(self.host(node), "prepare", request, timeout_s=30 * self.topology.pace)
 
     def _restore_layers(self, node: str) -> None:
         """Restore the layers of a node that came back, and start its daemons."""

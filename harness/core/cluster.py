@@ -34,6 +34,10 @@ class Cluster:
     cluster_kind = ClusterKind()
     is_attached = False
     """Whether the nodes have the system already: it is not installed, and may have old data."""
+    outlives_run = False
+    """Whether the hosts keep their files after the run, among them those of other programs."""
+    uses_data_dirs = False
+    """Whether faults of files act on the `data_dirs` of daemons, rather than on volumes."""
     mount: Callable[[Sequence[str]], None] | None = None
     """If hosts can have files of this machine, a method that is given their paths before `up`."""
     interrupt: Callable[[], None] | None = None
@@ -110,6 +114,10 @@ class Cluster:
     def data_paths(self, node: str) -> Sequence[str]:
         """Return directories of a node that an invalid run keeps, beside those of its daemons."""
         return ()
+
+    def leftover(self) -> str | None:
+        """Return which data from before the run the daemons have used, if they have."""
+        return None
 
     def expired(self) -> Mapping[str, Value]:
         """Return by node what watchdogs healed because the lease expired; empty if none did."""

@@ -33,6 +33,8 @@ R = TypeVar("R", bound=Record)
 
 VERSION = "system_version"
 """The name of the fact that records what `ReportsVersion` returned."""
+LEFTOVER = "leftover"
+"""The fact that names data from before the run which its daemons have used."""
 PLAN_WARNINGS = "plan_warnings"
 """The name of the fact that lists the warnings from before the run, if there were any."""
 READY = "ready_s"

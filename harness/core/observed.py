@@ -47,6 +47,10 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     """How often the leader was guessed from the traffic of "peers", of "clients", or by "turn"."""
     reason: str | None = None
     """What could not be observed, and why."""
+    declared: tuple[str, ...] = ()
+    """The daemons that declared their data directories in the latest run."""
+    on_lasting_hosts: bool = False
+    """Whether the hosts outlive runs; `data_dirs` then has only what daemons have created."""
 
     @property
     def stood_out(self) -> bool:
@@ -55,11 +59,15 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_directory(self) -> bool:
-        """Whether `data_dirs` has a whole directory, which the fault `disk` needs."""
+        """Whether there is a whole directory that the fault `disk` may act on."""
+        if self.declared or self.on_lasting_hosts:
+            return bool(self.declared)
         return any("*" not in path for paths in self.data_dirs.values() for path in paths)
 
     def merged(self, other: Observed) -> Observed:
-        """Return the observations of both."""
+        """Return the observations of both; `other` has the later ones."""
+        if other.on_lasting_hosts and not self.on_lasting_hosts:
+            return other  # release 0.4.0 took files of other programs for data
         alike: dict[tuple[str, str, str], list[FileOperation]] = {}
         for item in (*self.file_operations, *other.file_operations):
             alike.setdefault((item.daemon, item.call, item.files), []).append(item)
@@ -70,11 +78,13 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         return Observed(
             data_dirs={
                 name: _outermost({*self.data_dirs.get(name, ()), *other.data_dirs.get(name, ())})
-                for name in sorted({*self.data_dirs, *other.data_dirs})
+                for name in sorted({*self.data_dirs, *other.data_dirs} - {*other.declared})
             },
             file_operations=tuple(sorted(operations, key=lambda item: item.count)),
             guesses=dict(Counter(self.guesses) + Counter(other.guesses)),
             reason=other.reason or self.reason,
+            declared=other.declared,
+            on_lasting_hosts=self.on_lasting_hosts,
         )
 
 

@@ -70,7 +70,8 @@ class Plan:
     not declare are inferred."""
     data_dirs: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Inferred ones, by the name of a daemon that declares none. {node} stands for the node's name;
-    a last part with * for some files of a directory that has others too."""
+    a last part with * for some files of a directory that has others too. Hosts that outlive the run
+    ignore them."""
     seed: int = 0
     bug: str | None = None
     checkers: tuple[str, ...] = ()

@@ -25,11 +25,12 @@ _LIMIT_S = 120.0
 _MORE = "raise --keep-data for its largest files"
 _EMPTY_BYTES = 20
 """What gzip makes of nothing: without files there is no archive."""
-# Arguments: the limit in bytes, the run's age in minutes, directories. Small files come first, so
+# Arguments: the limit in bytes, the run's age in minutes, whose core dumps ("all", or those
+# "marked" with the environment of the run's daemons), directories. Small files come first, so
 # that a large one does not displace them. The working directory of a daemon, where a core dump goes
 # unless the kernel names another, is / or one with its data.
 _PACK = r"""
-limit=$1 age=$2; shift 2
+limit=$1 age=$2 whose=$3; shift 3
 for program in find ls tr xargs tar gzip head; do
     command -v $program >/dev/null || { echo "there is no program $program" >&2; exit 1; }
 done
@@ -37,7 +38,10 @@ read -r pattern </proc/sys/kernel/core_pattern
 cores=${pattern%%\%*}
 {
     [ $# = 0 ] || find -H "$@" -type f -exec ls -1Srd {} +
-    find "/${cores#/}"* -maxdepth 0 -type f -mmin "-$age"
+    set --
+    [ "$whose" = all ] ||
+        set -- -exec grep -qF "SPLITBRAIN_DAEMON=$(cat /run/splitbrain/run-token)/" {} ';'
+    find "/${cores#/}"* -maxdepth 0 -type f -mmin "-$age" "$@" -print
 } 2>/dev/null | tr '\n' '\0' | xargs -0r tar -cf - 2>/dev/null | gzip -1 | head -c "$limit"
 """
 
@@ -54,9 +58,19 @@ def keep_data(
 
     def copy(node: str) -> int:
         paths = [path for spec in specs.get(node, ()) for path in spec.data_dirs]
-        paths = [*dict.fromkeys((*paths, *cluster.data_paths(node)))]
-        argv = ("sh", "-c", _PACK, "pack", str(limit), str(math.ceil(age_s / 60)), *paths)
+        whose = "marked" if cluster.outlives_run else "all"
         try:
+            paths = [*dict.fromkeys((*paths, *cluster.data_paths(node)))]
+            argv = (
+                "sh",
+                "-c",
+                _PACK,
+                "pack",
+                str(limit),
+                str(math.ceil(age_s / 60)),
+                whose,
+                *paths,
+            )
             packed = cluster.host(node).run(argv, timeout_s=_LIMIT_S * cluster.topology.pace).stdout
             folder.mkdir(mode=0o700, exist_ok=True)  # on the nodes few users may read them
             # Unlike tarfile it inflates bit by bit: a log may be 64 MB of zeros.

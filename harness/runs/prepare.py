@@ -173,7 +173,7 @@ def _derived(workload: Workload, plan: Plan, cluster: Cluster, readers: int) -> 
         workload = Replayed(workload, plan.operations)
     elif readers:
         workload = WithReaders(workload, readers)
-    # Hosts that outlive a run lose only declared data, and a hunt needs none to be declared.
+    # Undeclared data stays on hosts that outlive a run if they cannot show who created it.
     may_stay = plan.observes and cluster.cluster_kind.exists_once
     if cluster.is_attached or (may_stay and not catalog.is_builtin("system", plan.system)):
         return NewKeys(workload, Names(time.time_ns() // 1_000_000))

@@ -24,7 +24,7 @@ from splitbrain.core.errors import (
     InterruptedRunError,
     UsageError,
 )
-from splitbrain.core.evidence import OVERTIME, OWN_CLIENTS, READY, VERSION, Evidence
+from splitbrain.core.evidence import LEFTOVER, OVERTIME, OWN_CLIENTS, READY, VERSION, Evidence
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Nemesis, Prepares, Schedule, When
 from splitbrain.core.fault_history import fault_lives
@@ -47,6 +47,7 @@ from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.conditions import Watch, watch_for
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.daemon_watch import DaemonWatch
+from splitbrain.runtime.data_needs import without_data
 from splitbrain.runtime.experiment import Experiment, RunOutcome
 from splitbrain.runtime.fault_progress import FaultProgress, without_time_limit
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
@@ -225,14 +226,14 @@ class Lifecycle:
             self._start_system()
         else:
             self._specs = running
-            self._prepare_faults()
+            self._prepare_faults(running)
 
     def _start_system(self) -> None:
         specs = self._interruptibly(
             lambda: self._timing.deploy(self._experiment), grace_s=STEP_GRACE_S
         )
         self._control.check()
-        self._prepare_faults()
+        self._prepare_faults(specs)
 
         def starting(due: Specs) -> None:
             self._specs = due  # only these can have logs to collect
@@ -252,16 +253,15 @@ class Lifecycle:
             return act()
         return self._control.interruptibly(act, self._cluster.interrupt, grace_s=grace_s)
 
-    def _prepare_faults(self) -> None:
+    def _prepare_faults(self, specs: Specs) -> None:
         """Select the nemeses that can work here, and let them prepare the cluster.
 
         Raises: UsageError for one that was requested by name and cannot work.
         """
         self._observer.prepare()
         testbed, nemeses = self._testbed(), self._experiment.nemeses
-        self._left_out = reasons = left_out(
-            nemeses, self._experiment.optional, testbed, self._cluster
-        )
+        reasons = left_out(nemeses, self._experiment.optional, testbed, self._cluster)
+        self._left_out = reasons = {**without_data(self._experiment, specs), **reasons}
         for kind, reason in reasons.items():
             self._records.note("info", f"the nemesis {kind!r} is left out: {reason}")
             self._monitor.message(f"no {kind} here: {reason}")
@@ -302,6 +302,7 @@ class Lifecycle:
         load = replace(load, time_limit_s=load.time_limit_s + self._main(load))
         if self._control.stopped:
             return
+        self._require_no_leftover()
         assert self._scheduler is not None
         if self._daemons.after_healing(fault_lives(enumerate(self._scheduler.events))):
             self._healed_s = self._now_s()
@@ -491,6 +492,14 @@ class Lifecycle:
                 return cast("str | None", client.cannot_cancel())
         return None
 
+    def _require_no_leftover(self) -> None:
+        """Fail a run whose daemons had old data; its anomalies then accuse nobody."""
+        if leftover := self._cluster.leftover():
+            self._measured[LEFTOVER] = leftover
+            self._run.write_json("facts.json", self._facts())
+            self._failure = UsageError(leftover)  # the cause of any failure so far
+            raise self._failure
+
     def _watch_for(self, start: When) -> Watch:
         journal = self._run.follow_journal()
         return watch_for(start, self._system, self._cluster, self._specs, journal)
@@ -505,6 +514,9 @@ class Lifecycle:
         ended_early = self._control.stopped and self._interpreter is None
         if self._control.abandoned or ended_early or not self._specs:
             return Evidence()
+        if LEFTOVER not in self._measured:
+            with self._surviving():
+                self._require_no_leftover()
         self._phase("collect")
         return Collector(
             system=self._system,

@@ -60,7 +60,12 @@ class Observer:
         self._plan, self._cluster = plan, cluster
         self._observe = None if cluster.is_attached else getattr(cluster, "observe", None)
         lack = "traffic and files are observed only on hosts whose daemons splitbrain starts"
-        self._known = Observed(data_dirs=plan.data_dirs, reason=None if self._observe else lack)
+        self._known = Observed(
+            data_dirs={} if cluster.outlives_run else plan.data_dirs,
+            reason=None if self._observe else lack,
+            on_lasting_hosts=cluster.outlives_run,
+        )
+        self._declared: tuple[str, ...] = ()
         self._files: dict[str, list[Any]] = {}
         """By process: a node that reboots counts anew."""
         self._asked: dict[str, Future[Any]] = {}
@@ -72,11 +77,13 @@ class Observer:
 
     def prepare(self) -> None:
         """Tell the nodes the plan's data directories, before daemons start."""
-        if self._plan.data_dirs:
+        if self._known.data_dirs:
             self._reports(None)
 
     def begin(self, specs: Specs) -> None:
         self._logs = [log for listed in specs.values() for spec in listed for log in spec.logs]
+        declared = {spec.name for listed in specs.values() for spec in listed if spec.data_dirs}
+        self._declared = tuple(sorted(declared))
         if self._plan.observes:
             self._watches = True
             self._reports(None)
@@ -94,7 +101,9 @@ class Observer:
         wait(self._asked.values())
         self._reports(None)
         operations = tuple(FileOperation(*row) for rows in self._files.values() for row in rows)
-        return self._known.merged(Observed(file_operations=operations, guesses=self._guesses))
+        return self._known.merged(
+            Observed(file_operations=operations, guesses=self._guesses, declared=self._declared)
+        )
 
     def aiming(self, testbed: Testbed) -> Testbed:
         """Return a testbed that guesses the leader, unless the system reports it."""

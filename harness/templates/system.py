@@ -11,6 +11,7 @@ from splitbrain import ConnectedClient, DaemonSpec, Meaning, Ok
 
 PROGRAM = Path(__file__).with_name("example_server.py")
 PORT = 8000
+DATA_DIRS = ("/var/lib/example",)  # faults damage what is in them, and each run empties them
 EVERY_NODE_SERVES = False  # True for a replicated system: each client then talks to its own node
 
 
@@ -70,7 +71,7 @@ class Example:
 
     def daemons(self, node, topology):
         argv = ("/opt/example/server", str(PORT))
-        return [DaemonSpec(name="example", argv=argv, ready_port=PORT)]
+        return [DaemonSpec(name="example", argv=argv, data_dirs=DATA_DIRS, ready_port=PORT)]
 
     def client(self, vocabulary, topology):
         return lambda: Client(topology.addresses)

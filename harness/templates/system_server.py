@@ -7,7 +7,8 @@ import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-FILE = Path("/var/lib/example.json")
+FILE = Path("/var/lib/example/values.json")
+FILE.parent.mkdir(exist_ok=True)
 values = json.loads(FILE.read_text()) if FILE.exists() else {}
 
 

@@ -228,23 +228,24 @@ class Bridge:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, ValueError), contextlib.closing(writer):
-            match json.loads(await reader.readline()):
-                case {"client": client}:
-                    self._callers[client], handle = writer, self._deliver
-                    await self._is_ready.wait()
-                case {"greetings": greetings, "wants_log": wants_log}:
-                    self._wants_log = wants_log
-                    self._callers[""], handle = writer, self._from_service
-                    if not self._has_controller.is_set():
-                        self._has_controller.set()
-                        self._greetings = greetings
-                        self._greet()
-                case _:
-                    handle = self._from_peer
-                    await self._has_controller.wait()
-                    # Not for long, since a node may ask its peers before it answers `init`.
-                    with contextlib.suppress(TimeoutError):
-                        await asyncio.wait_for(self._is_ready.wait(), 2 * self._settings["pace"])
+            hello = json.loads(await reader.readline())
+            fields = hello if isinstance(hello, dict) else {}
+            if "client" in fields:
+                self._callers[hello["client"]], handle = writer, self._deliver
+                await self._is_ready.wait()
+            elif "greetings" in fields:
+                self._wants_log = hello["wants_log"]
+                self._callers[""], handle = writer, self._from_service
+                if not self._has_controller.is_set():
+                    self._has_controller.set()
+                    self._greetings = hello["greetings"]
+                    self._greet()
+            else:
+                handle = self._from_peer
+                await self._has_controller.wait()
+                # Not for long, since a node may ask its peers before it answers `init`.
+                with contextlib.suppress(asyncio.TimeoutError):
+                    await asyncio.wait_for(self._is_ready.wait(), 2 * self._settings["pace"])
             async for line in reader:
                 handle(json.loads(line))
 
@@ -303,5 +304,10 @@ class Bridge:
         os._exit(status)
 
 
+async def _main() -> None:
+    # Before Python 3.10, events must be created within their loop.
+    await Bridge(json.loads(sys.argv[1])).run()
+
+
 if __name__ == "__main__":
-    asyncio.run(Bridge(json.loads(sys.argv[1])).run())
+    asyncio.run(_main())

@@ -12,7 +12,7 @@ import pytest
 
 from splitbrain import catalog
 from splitbrain.cluster.agent.data_finder import place_of
-from splitbrain.cluster.agent.file_events import pattern_of
+from splitbrain.cluster.agent.data_names import pattern_of
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.facets import FileCorruption, FileTrap
 from splitbrain.core.observed import FileOperation, Observed

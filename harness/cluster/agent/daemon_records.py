@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import fnmatch
+import functools
 import itertools
 import os
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
-from . import keeper, listener, paths, processes
+from . import keeper, listener, ownership, paths, processes
+from .creations import Creations
+from .data_names import alike, is_data, pattern_of
 
 
 def known() -> list[str]:
@@ -22,16 +26,47 @@ def started() -> list[str]:
 
 
 def data_folders(name: str | None) -> list[str]:
-    """Return the data folders of a daemon, or of all; inferred ones may end in a pattern."""
+    """Return the data folders of a daemon, or of all; inferred ones may end in a pattern.
+
+    They say where to look. What may be touched there is up to `ownership`.
+    """
     names = known() if name is None else [name]
     folders = [record(one).get("data_dirs") or inferred(one) for one in names]
     return list(dict.fromkeys(itertools.chain(*folders)))
 
 
 def inferred(name: str) -> list[str]:
-    """Return where a daemon was seen to keep its data, in this run or in earlier ones."""
+    """Return where a daemon was seen to keep its data; on a lasting host only this run counts."""
+    if ownership.is_lasting():
+        return sorted({_created_folder(file) or str(alike(file)) for file in created_data(name)})
     tables = [paths.read_json(file) or {} for file in (paths.FOUND_DATA, paths.GIVEN_DATA)]
     return [place for table in tables for place in table.get(name, ())]
+
+
+def created_data(name: str) -> list[Path]:
+    """Return the files that a daemon has created on a lasting host, without its logs."""
+    created, logs = _creations(), record(name).get("logs", ())
+    created.refresh()
+    files = [path for path, daemon in created.daemon_of.items() if daemon == name]
+    own = [Path(path) for path in files if path not in logs and created.has(path)]
+    return [file for file in own if not file.is_symlink() and is_data(file, is_synced=False)]
+
+
+def created_places(name: str) -> list[str]:
+    """Return `created_data` in short, for reports."""
+    files = created_data(name)
+    return sorted({_created_folder(f) or str(f.with_name(pattern_of(f.name))) for f in files})
+
+
+def _created_folder(file: Path) -> str | None:
+    """Return the highest folder above a file that daemons have created, if there is one."""
+    folders = [*itertools.takewhile(_creations().has, map(str, file.parents))]
+    return folders[-1] if folders else None
+
+
+@functools.cache
+def _creations() -> Creations:
+    return Creations()
 
 
 def split_place(place: str) -> tuple[str, str]:

@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from . import keeper, listener, paths, processes
+from . import creation_watch, keeper, listener, ownership, paths, processes
 from .daemon_records import down, identity, inferred, is_alive, mark_of, pids, record, stopped
 from .fatal_lines import READ_BYTES, fatal_lines
 from .faults import clock, disk
@@ -43,6 +43,11 @@ def start(request: dict[str, Any]) -> dict[str, Any]:
     Raises: RefusedError naming the one that cannot be started.
     """
     paths.make_folders()
+    for spec in request["daemons"]:
+        log_path(spec["name"]).touch()  # it is collected even if the daemon never starts
+    for spec in request["daemons"]:
+        for folder in spec["data_dirs"]:
+            ownership.declare(folder)
     started = {
         spec["name"]: _launch(spec) for spec in request["daemons"] if not is_alive(spec["name"])
     }
@@ -90,6 +95,7 @@ def end(request: dict[str, Any]) -> dict[str, Any]:
         keeper.let_end(name)
         ended[name], _ = processes.end_all(identity(name), END_GRACE_S, KILL_LIMIT_S)
         keeper.end(name)
+        creation_watch.stop(name)
     return ended
 
 
@@ -105,9 +111,12 @@ def _launch(spec: dict[str, Any]) -> int:
     name = spec["name"]
     if not paths.FIRST_START.exists():
         paths.FIRST_START.touch()
-    # Unless it has to be covered, the daemon creates an inferred folder, as it always did.
-    to_cover = [place for place in inferred(name) if "*" not in place and disk.ARMED.exists()]
-    for folder in spec["data_dirs"] or to_cover:
+    folders, be_watched = spec["data_dirs"], None
+    if not folders and ownership.is_lasting():
+        be_watched = creation_watch.start(name, spec["logs"])
+    elif not folders and disk.ARMED.exists():  # else the daemon creates an inferred folder itself
+        folders = [place for place in inferred(name) if "*" not in place]
+    for folder in folders:
         disk.make_folder(Path(folder))
     base = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8"}
     environment = {**base, **spec["env"], processes.MARK: f"{mark_of(name)}"}
@@ -121,6 +130,7 @@ def _launch(spec: dict[str, Any]) -> int:
             log_path(name),
             restarts=spec["restarts"],
             restarted=partial(_note_restart, spec, offset),
+            prepare=be_watched,
         )
     except OSError as error:
         message = f"the daemon {name} cannot be started: {spec['argv'][0]}: {error.strerror}"
@@ -132,7 +142,8 @@ def _launch(spec: dict[str, Any]) -> int:
 
 
 def _record(spec: dict[str, Any], process: dict[str, int], log_offset: int) -> None:
-    text = json.dumps({**process, "data_dirs": spec["data_dirs"], "log_offset": log_offset})
+    files = {"data_dirs": spec["data_dirs"], "logs": spec.get("logs", [])}
+    text = json.dumps({**process, **files, "log_offset": log_offset})
     paths.write_whole(paths.PIDS / f"{spec['name']}.json", text)
 
 
@@ -147,6 +158,8 @@ def _note_restart(spec: dict[str, Any], log_offset: int, process: dict[str, int]
 def _missing_condition(spec: dict[str, Any], offset: int, addresses: list[str]) -> str | None:
     """Return what a daemon lacks to be ready, or None. Raises: RefusedError when it has ended."""
     status = keeper.status(spec["name"])
+    if leftover := ownership.leftover():
+        raise RefusedError(leftover)
     if status is not None and (status or not pids(spec["name"])):
         how = f"status {status}" if status >= 0 else f"signal {-status}"
         raise RefusedError(_failure(spec, f"ended at once ({how})", offset))

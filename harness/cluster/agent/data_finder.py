@@ -1,4 +1,7 @@
-"""Finds where daemons keep their data, by tracing their calls for a few seconds."""
+"""Guesses where daemons keep their data, by tracing their calls for a few seconds.
+
+It runs only on hosts that were made for the run; for others see `ownership`.
+"""
 
 from __future__ import annotations
 
@@ -13,17 +16,14 @@ from pathlib import Path
 
 from . import daemon_records, paths
 from .call_tracer import CallTracer
+from .data_names import alike, is_data
 from .file_calls import FileCalls
-from .file_events import pattern_of
 
 _LIMIT_S, _AFTER_FIRST_S = 6, 2
-_NO_DATA = re.compile(r"/(dev|proc|sys|run|var/log)/|.*(\.pid|\.lock| \(deleted\))$")
-_TEMPORARY = re.compile("(/var)?/tmp/")
 _SHARED = re.compile(
     r"/(etc|home(/[^/]+)?|media|mnt|opt|root|srv|tmp|usr(/local)?(/[^/]+)?"
     r"|var(/(cache|lib|lib/splitbrain|local|opt|spool|tmp))?)?"
 )
-_LOG_LINE = re.compile(rb"(?!\{)[ -~]{0,40}(\d\d:\d\d:\d\d|DEBUG|INFO|WARN)")
 
 
 def find(names: Collection[str], logs: Collection[str]) -> None:
@@ -59,24 +59,12 @@ def find(names: Collection[str], logs: Collection[str]) -> None:
             signal.alarm(_AFTER_FIRST_S)
 
 
-def is_data(file: Path, *, is_synced: bool) -> bool:
-    """Return whether a file that a daemon writes is data. Many a write-ahead log is named *.log."""
-    if _NO_DATA.match(str(file)) or not file.is_file():
-        return False
-    if is_synced or _TEMPORARY.match(str(file)):
-        return is_synced
-    with contextlib.suppress(OSError), file.open("rb") as opened:
-        begin = opened.read(64)
-        return "log" not in str(file) or bool(begin and not _LOG_LINE.match(begin))
-    return False
-
-
 def place_of(file: Path, installed_s: float, started_s: float) -> str:
     """Return the highest folder above a file that holds only data, or else a pattern for the file.
 
     Its own folder may hold what the run has installed, those above only what daemons have written.
     """
-    place, since_s = file.with_name(pattern_of(file.stem).rstrip("*") + "*"), installed_s
+    place, since_s = alike(file), installed_s
     if not all(_is_new(path, since_s) for path in file.parent.glob(place.name)):
         place = file.with_name(f"{file.name}*")
     for folder in file.parents:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path, PurePath
 
 MACHINES = ("x86_64", "aarch64")
@@ -32,9 +32,13 @@ _CURRENT_FOLDER, _PATH_BYTES, _STANDARD_ERROR = -100, 4096, 2
 
 
 class FileCalls:
-    """folders: the data folders; without any, as for an attached system, every file counts."""
+    """folders: the data folders; without any, as for an attached system, every file counts.
 
-    def __init__(self, folders: Sequence[str]) -> None:
+    accepts: is given the absolute path of such a file, and may rule it out.
+    """
+
+    def __init__(self, folders: Sequence[str], accepts: Callable[[str], bool] = bool) -> None:
+        self._accepts = accepts
         column = 3 + MACHINES.index(os.uname().machine)
         self._calls = {row[column]: row[:3] for row in _CALLS}
         # A container has its folders at other paths than this process.
@@ -50,7 +54,7 @@ class FileCalls:
             path = _path(Path(f"/proc/{thread}"), form, given)
             if path.startswith("/") and path not in self._below:
                 self._below[path] = self._relative(thread, PurePath(path))
-            if (file := self._below.get(path)) is not None:
+            if (file := self._below.get(path)) is not None and self._accepts(path):
                 return name, sort, file
         return None
 

@@ -6,29 +6,16 @@ import contextlib
 import ctypes
 import fnmatch
 import os
-import re
 import struct
 import time
 
-from . import daemon_records, paths
+from . import daemon_records, ownership, paths
+from .data_names import pattern_of
 
 _CALLS = {0x2: "write", 0x40: "rename", 0x200: "delete"}
 _MOVED_TO, _CREATE, _IS_FOLDER = 0x80, 0x100, 0x40000000
 _EVENT = struct.Struct("iI4xI")
 _START_S, _MOST = 1.0, 200
-_VARYING = re.compile(
-    r"(?<=tmp)[^\W_]\w{5,}|(?<![^\W_])("  # after tmp, or a whole word:
-    r"[0-9a-f]*\d[0-9a-f]*|[a-f]{6,}"  # hexadecimal,
-    r"|(?=[^\W_]*(\d[^\W\d_]|[a-z][A-Z][a-z]?[A-Z]))[^\W_]{6,}"  # or random;
-    r")(?![^\W_])|\d+|[\[?]"  # any number, and what patterns would misread
-)
-
-
-def pattern_of(name: str) -> str:
-    """Return a pattern for the files whose paths differ only in numbers and random parts."""
-    pattern = re.sub(r"\*([-_.]?\*)+", "*", _VARYING.sub("*", name))
-    pattern = re.sub(r"\*[^/]*/", "*/", pattern)  # such folders are renamed once they are complete
-    return "[0-9]*" if pattern == "*" and name[0].isdigit() else pattern
 
 
 class FileEvents:
@@ -38,6 +25,7 @@ class FileEvents:
         self._libc = ctypes.CDLL(None)
         self.descriptor: int = self._libc.inotify_init1(os.O_NONBLOCK)
         self._watched: dict[int, set[tuple[str, str, str, str]]] = {}
+        self._own = ownership.OwnFiles()
         self._began_s = time.time()
         self.counts: dict[tuple[str, str, str, bool], int] = {}
 
@@ -60,9 +48,10 @@ class FileEvents:
             events[watch, mask, os.fsdecode(data[at - length : at].rstrip(b"\0"))] = True
         for watch, mask, name in events:
             for daemon, top, folder, only in self._watched.get(watch, ()):
-                if not fnmatch.fnmatch(name, only) or name.startswith(".splitbrain"):
-                    continue
                 path = f"{folder}/{name}"
+                is_wanted = fnmatch.fnmatch(name, only) and not name.startswith(".splitbrain")
+                if not (is_wanted and self._own.has_used(path)):
+                    continue
                 if call := _CALLS.get(mask & ~_IS_FOLDER):
                     if call == "rename" or not mask & _IS_FOLDER:
                         self._count(daemon, call, os.path.relpath(path, top))

@@ -34,12 +34,14 @@ def start(
     *,
     restarts: bool,
     restarted: Callable[[dict[str, int]], None],
+    prepare: Callable[[], None] | None = None,
 ) -> dict[str, int]:
     """Start a daemon under a keeper of its own; return its "pid" and "start_ticks".
 
     log: the file to which its output is appended.
     restarts: whether it is restarted whenever it ends by itself.
     restarted: called after each restart.
+    prepare: called in the keeper first, for what the daemon is to inherit.
     """
     background.stop(_record(name))
     _status(name).unlink(missing_ok=True)
@@ -51,6 +53,8 @@ def start(
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         with os.fdopen(write_end, "w", encoding="ascii") as pipe:
             try:
+                if prepare is not None:
+                    prepare()
                 child = _begin(argv, environment, log)
             except OSError as error:
                 json.dump({"error": error.errno}, pipe)

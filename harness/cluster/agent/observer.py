@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Any
 
-from . import background, daemon_records, data_finder, paths, processes, uninstall
+from . import background, daemon_records, data_finder, ownership, paths, processes
 from .file_events import FileEvents
 
 _REPORT = paths.VOLATILE / "observed.json"
@@ -29,11 +29,9 @@ def observe(request: dict[str, Any]) -> dict[str, Any]:
     given, names = request["data_dirs"], daemon_records.known()
     if given != paths.read_json(paths.GIVEN_DATA):
         paths.write_whole(paths.GIVEN_DATA, json.dumps(given))
-        trees = [place for places in given.values() for place in places if "*" not in place]
-        uninstall.record({"files": [], "trees": trees})
     states = {p.state for n in names for p in processes.of_daemon(daemon_records.identity(n))}
     report = paths.read_json(_REPORT) or {}
-    report["data_dirs"] = paths.read_json(paths.FOUND_DATA) or {}
+    report.setdefault("data_dirs", paths.read_json(paths.FOUND_DATA) or {})
     if not request["watches"]:
         background.stop(paths.FINDER)
         background.stop(paths.OBSERVER)
@@ -41,9 +39,21 @@ def observe(request: dict[str, Any]) -> dict[str, Any]:
         paths.FOUND_DATA.unlink(missing_ok=True)
     elif not paths.OBSERVER.exists():
         background.start(paths.OBSERVER, _watch)
-        if unknown := [n for n in names if n not in given and not daemon_records.data_folders(n)]:
+        unknown = [n for n in names if n not in given and not daemon_records.data_folders(n)]
+        if unknown and not ownership.is_lasting():
             background.start(paths.FINDER, lambda: data_finder.find(unknown, request["logs"]))
     return {**report, "runs": bool(states - {"T"})}
+
+
+def undeclared_data(_request: dict[str, Any]) -> dict[str, Any]:
+    """Return the "paths" of the data of daemons that declare none, as far as it is known."""
+    own, files = ownership.OwnFiles(), []
+    for name in daemon_records.known():
+        if not daemon_records.record(name).get("data_dirs"):
+            for place in daemon_records.inferred(name):
+                for folder, _, names in daemon_records.walk(place):
+                    files += [f"{folder}/{file}" for file in names]
+    return {"paths": [*filter(own.may_touch, files)]}
 
 
 def _watch() -> None:
@@ -62,6 +72,9 @@ def _watch() -> None:
     for tick in itertools.count():
         if tick % 10 == 0 or not files.counts:
             files.watch()
+            if ownership.is_lasting():
+                places = {n: daemon_records.created_places(n) for n in daemon_records.known()}
+                report["data_dirs"] = {name: its for name, its in places.items() if its}
         time.sleep(_TICK_S)
         files.read()
         recent.append([packet for tap in taps for packet in _packets(tap.fileno())])
@@ -75,12 +88,12 @@ def _watch() -> None:
 
 def _packets(tap: int) -> Iterator[tuple[bytes, int]]:
     """Yield the sender and size of packets with data: a kernel acknowledges for a paused daemon."""
-    ssh = int(os.environ.get("SSH_CONNECTION", "22").split()[-1]).to_bytes(2)
+    ssh = int(os.environ.get("SSH_CONNECTION", "22").split()[-1]).to_bytes(2, "big")
     with contextlib.suppress(BlockingIOError, IndexError):
         for _ in range(_MOST_PACKETS):
             packet = os.read(tap, 80)
             at = 4 * (packet[0] & 15)
             headers = at + (4 * (packet[at + 12] >> 4) if packet[9] == _TCP else 8)
-            size = int.from_bytes(packet[2:4]) - headers
+            size = int.from_bytes(packet[2:4], "big") - headers
             if size > 0 and packet[at + 2 : at + 4] != ssh and packet[12] != 127:
                 yield packet[12:16], size

@@ -12,7 +12,19 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn
 
-from . import daemons, fault_pod, faults, observer, paths, pods, tunnel, uninstall, watchdog
+from . import (
+    creation_watch,
+    daemons,
+    fault_pod,
+    faults,
+    observer,
+    ownership,
+    paths,
+    pods,
+    tunnel,
+    uninstall,
+    watchdog,
+)
 from .faults import clock
 from .tool import RefusedError
 
@@ -20,8 +32,13 @@ _FAILURES = (RefusedError, TimeoutError, ValueError, OSError)
 
 
 def prepare(request: dict[str, Any]) -> dict[str, Any]:
-    """Prepare the node after its boot: heal leftover faults, start the watchdog, take the lease."""
+    """Prepare the node after its boot: heal leftover faults, start the watchdog, take the lease.
+
+    request: "lease_s"; "outlives_run" and "loses_power", if that is true of the host.
+    """
     paths.make_folders()
+    if request.get("outlives_run"):
+        ownership.begin(loses_power=request["loses_power"])
     left = watchdog.heal() if paths.intents() else []
     clock.create()
     watchdog.grant(request["lease_s"])
@@ -56,6 +73,8 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "end": daemons.end,
     "running": daemons.running,
     "observe": observer.observe,
+    "undeclared-data": observer.undeclared_data,
+    "leftover": lambda _: {"text": ownership.leftover(), "unwatched": creation_watch.has_failed()},
     "record_installed": uninstall.record,
     "withdraw": uninstall.withdraw,
     "renew": fault_pod.renew,

@@ -13,10 +13,13 @@ import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Self
+from typing import TYPE_CHECKING
 
 from . import processes
 from .tool import require_success
+
+if TYPE_CHECKING:
+    from typing import Self
 
 _CONT, _SINGLESTEP, _GETREGS, _SETREGS, _DETACH = 7, 9, 12, 13, 17
 _SEIZE, _INTERRUPT, _GETSIGMASK, _SETSIGMASK = 0x4206, 0x4207, 0x420A, 0x420B
@@ -111,7 +114,7 @@ class Tracee:
         Raises: OSError with the kernel's error.
         """
         names = ("rdi", "rsi", "rdx", "r10", "r8", "r9")
-        given = dict(zip(names, arguments, strict=False))
+        given = dict(zip(names, arguments))
         result = int(self._borrow(_SINGLESTEP, rip=gate, rax=number, **given).rax)
         if result > _NO_SYSTEM_CALL - _ERRORS:
             code = (1 << 64) - result
@@ -120,7 +123,7 @@ class Tracee:
 
     def call(self, function: int, stack: int, *arguments: int) -> None:
         """Make it call a function that ends with a trap. stack: the end of memory to use."""
-        given = dict(zip(("rdi", "rsi", "rdx"), arguments, strict=False))
+        given = dict(zip(("rdi", "rsi", "rdx"), arguments))
         self._borrow(_CONT, rip=function, rsp=stack // 16 * 16 - 8, **given)
 
     def _borrow(self, way: int, **values: int) -> Registers:

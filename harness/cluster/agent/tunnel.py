@@ -36,12 +36,12 @@ def carry(device: int, source: IO[bytes], sink: IO[bytes]) -> None:
             while not ended.is_set():
                 if select.select([device], [], [], 0.2)[0]:
                     packet = os.read(device, 1 << 16)
-                    sink.write(len(packet).to_bytes(2) + packet)
+                    sink.write(len(packet).to_bytes(2, "big") + packet)
                     sink.flush()
 
     sender = threading.Thread(target=send, name="tunnel", daemon=True)
     sender.start()
-    while size := int.from_bytes(source.read(2)):
+    while size := int.from_bytes(source.read(2), "big"):
         with contextlib.suppress(OSError):
             os.write(device, source.read(size))
     ended.set()

@@ -13,7 +13,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from . import background, daemon_records, daemons, host_lock, paths, watchdog
+from . import background, daemon_records, daemons, host_lock, ownership, paths, watchdog
 from .faults import disk
 
 LIST = paths.LASTING / "belongings.jsonl"
@@ -41,7 +41,7 @@ def _uninstall() -> dict[str, Any]:
     disk.uncover()
     for process in (paths.FINDER, paths.OBSERVER, paths.WATCHDOG):
         background.stop(process)
-    left = restore()
+    left = ownership.remove_data() + restore()
     for folder in (paths.LASTING, paths.LOGS, host_lock.PROGRAM):
         _remove(folder)
     _remove_volatile()

@@ -110,6 +110,7 @@ class Embedded(SshCluster[_Running]):
 
     name = "embedded"
     cluster_kind = KIND
+    outlives_run = False
     keeps_daemons = False
     """Whether `stop` leaves the daemons running for another run."""
 

@@ -125,7 +125,7 @@ class FaultPods:
                     raise SetupError(f"the fault pod is refused: {event['message']}", advice=advice)
                 continue
             (container,) = pods[0].containers.values()
-            why = container.waits_for or "its program fails; it needs Python 3.11 or later"
+            why = container.waits_for or "its program fails; it needs Python 3.9 or later"
             if container.restarts or any(word in why for word in ("Err", "BackOff", "Invalid")):
                 break
             if container.is_running:

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from .. import daemon_records, paths
+from .. import daemon_records, ownership, paths
 from ..tool import RefusedError
 
 RECORD = paths.LASTING / "corrupted.jsonl"
@@ -39,6 +39,8 @@ def corrupt(request: dict[str, Any]) -> dict[str, Any]:
         else:
             return {"file": str(path), **done, "stays": True}
     message = f"no file with anything in it matches {request['files']!r} in the data folders"
+    if not daemon_records.data_folders(request["daemon"]):
+        message += ': add `data_dirs=("/PATH",)` to the DaemonSpec'
     raise RefusedError(message)
 
 
@@ -52,16 +54,18 @@ def heal(_layer: str | None) -> list[str]:
 
 def _files(daemon: str | None, pattern: str) -> list[Path]:
     """Return the matching, non-empty regular files under the data folders, in order."""
-    found = set()
+    found, matching = set(), set()
     for place in daemon_records.data_folders(daemon):
         folder, below_it = daemon_records.split_place(place)[0], daemon_records.walk(place)
         for path in (Path(parent, name) for parent, _, names in below_it for name in names):
             below = str(path.relative_to(folder))
             matches = fnmatch.fnmatch(below, pattern) or fnmatch.fnmatch(path.name, pattern)
             with contextlib.suppress(FileNotFoundError):
-                if matches and path.is_file() and not path.is_symlink() and _size(path):
+                if path.is_file() and not path.is_symlink() and _size(path):
                     found.add(path)
-    return sorted(found)
+            if matches:
+                matching.add(path)
+    return sorted(matching.intersection(ownership.OwnFiles().damageable(found)))
 
 
 def _by_size(files: list[Path], rng: random.Random) -> Path:

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from .. import daemon_records, paths
+from .. import daemon_records, ownership, paths
 from ..tool import RefusedError
 
 _CACHESTAT = 451
@@ -83,7 +83,9 @@ def _dirty_pages(descriptor: int) -> int | None:
 
 
 def _entries(places: list[str]) -> Iterator[tuple[str, Path]]:
-    """Yield each data folder with everything below it, a folder after its content."""
+    """Yield each data folder with what may be touched below it, a folder after its content."""
+    own = ownership.OwnFiles()
     for folder in places:
         for parent, folders, files in daemon_records.walk(folder):
-            yield from ((folder, Path(parent, name)) for name in sorted(files + folders))
+            below = (Path(parent, name) for name in sorted(files + folders))
+            yield from ((folder, path) for path in below if own.may_touch(path))

@@ -80,7 +80,9 @@ def fail(request: dict[str, Any]) -> dict[str, Any]:
         data folder.
     """
     if request["required"] and not covered():
-        raise RefusedError("no daemon here has a data folder on a disk that can fail")
+        raise RefusedError(
+            "no daemon here has a data folder on a disk that can fail: see `data_dirs`"
+        )
     faults = _union(_LAYERS.add(request["layer"], request["fault"]))
     return {"folders": {folder: _await_effect(Path(folder), faults) for folder in covered()}}
 

@@ -12,7 +12,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from .. import background, daemon_records, paths
+from .. import background, daemon_records, ownership, paths
 from ..call_tracer import CallTracer
 from ..file_calls import MACHINES, FileCalls
 from ..layers import short_name
@@ -93,7 +93,13 @@ class Choice:
 def _watch(wanted: dict[str, Any], result: Path) -> None:
     names = [name for name in daemon_records.known() if wanted["daemon"] in (None, name)]
     places = map(daemon_records.split_place, daemon_records.data_folders(wanted["daemon"]))
-    files, choice = FileCalls([top for top, _ in places if Path(top).exists()]), Choice(wanted)
+    folders, choice = [top for top, _ in places if Path(top).exists()], Choice(wanted)
+    # A crash in the middle of a change can damage the file. The owner of an attached system has
+    # allowed that for all that its daemons write.
+    is_attached = not daemon_records.started()
+    files = (
+        FileCalls(folders) if is_attached else FileCalls(folders, ownership.OwnFiles().may_touch)
+    )
 
     def refused(why: str) -> None:
         paths.write_whole(result, json.dumps({"waits": f"its daemons cannot be traced: {why}"}))

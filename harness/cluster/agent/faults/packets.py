@@ -11,7 +11,9 @@ import contextlib
 import fcntl
 import json
 import os
+import re
 import signal
+import socket
 import struct
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -29,6 +31,9 @@ INTENT = "packets"
 _TUNSETIFF = 0x400454CA
 _IFF_TUN, _IFF_NO_PI = 0x0001, 0x1000
 _QUEUE_LENGTH = 10_000
+_LARGEST_MTU = 65_520
+"""That a route can have. The device has it, so that only the routes limit packets."""
+_GET_MTU = 0x8921
 _LIMIT_S = 10.0
 _DATA_WAIT_S = 0.6
 _LOOSE = "2"
@@ -87,7 +92,11 @@ def _shape(layers: dict[str, Any]) -> None:
     table = {"number": before["number"] + 1, "layers": layers, "ways": routes, "loosened": relaxed}
     paths.write_whole(TABLE, json.dumps(table))
     _run_program(table["number"])
-    changes = {peer: _route("replace", peer, "src", way["source"]) for peer, way in routes.items()}
+    # The proxy cannot pass on a packet that is too large for the real way.
+    changes = {
+        peer: _route("replace", peer, "src", way["source"], "mtu", way["mtu"])
+        for peer, way in routes.items()
+    }
     if _at_once(changes) is None:
         for peer, change in changes.items():
             _ip(*change, ipv6=":" in peer)
@@ -145,7 +154,7 @@ def _run_program(number: int) -> None:
         with contextlib.suppress(OSError):  # it needs IPv6, and no address of its own
             (_IPV6_SETTINGS / "addr_gen_mode").write_text("1", encoding="ascii")
             (_IPV6_SETTINGS / "disable_ipv6").write_text("0", encoding="ascii")
-        _ip("link", "set", DEVICE, "txqueuelen", str(_QUEUE_LENGTH), "up")
+        _ip("link", "set", DEVICE, "txqueuelen", str(_QUEUE_LENGTH), "mtu", str(_LARGEST_MTU), "up")
         background.start(PROGRAM, lambda: Program(device).run(), keep=(device,))
         os.close(device)
     else:
@@ -179,7 +188,7 @@ def _look_up(peers: Sequence[str]) -> dict[str, Sequence[str]]:
     """
     lines = _at_once({peer: ("route", "get", peer) for peer in peers})
     if lines is not None and len(lines) == len(peers):
-        return {peer: line.split() for peer, line in zip(peers, lines, strict=True)}
+        return {peer: line.split() for peer, line in zip(peers, lines)}
     found: dict[str, Sequence[str]] = {}
     for peer in peers:
         try:
@@ -191,7 +200,7 @@ def _look_up(peers: Sequence[str]) -> dict[str, Sequence[str]]:
 
 
 def _route_in(peer: str, fields: Sequence[str]) -> dict[str, str] | None:
-    """Return the device and the source address of a route; None for IPv6 if it has none."""
+    """Return the device, source address and MTU of a route; None for IPv6 if it has none."""
     try:
         device, source = (fields[fields.index(word) + 1] for word in ("dev", "src"))
     except (ValueError, IndexError):
@@ -199,8 +208,17 @@ def _route_in(peer: str, fields: Sequence[str]) -> dict[str, str] | None:
             return None
         raise
     if device not in ("lo", DEVICE):
-        return {"device": device, "source": source}
+        return {"device": device, "source": source, "mtu": str(_mtu(device, fields))}
     raise RefusedError(f"no device leads to {peer}: {' '.join(fields)}")
+
+
+def _mtu(device: str, route: Sequence[str]) -> int:
+    """Return the size of the largest packet that a device, and a route through it, can carry."""
+    request = struct.Struct("16si20x")
+    with socket.socket(type=socket.SOCK_DGRAM) as any_socket:  # /sys may show another network
+        answer = fcntl.ioctl(any_socket, _GET_MTU, request.pack(device.encode(), 0))
+    of_route = re.findall(r"\bmtu (?:lock )?(\d+)", " ".join(route))
+    return min(_LARGEST_MTU, int(request.unpack(answer)[1]), *map(int, of_route))
 
 
 def _forget_routes(peers: Iterable[str]) -> None:

@@ -165,7 +165,7 @@ def _begin() -> dict[str, Any]:
 def _active() -> list[str]:
     done = _systemctl("is-active", *SYNCHRONISERS)
     states = done.split() if done else []
-    return [name for name, state in zip(SYNCHRONISERS, states, strict=False) if state == "active"]
+    return [name for name, state in zip(SYNCHRONISERS, states) if state == "active"]
 
 
 def _systemctl(*arguments: str) -> str:

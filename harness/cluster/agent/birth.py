@@ -1,0 +1,35 @@
+"""When a file was created, which Python's `os.stat` does not report on Linux."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import stat
+import struct
+
+_CURRENT_FOLDER, _NO_FOLLOW, _BIRTH_TIME = -100, 0x100, 0x800
+_STATX = struct.Struct("=I76xqI164x")
+"""Of `struct statx`: which fields are valid, and the seconds and nanoseconds of the birth."""
+_statx = getattr(ctypes.CDLL(None), "statx", None)
+
+
+def birth_ns(path: str) -> int | None:
+    """Return when a file was created; None if it is missing or its file system does not tell."""
+    buffer = ctypes.create_string_buffer(_STATX.size)
+    if not _statx or _statx(_CURRENT_FOLDER, os.fsencode(path), _NO_FOLLOW, _BIRTH_TIME, buffer):
+        return None
+    valid, seconds, nanoseconds = _STATX.unpack(buffer.raw)
+    return int(seconds * 10**9 + nanoseconds) if valid & _BIRTH_TIME else None
+
+
+def identity(path: str) -> str | None:
+    """Return what tells a file from a later one at its path; None if there is no file.
+
+    It survives renames and reboots. Inode numbers alone would not do: they are reused at once, and
+    an overlay file system gives folders new ones.
+    """
+    try:
+        about = os.lstat(path)
+    except OSError:
+        return None
+    return f"{'folder' if stat.S_ISDIR(about.st_mode) else about.st_ino} {birth_ns(path)}"

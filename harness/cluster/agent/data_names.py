@@ -1,0 +1,41 @@
+"""Guesses from the names of files: which are data, and which are alike. They only aim faults."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from pathlib import Path
+
+_NO_DATA = re.compile(r"/(dev|proc|sys|run|var/log)/|.*(\.pid|\.lock| \(deleted\))$")
+_TEMPORARY = re.compile("(/var)?/tmp/")
+_LOG_LINE = re.compile(rb"(?!\{)[ -~]{0,40}(\d\d:\d\d:\d\d|DEBUG|INFO|WARN)")
+_VARYING = re.compile(
+    r"(?<=tmp)[^\W_]\w{5,}|(?<![^\W_])("  # after tmp, or a whole word:
+    r"[0-9a-f]*\d[0-9a-f]*|[a-f]{6,}"  # hexadecimal,
+    r"|(?=[^\W_]*(\d[^\W\d_]|[a-z][A-Z][a-z]?[A-Z]))[^\W_]{6,}"  # or random;
+    r")(?![^\W_])|\d+|[\[?]"  # any number, and what patterns would misread
+)
+
+
+def pattern_of(name: str) -> str:
+    """Return a pattern for the files whose paths differ only in numbers and random parts."""
+    pattern = re.sub(r"\*([-_.]?\*)+", "*", _VARYING.sub("*", name))
+    pattern = re.sub(r"\*[^/]*/", "*/", pattern)  # such folders are renamed once they are complete
+    return "[0-9]*" if pattern == "*" and name[0].isdigit() else pattern
+
+
+def is_data(file: Path, *, is_synced: bool) -> bool:
+    """Return whether a file that a daemon writes is data. Many a write-ahead log is named *.log."""
+    if _NO_DATA.match(str(file)) or not file.is_file():
+        return False
+    if is_synced or _TEMPORARY.match(str(file)):
+        return is_synced
+    with contextlib.suppress(OSError), file.open("rb") as opened:
+        begin = opened.read(64)
+        return "log" not in str(file) or bool(begin and not _LOG_LINE.match(begin))
+    return False
+
+
+def alike(file: Path) -> Path:
+    """Return a pattern for a file and its likes in the same folder, such as its temporary copy."""
+    return file.with_name(pattern_of(file.stem).rstrip("*") + "*")

@@ -1,0 +1,85 @@
+"""Lets another process see chosen system calls before they happen; see seccomp_unotify(2).
+
+Unlike with ptrace, all other calls run at full speed, every descendant is covered from its first
+instruction, and faults can still trace the processes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import fcntl
+import os
+import re
+import struct
+from collections.abc import Sequence
+from typing import NamedTuple
+
+_MACHINES = {"x86_64": (317, 0xC000003E), "aarch64": (277, 0xC00000B7)}
+"""The number of the call `seccomp`, and the architecture as filters name it."""
+_LEAST_KERNEL = [5, 8]
+"""Since then a listener learns that its last process has ended."""
+_SET_FILTER = 1
+_KEEP_SPECULATION, _NEW_LISTENER, _IGNORE_SIGNALS = 4, 8, 32
+_LOAD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
+_NUMBER_AT, _ARCHITECTURE_AT = 0, 4
+_ALLOW, _NOTIFY = 0x7FFF0000, 0x7FC00000
+_RECEIVE, _SEND, _CONTINUE = 0xC0502100, 0xC0182101, 1
+_NOTIFICATION, _RESPONSE = struct.Struct("=QI4xi12x6Q"), struct.Struct("=QqiI")
+
+
+class Call(NamedTuple):
+    """A system call that waits for `answer`."""
+
+    id: int
+    thread: int
+    number: int
+    arguments: list[int]
+
+
+def is_supported() -> bool:
+    """Return whether this kernel is new enough, and its processor a known one."""
+    system = os.uname()
+    kernel = [*map(int, re.findall(r"\d+", system.release)[:2])]
+    return system.machine in _MACHINES and kernel >= _LEAST_KERNEL
+
+
+def listen_to(numbers: Sequence[int]) -> int | None:
+    """Make these calls of this process and its descendants wait; return the listener's descriptor.
+
+    None if the kernel refuses, as in some containers.
+    """
+    seccomp, architecture = _MACHINES[os.uname().machine]
+    steps = [
+        (_LOAD, 0, 0, _ARCHITECTURE_AT),
+        (_JUMP_IF_EQUAL, 0, len(numbers) + 1, architecture),
+        (_LOAD, 0, 0, _NUMBER_AT),
+        *((_JUMP_IF_EQUAL, len(numbers) - at, 0, number) for at, number in enumerate(numbers)),
+        (_RETURN, 0, 0, _ALLOW),
+        (_RETURN, 0, 0, _NOTIFY),
+    ]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+    program = struct.pack("HP", len(steps), ctypes.addressof(code))
+    for optional in (_IGNORE_SIGNALS, 0):  # the first needs Linux 5.19
+        flags = _KEEP_SPECULATION | _NEW_LISTENER | optional
+        listener: int = ctypes.CDLL(None).syscall(seccomp, _SET_FILTER, flags, program)
+        if listener >= 0:
+            return listener
+    return None
+
+
+def receive(listener: int) -> Call | None:
+    """Return the next call; None if a signal has ended it meanwhile."""
+    buffer = bytearray(_NOTIFICATION.size)
+    try:
+        fcntl.ioctl(listener, _RECEIVE, buffer)
+    except (FileNotFoundError, InterruptedError):
+        return None
+    call_id, thread, number, *arguments = _NOTIFICATION.unpack(buffer)
+    return Call(call_id, thread, number, arguments)
+
+
+def answer(listener: int, call: Call, error: int = 0) -> None:
+    """Let a call go on, or fail with an errno."""
+    with contextlib.suppress(FileNotFoundError):  # its thread was killed
+        fcntl.ioctl(listener, _SEND, _RESPONSE.pack(call.id, 0, -error, 0 if error else _CONTINUE))
