@@ -26,8 +26,10 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import code_of
 
 if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
-    from splitbrain.core.run import RunResult
+    from splitbrain.core.findings import Symptom, Tally
+    from splitbrain.core.run import Plan, RunResult
     from splitbrain.core.verdict import Status, Verdict
+    from splitbrain.shrinking.recheck import Recheck
 
 _EMBEDDED = "embedded"
 
@@ -155,6 +157,31 @@ class Runner:
         if deciding is None:
             pytest.fail(f"the runs ended early with code {code}; see standard error", pytrace=False)
         return Checked(deciding, tuple(results))
+
+    def recheck(
+        self,
+        plan: Plan,
+        symptom: Symptom,
+        measured: Tally | None = None,
+        *,
+        time_limit_s: float | None = None,
+        workers: int = 1,
+    ) -> Recheck:
+        """Repeat a plan until it shows a finding, or has passed often enough to call it gone.
+
+        `splitbrain new test` writes such calls. The plan keeps its own cluster and seed, and all
+        its scenarios are played. measured: how often it failed; a rare failure takes more runs.
+        """
+        from splitbrain.cli.recheck_from_python import RecheckRequest, recheck_with  # noqa: PLC0415
+
+        request = RecheckRequest(plan, symptom, measured, self.store, time_limit_s, workers)
+        try:
+            result = recheck_with(request)
+        except HarnessError as error:
+            pytest.fail(str(error), pytrace=False)
+        if result.interrupted:
+            raise KeyboardInterrupt
+        return result
 
 
 @pytest.fixture

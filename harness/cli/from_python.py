@@ -44,9 +44,14 @@ def run_with(arguments: Mapping[str, object]) -> tuple[int, Sequence[RunResult]]
     """
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder:
         words = [*_words(arguments, Path(folder))]
-        if is_program_private() or not _may_restart(_cluster(arguments)):
+        if not needs_own_program(_cluster(arguments)):
             return _here(words)
         return _apart(words, Path(folder, "answer.json"))
+
+
+def needs_own_program(cluster: str) -> bool:
+    """Return whether runs on a cluster cannot take place in this process."""
+    return not is_program_private() and _may_restart(cluster)
 
 
 def _may_restart(cluster: str) -> bool:
@@ -113,11 +118,12 @@ def _here(words: Sequence[str]) -> tuple[int, Sequence[RunResult]]:
         raise UsageError(usage_line(error)) from error
 
 
-def _apart(words: Sequence[str], file: Path) -> tuple[int, Sequence[RunResult]]:
+def call_main(module: str, file: Path, words: Sequence[str]) -> None:
+    """Run the `main` of a module as a separate program, which must write its answer to a file."""
     code = (
         f"import sys; sys.path[:] = {sys.path!r}\n"
         f"from {is_program_private.__module__} import enter_program_network\n"
-        f"enter_program_network(for_good=False)\nfrom {__name__} import main\nmain()"
+        f"enter_program_network(for_good=False)\nfrom {module} import main\nmain()"
     )
     child = subprocess.Popen((sys.executable, "-c", code, str(file), *words))
     try:
@@ -129,6 +135,10 @@ def _apart(words: Sequence[str], file: Path) -> tuple[int, Sequence[RunResult]]:
         raise
     if not file.exists():
         raise HarnessError(f"the run ended with status {status}; see its standard error")
+
+
+def _apart(words: Sequence[str], file: Path) -> tuple[int, Sequence[RunResult]]:
+    call_main(__name__, file, words)
     answer = json.loads(file.read_text())
     if "error" in answer:
         raise HarnessError(answer["error"])

@@ -8,10 +8,12 @@ from collections.abc import Mapping
 from importlib import resources
 from importlib.metadata import packages_distributions
 from pathlib import Path
+from typing import Any
 
 import click
 
 from splitbrain.cli import completion
+from splitbrain.cli.options import STORE, TRUST
 from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import VALID
 
@@ -39,7 +41,7 @@ _TRY = {
 
 
 @click.command()
-@click.argument("role", type=click.Choice([*_TRY]))
+@click.argument("role", type=click.Choice([*_TRY, "test"]))
 @click.argument("name", required=False)
 @click.option(
     "--daemon",
@@ -47,22 +49,56 @@ _TRY = {
     shell_complete=completion.files,
     help="For a system: the program that its nodes run.  [default: a small example server]",
 )
-def new(role: str, name: str | None, daemon: Path | None) -> int:
+@click.option(
+    "--anomaly",
+    metavar="NAME",
+    help="For a test: the anomaly, or part of a crash's message.  [default: the worst]",
+)
+@click.option(
+    "--to",
+    type=click.Path(path_type=Path),
+    help="For a test: its file or directory.  [default: test_ANOMALY.py]",
+)
+@click.option(
+    "--time-limit",
+    type=click.FloatRange(min=1),
+    metavar="SECONDS",
+    help="For a test: time limit for shrinking.  [default: 120 on real nodes]",
+)
+@click.option(
+    "--workers",
+    type=click.IntRange(1, 1024),
+    metavar="NUMBER",
+    help="For a test: number of clusters for shrinking.  [default: as many as fit]",
+)
+@STORE
+@TRUST
+def new(role: str, name: str | None, daemon: Path | None, **for_test: Any) -> int:  # noqa: ANN401
     """Create a working example of a system, workload, nemesis or checker, with a test.
 
     compose: a Docker Compose file with three containers, and the system NAME.  [default: mydb]
 
     kubernetes: the Role that runs on pods need, and the Dockerfile of the fault pod.
 
+    test: a pytest case that repeats the failing run NAME, which is shrunk first.  [default: latest]
+
     The files are written to the working directory; existing files are never overwritten.
     """
+    if daemon is not None and role != "system":
+        raise UsageError(f"--daemon is only for systems: a {role} has no daemon")
+    if role == "test":
+        from splitbrain.cli.new_pytest_case import new_test  # noqa: PLC0415
+
+        new_test(name, **for_test)
+        return VALID
+    for option in ("anomaly", "to", "time_limit", "workers"):
+        if for_test[option] is not None:
+            raise UsageError(f"--{option.replace('_', '-')} is only for `splitbrain new test`")
     is_cluster = role in ("compose", "kubernetes")
     if name is None:
         if not is_cluster:
             raise UsageError(f"the {role} has no name", advice=f"splitbrain new {role} NAME")
         name = "mydb"
-    if daemon is not None and role != "system":
-        raise UsageError(f"--daemon is only for systems: a {role} has no daemon")
     files = _files(role, name, daemon)
     _write(files)
     for file in files:

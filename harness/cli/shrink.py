@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from splitbrain.cli import completion
-from splitbrain.cli.machine import enter_network, kind_of
+from splitbrain.cli.machine import enter_network, kind_of, usable_workers
 from splitbrain.cli.options import STORE, TRUST, catalog_option
 from splitbrain.cli.output import console, ignoring_closed_pipe, say
 from splitbrain.core.exit_code import INVALID, UNKNOWN
+
+if TYPE_CHECKING:
+    from splitbrain.core.run import Plan
 
 
 @click.command()
@@ -19,6 +24,17 @@ from splitbrain.core.exit_code import INVALID, UNKNOWN
 @catalog_option(
     "checker",
     "Shrink the failure that this checker found.  [default: the first that found one]",
+)
+@click.option(
+    "--anomaly",
+    metavar="NAME",
+    help="Shrink this anomaly, or the crash with this in its message.  [default: the worst]",
+)
+@click.option(
+    "--workers",
+    type=click.IntRange(1, 1024),
+    metavar="NUMBER",
+    help="Number of embedded clusters that run at once.  [default: as many as fit]",
 )
 @click.option(
     "--time-limit",
@@ -44,6 +60,8 @@ def shrink(
     try_embedded: int,
     store: Path,
     *,
+    anomaly: str | None,
+    workers: int | None,
     trust: bool,
     as_json: bool,
 ) -> int:
@@ -51,28 +69,20 @@ def shrink(
 
     Simulated runs are reduced fully. On the cluster `replay`, where a run takes about a minute,
     faults and operations are removed. On real nodes, where runs do not repeat exactly, only faults
-    are removed. RUN is a path, or a name below the store.
+    are removed, and the rest is run several times with and without them. RUN is a path, or a name
+    below the store.
     """
-    from splitbrain.cli.trust import trust_plans  # noqa: PLC0415
-    from splitbrain.core.resource_limits import USUAL, within  # noqa: PLC0415
-    from splitbrain.store.run_directory import find_run, load_run  # noqa: PLC0415
-
-    path = find_run(store, run)
-    with within(USUAL, path):
-        plan = load_run(path).plan
-    if plan is not None:
-        trust_plans(path, [plan], trust=trust)
-        enter_network(kind_of("embedded" if try_embedded else plan.cluster))
+    path, plan = open_run(store, run, trust=trust, cluster="embedded" if try_embedded else None)
+    from splitbrain.checking.check import show_path  # noqa: PLC0415
     from splitbrain.report.console import show_result  # noqa: PLC0415
     from splitbrain.report.null_monitor import NullMonitor  # noqa: PLC0415
-    from splitbrain.report.safe_text import safe  # noqa: PLC0415
     from splitbrain.report.shrunk import show_shrunk, shrunk_as_json  # noqa: PLC0415
-    from splitbrain.shrinking.stored_run import failures_on_hosts, require_hosts  # noqa: PLC0415
+    from splitbrain.shrinking.stored_run import (  # noqa: PLC0415
+        failures_on_hosts,
+        named_symptom,
+        require_hosts,
+    )
     from splitbrain.shrinking.stored_run import shrink as shrink_run  # noqa: PLC0415
-
-    def show_line(line: str) -> None:
-        with ignoring_closed_pipe():
-            click.echo(safe(line), err=as_json)
 
     if try_embedded:
         require_hosts(path)
@@ -83,7 +93,9 @@ def shrink(
             monitor=NullMonitor(),
             checker=checker,
             time_limit_s=time_limit,
-            say=show_line,
+            symptom=None if anomaly is None else named_symptom(show_path(path), anomaly, checker),
+            workers=usable_clusters(plan, workers),
+            say=partial(print_line, err=as_json),
         )
     except KeyboardInterrupt:
         return say("interrupted before anything smaller was found", UNKNOWN)
@@ -96,3 +108,36 @@ def shrink(
             show_result(console(), found.result)
             show_shrunk(console(), found, tried)
     return INVALID
+
+
+def open_run(
+    store: Path, name: str | None, *, trust: bool, cluster: str | None = None
+) -> tuple[Path, Plan | None]:
+    """Find a run, make sure that it is trusted, and enter the network of its cluster or another."""
+    from splitbrain.cli.trust import trust_plans  # noqa: PLC0415
+    from splitbrain.core.resource_limits import USUAL, within  # noqa: PLC0415
+    from splitbrain.store.run_directory import find_run, load_run  # noqa: PLC0415
+
+    path = find_run(store, name)
+    with within(USUAL, path):
+        plan = load_run(path).plan
+    if plan is not None:
+        trust_plans(path, [plan], trust=trust)
+        enter_network(kind_of(cluster or plan.cluster))
+    return path, plan
+
+
+def usable_clusters(plan: Plan | None, workers: int | None) -> int | None:
+    """Return `--workers` as the runs of a plan can use it."""
+    if plan is None:
+        return workers
+    has_commands = plan.workload == "commands"
+    return usable_workers(kind_of(plan.cluster), workers, None, prefers_one=has_commands)[0]
+
+
+def print_line(line: str, *, err: bool = False) -> None:
+    """Print a line of progress, which may have text from a run."""
+    from splitbrain.report.safe_text import safe  # noqa: PLC0415
+
+    with ignoring_closed_pipe():
+        click.echo(safe(line), err=err)

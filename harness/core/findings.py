@@ -130,13 +130,19 @@ class Needs(msgspec.Struct, frozen=True):
     """Of runs with these faults and no others."""
     without_faults: Tally = Tally()
     """Of the same runs without any fault."""
+    is_minimal: bool = True
+    """False unless it has passed without each one of the faults, and with kills for power cuts."""
 
     def __str__(self) -> str:
         runs = f"{self.with_faults} {'run' if self.with_faults.runs == 1 else 'runs'}"
         if not self.faults:
             return f"needs no fault: {runs} without any"
         faults, them = faults_text(self.faults), "it" if len(self.faults) == 1 else "them"
+        if not self.with_faults.failed:
+            return f"occurred with {faults}, but not in a run in which all took hold"
         if not self.without_faults.runs:
             return f"occurs with {faults}: {runs}; not tested without {them}"
-        verb = "does not need" if self.without_faults.failed else "needs"
+        verb = "needs" if self.is_minimal else "needs at most"
+        if self.without_faults.failed:
+            verb = "does not need"
         return f"{verb} {faults}: {runs} with {them}, {self.without_faults} without"

@@ -12,6 +12,7 @@ import msgspec
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import ResolvedFault, Schedule
+from splitbrain.core.findings import Needs
 from splitbrain.core.operation import Operation
 from splitbrain.core.roles import split_aim
 from splitbrain.core.scenario import Scenario
@@ -254,6 +255,8 @@ class Shrunk:
     """False if time ran out before it was certain that nothing else can be removed."""
     has_hosts: bool
     """Whether the system can run on hosts."""
+    needs: Needs
+    """The faults that are left, and how often it failed with them and without."""
     interrupted: bool = False
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import msgspec
 from rich.console import Console
 from rich.text import Text
 
@@ -29,6 +30,7 @@ def show_shrunk(console: Console, shrunk: Shrunk, tried: Sequence[bool] = ()) ->
     lines = [
         f"shrunk: {', '.join(counts)}; {shrunk.runs:,} runs in {shrunk.seconds:.1f} s",
         f"kept: {glyphs.text(shrunk.anomaly, 60)} by {glyphs.text(shrunk.checker, 40)}",
+        glyphs.text(str(shrunk.needs), 500),
     ]
     if shrunk.interrupted:
         lines.append("interrupted: this is the smallest run found until then")
@@ -37,6 +39,7 @@ def show_shrunk(console: Console, shrunk: Shrunk, tried: Sequence[bool] = ()) ->
     if tried:
         lines.append(f"on embedded hosts it failed {sum(tried)} times of {len(tried)}")
     lines.append(f"again: {command_to_repeat(path, glyphs=glyphs)}")
+    lines.append(f"as a test: {command_line('new', 'test', path, glyphs=glyphs)}")
     if shrunk.result.trace_hash is not None and shrunk.has_hosts:
         words = "run", "--replay", path, "--cluster", "embedded", "--resolved", path
         lines.append(f"on hosts: {command_line(*words, glyphs=glyphs)}")
@@ -48,6 +51,7 @@ def show_shrunk(console: Console, shrunk: Shrunk, tried: Sequence[bool] = ()) ->
 def shrunk_as_json(shrunk: Shrunk, tried: Sequence[bool] = ()) -> dict[str, Value]:
     """Return the output of `--json`; pairs are numbers before and after."""
     value = result_as_json(shrunk.result)
+    needs = msgspec.json.decode(msgspec.json.encode(shrunk.needs))
     value["shrunk"] = {
         "checker": shrunk.checker,
         "anomaly": shrunk.anomaly,
@@ -59,6 +63,7 @@ def shrunk_as_json(shrunk: Shrunk, tried: Sequence[bool] = ()) -> dict[str, Valu
         "is_minimal": shrunk.is_minimal,
         "interrupted": shrunk.interrupted,
         "embedded": list(tried),
+        "needs": {**needs, "text": str(shrunk.needs)},
     }
     return value
 

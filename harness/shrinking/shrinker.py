@@ -123,11 +123,6 @@ class Shrinker:
         self._drop_operations()
         self.round_faults()
 
-    def drop_faults_alone(self) -> None:
-        """Remove faults, and simplify the times of the rest; operations stay unchanged."""
-        self._drop_faults()
-        self.round_faults()
-
     def try_plan(self, plan: Plan) -> bool:
         """Adopt a plan if it still fails; return whether it does."""
         if plan == self.plan or repr(plan) in self._rejected or not self.trial.may_go_on():

@@ -9,12 +9,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from splitbrain import catalog
-from splitbrain.checkers.shared.phrases import counted
 from splitbrain.checking.check import show_path
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import OVERTIME
 from splitbrain.core.fault import BRANCH, Schedule
+from splitbrain.core.findings import Needs, Symptom, Tally, symptoms_of
 from splitbrain.core.resource_limits import USUAL, within
 from splitbrain.core.run import Monitor, Plan, RunResult, Shrunk, planned_of
 from splitbrain.core.schedule_validation import without_kinds
@@ -26,18 +26,23 @@ from splitbrain.runs.batch import started
 from splitbrain.runs.execute import execute
 from splitbrain.runs.prepare import prepare
 from splitbrain.runs.replay import differs
+from splitbrain.runs.simulate import simulate
+from splitbrain.shrinking.attempts import attempt_of, faults_of, suspects_in, tally_of
+from splitbrain.shrinking.excerpts import Candidate, excerpts_of, without_faults
 from splitbrain.shrinking.plan_edits import at_recorded_times, with_faults
+from splitbrain.shrinking.real_nodes import shrink_on_real_nodes
 from splitbrain.shrinking.shrinker import Shrinker
-from splitbrain.shrinking.trial import RealTrial, SimulatedTrial, Trial, target_of
+from splitbrain.shrinking.trial import EmulatedTrial, SimulatedTrial, Trial, target_of
 from splitbrain.signals import collected_interrupts
+from splitbrain.store.needs_file import read_needs, write_needs
 from splitbrain.store.run_directory import load_run, resolved_of
+from splitbrain.workers.pool import Pool
 
 TIME_LIMIT_S = 50.0
 BUSY = 3.0
 """Limit of a search in real time, as a multiple of its processor time, for busy machines."""
 
 RUN_LIMIT = 2000
-REAL_REPEATS = 3
 REAL_TIME_LIMIT_S = 1800.0
 
 
@@ -48,24 +53,43 @@ def shrink(
     monitor: Monitor,
     checker: str | None = None,
     anomaly: str | None = None,
+    symptom: Symptom | None = None,
     time_limit_s: float | None = None,
+    pool: Pool | None = None,
+    workers: int | None = 1,
     now: Callable[[], float] = time.monotonic,
     say: Callable[[str], None] = lambda _: None,
 ) -> Shrunk:
     """Shrink a stored run until it is minimal, time is over, or Ctrl-C is pressed.
 
-    anomaly: the one to preserve, if the run has several. say: gets a line for each candidate.
+    symptom, or checker and anomaly: the one to preserve, if the run has several. On real nodes
+    another name of the same finding will do. pool, workers: for real nodes, as for `attempting`.
+    say: gets a line for each candidate.
     time_limit_s: processor time in the simulator, so that results do not depend on other load.
     Raises: UsageError if it did not fail, does not fail again, or is not deterministic;
     KeyboardInterrupt if Ctrl-C was pressed before there was a result.
     """
+    began, worked = now(), processor_s()
     stored = show_path(path)
     plan = _plan_of(stored)
-    target = target_of(stored, checker, anomaly or _expected(plan))
+    if symptom is None:
+        symptom = _symptom_of(stored, target_of(stored, checker, anomaly or _expected(plan)))
+    target = symptom.failure
     kind = catalog.cluster_kind(plan.cluster)
     is_simulated = kind.is_simulated
-    began, worked = now(), processor_s()
     limit_s = time_limit_s or (TIME_LIMIT_S if is_simulated else REAL_TIME_LIMIT_S)
+    if not (is_simulated or kind.reproducible):
+        left_s = limit_s - (now() - began)
+        return shrink_on_real_nodes(
+            plan,
+            stored,
+            symptom,
+            store=store,
+            time_limit_s=left_s,
+            pool=pool,
+            workers=workers,
+            say=say,
+        )
     interrupted = False
     with collected_interrupts() as pressed:
 
@@ -76,20 +100,16 @@ def shrink(
                 return now() - began < limit_s
             return processor_s() - worked < limit_s and now() - began < limit_s * BUSY
 
-        trial: SimulatedTrial | RealTrial
+        trial: SimulatedTrial | EmulatedTrial
         if is_simulated:
             trial = SimulatedTrial(target, has_time, RUN_LIMIT, pressed, say=say)
             _require_deterministic(plan, stored, trial)
             shrinker = _reproducible(plan, stored, trial)
             rest = shrinker.shrink
-        elif kind.reproducible:
-            trial = RealTrial(target, has_time, repeats=1, say=say)
+        else:
+            trial = EmulatedTrial(target, has_time, say=say)
             shrinker = _reproducible(plan, stored, trial, is_slow=True)
             rest = shrinker.shrink_slowly
-        else:
-            trial = RealTrial(target, has_time, REAL_REPEATS, say=say)
-            shrinker = _real(plan, stored, trial)
-            rest = shrinker.drop_faults_alone
         try:
             rest()
             is_minimal = trial.may_go_on()
@@ -98,6 +118,11 @@ def shrink(
         except KeyboardInterrupt:
             interrupted, is_minimal = True, False
     result = _store(shrinker, store, monitor, messages=is_simulated, must_fail=kind.reproducible)
+    symptom = _symptom_of(result, target)
+    controls = [simulate(without_faults(shrinker.plan))] if is_simulated and not interrupted else []
+    without = tally_of([attempt_of(symptom, control) for control in controls])
+    needs = Needs(faults_of(result), Tally(failed=1, runs=1), without, is_minimal)
+    write_needs(result.path, symptom, needs)
     first, last = stored.evidence.history, result.evidence.history
     return Shrunk(
         result=result,
@@ -110,8 +135,42 @@ def shrink(
         nodes=(plan.node_count, shrinker.plan.node_count),
         is_minimal=is_minimal,
         has_hosts=not isinstance(_system(plan), OnlySimulated),
+        needs=needs,
         interrupted=interrupted,
     )
+
+
+def plan_to_repeat(path: Path, symptom: Symptom) -> Plan:
+    """Return the plan that is likeliest to show a stored run's finding again, for `recheck`.
+
+    For a run on real nodes that was not shrunk, it has the faults that took hold before the
+    anomaly, with all that they waited for. Raises: UsageError if the run cannot be repeated.
+    """
+    stored = show_path(path)
+    plan = _plan_of(stored)
+    if catalog.cluster_kind(plan.cluster).reproducible or read_needs(path) is not None:
+        return stored.plan or plan
+    excerpts = excerpts_of(plan, stored)
+    suspects = [fault for fault in suspects_in(stored, symptom) if fault in excerpts.lives]
+    # Runs count only if all their faults take hold, so a missed one stays only as the likeliest.
+    faults = suspects[:1] + [fault for fault in suspects if excerpts.lives[fault].took_hold]
+    return excerpts.plan_of(Candidate(frozenset(faults), is_late=not faults))
+
+
+def named_symptom(run: RunResult, name: str, checker: str | None = None) -> Symptom:
+    """Return the symptom with this anomaly, or this text in its crash. Raises: UsageError."""
+    target_of(run, checker)  # says why there is none at all
+    symptoms = [item for item in symptoms_of(run.verdicts) if checker in (None, item.checker)]
+    for symptom in symptoms:
+        if name == symptom.anomaly or name in (symptom.signature or ""):
+            return symptom
+    names = ", ".join(dict.fromkeys(symptom.anomaly for symptom in symptoms))
+    raise UsageError(f"{run.path} has no anomaly {name!r}", advice=f"choose one of {names}")
+
+
+def _symptom_of(run: RunResult, target: Failure) -> Symptom:
+    matching = (symptom for symptom in symptoms_of(run.verdicts) if symptom.failure == target)
+    return next(matching, Symptom(*target))
 
 
 def preserved_anomaly(result: RunResult) -> Anomaly | None:
@@ -257,22 +316,6 @@ def _recorded(plan: Plan, result: RunResult) -> Plan:
         planned = planned_of(result.evidence, plan.concurrency)
     schedule = without_kinds(result.schedule or Schedule(()), {BRANCH})
     return replace(plan, operations=planned, schedule=schedule)
-
-
-def _real(plan: Plan, stored: RunResult, trial: Trial) -> Shrinker:
-    path, target = stored.path, trial.target
-    pinned = resolved_of(stored.evidence)
-    known = {item.fault.id for item in pinned}
-    faults = Schedule(tuple(item for item in stored.schedule or () if item.id in known))
-    repeated = replace(plan, schedule=faults, resolved=pinned)
-    prepare(repeated)
-    again = trial.fails(repeated)
-    if again is None:
-        raise UsageError(
-            f"{path} does not fail again with {target.anomaly} in {counted(trial.runs, 'run')} on "
-            f"{plan.cluster}: the failure cannot be reproduced"
-        )
-    return Shrinker(repeated, again, target, trial)
 
 
 def _store(

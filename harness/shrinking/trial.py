@@ -125,25 +125,20 @@ class SimulatedTrial(Trial):
 
 
 @dataclass(slots=True)
-class RealTrial(Trial):
-    """Trials on real nodes, up to `repeats` runs: a failure is conclusive, its absence is not."""
-
-    repeats: int
+class EmulatedTrial(Trial):
+    """Trials in emulated machines, where one run is conclusive too, but takes about a minute."""
 
     def fails(self, plan: Plan) -> RunResult | None:
-        """Run until it fails, with another seed each time, since real runs are not reproducible."""
-        plans = [replace(plan, seed=plan.seed + number) for number in range(self.repeats)]
+        if not self.may_go_on():
+            return None
         with (
             tempfile.TemporaryDirectory(prefix="splitbrain-shrink-") as folder,
-            started(partial(_execute, self.target.checker), plans, Path(folder)) as runs,
+            started(partial(_execute, self.target.checker), [plan], Path(folder)) as (run,),
+            suppress(HarnessError),
         ):
-            for run in runs:
-                if not self.may_go_on():
-                    return None
-                with suppress(HarnessError):
-                    result = self._run(run, plan)
-                    if self._has_anomaly(result):
-                        return result
+            result = self._run(run, plan)
+            if self._has_anomaly(result):
+                return result
         return None
 
 

@@ -125,7 +125,7 @@ def test_targets_are_kept_when_fault_times_change():
     )
     trial = Rule(lambda plan: "f" in {item.fault.id for item in plan.resolved})
     shrinker = Shrinker(plan, result(plan), TARGET, trial)
-    shrinker.drop_faults_alone()
+    shrinker.shrink_slowly()
     round_one = structs.replace(fault, start=At(1.0), duration_s=1.0)
     assert shrinker.plan.schedule == Schedule((round_one,))
     assert shrinker.plan.resolved == (ResolvedFault(fault=round_one, nodes=("n2",)),)
@@ -576,6 +576,6 @@ def test_reference_to_a_removed_fault_becomes_its_nodes():
     needs_pause = Rule(lambda plan: any(fault.kind == "pause" for fault in plan.schedule))
     stored = replace(result(plan), evidence=evidence)
     shrinker = Shrinker(plan, stored, TARGET, needs_pause)
-    shrinker.drop_faults_alone()
+    shrinker.shrink_slowly()
     (left,) = shrinker.plan.schedule
     assert (left.id, left.target) == ("b", ["n4"])

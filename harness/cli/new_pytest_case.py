@@ -1,0 +1,75 @@
+"""The command `new test`: turns a failing run into a pytest case."""
+
+from __future__ import annotations
+
+import shlex
+from itertools import chain, count
+from pathlib import Path
+
+import click
+
+from splitbrain.cli.machine import kind_of
+from splitbrain.cli.shrink import open_run, print_line, usable_clusters
+from splitbrain.core.errors import UsageError
+
+SHRINK_S = 120.0
+"""The default time limit on real nodes; somebody is waiting for the test."""
+
+
+def new_test(
+    run: str | None,
+    *,
+    anomaly: str | None,
+    to: Path | None,
+    time_limit: float | None,
+    workers: int | None,
+    store: Path,
+    trust: bool,
+) -> None:
+    """Write the test of a run, which is shrunk first unless it is a result of shrinking."""
+    to = to or Path()
+    is_named = to.suffix == ".py"
+    folder = to.parent if is_named else to
+    if not folder.is_dir():
+        raise UsageError(f"there is no directory {folder}", advice="create it, or change --to")
+    if is_named and to.exists():
+        raise UsageError(f"{to} already exists, and is never overwritten", advice="change --to")
+    path, plan = open_run(store, run, trust=trust)
+    from splitbrain.checking.check import show_path  # noqa: PLC0415 - after entering the network
+    from splitbrain.report.null_monitor import NullMonitor  # noqa: PLC0415
+    from splitbrain.shrinking.pytest_case import function_name, regression_test  # noqa: PLC0415
+    from splitbrain.shrinking.stored_run import named_symptom, shrink  # noqa: PLC0415
+    from splitbrain.store.needs_file import read_needs  # noqa: PLC0415
+
+    result, measured = show_path(path), read_needs(path)
+    symptom = None if anomaly is None else named_symptom(result, anomaly)
+    if measured is None or plan is None or (symptom and symptom != measured.symptom):
+        is_real = plan is not None and not kind_of(plan.cluster).reproducible
+        shrunk = shrink(
+            path,
+            store=store,
+            monitor=NullMonitor(),
+            symptom=symptom,
+            time_limit_s=time_limit or (SHRINK_S if is_real else None),
+            workers=usable_clusters(plan, workers),
+            say=print_line,
+        )
+        print_line(f"shrunk to {shrunk.result.path}")
+        result, measured = shrunk.result, read_needs(shrunk.result.path)
+    assert result.plan is not None
+    assert measured is not None
+    file = to if is_named else _free_file(folder, function_name(measured.symptom))
+    source = regression_test(result.plan, measured.symptom, measured.needs, folder)
+    try:
+        with file.open("x", encoding="utf-8") as written:
+            written.write(source)
+    except OSError as error:
+        raise UsageError(f"cannot write {file}: {error.strerror}", advice="change --to") from error
+    print_line(f"{measured.symptom.anomaly} {measured.needs}")
+    click.echo(f"wrote {file}\n\nTry it:\n  pytest {shlex.quote(str(file))}")
+
+
+def _free_file(folder: Path, name: str) -> Path:
+    """Return a file that does not exist yet: several findings may have the same anomaly."""
+    names = chain([name], (f"{name}_{number}" for number in count(2)))
+    return next(file for stem in names if not (file := folder / f"{stem}.py").exists())

@@ -1,0 +1,84 @@
+"""Looks for a finding again on behalf of a test; in a separate program where `run` needs one."""
+
+from __future__ import annotations
+
+import pickle
+import sys
+import tempfile
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from splitbrain.cli.from_python import call_main, needs_own_program
+from splitbrain.cli.machine import enter_network, kind_of, prepare_machine
+from splitbrain.cli.shrink import print_line
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.findings import Symptom, Tally
+from splitbrain.core.run import Plan
+from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.prepare import prepare
+from splitbrain.signals import note_interruptions
+
+if TYPE_CHECKING:
+    from splitbrain.shrinking.recheck import Recheck
+
+
+@dataclass(frozen=True, slots=True)
+class RecheckRequest:
+    """The arguments of `recheck`."""
+
+    plan: Plan
+    symptom: Symptom
+    measured: Tally | None
+    store: Path
+    time_limit_s: float | None
+    workers: int
+
+
+def recheck_with(request: RecheckRequest) -> Recheck:
+    """Perform the runs of a request. Raises: HarnessError if its plan cannot be used."""
+    if not needs_own_program(request.plan.cluster):
+        return _here(request)
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder:
+        request_file, answer_file = Path(folder, "request"), Path(folder, "answer")
+        request_file.write_bytes(pickle.dumps(request))
+        call_main(__name__, answer_file, [str(request_file)])
+        answer: Recheck | str = pickle.loads(answer_file.read_bytes())
+    if isinstance(answer, str):
+        raise HarnessError(answer)
+    return answer
+
+
+def _here(request: RecheckRequest) -> Recheck:
+    plan, kind = request.plan, kind_of(request.plan.cluster)
+    prepare_machine(kind, PlanOptions(cluster=plan.cluster), plan)
+    enter_network(kind)
+    from splitbrain.shrinking.excerpts import always_played  # noqa: PLC0415 - in that network
+    from splitbrain.shrinking.recheck import recheck  # noqa: PLC0415
+
+    plan = replace(plan, scenarios=tuple(map(always_played, plan.scenarios)))
+    if plan.scenarios and not plan.plays_scenarios:
+        advice = "name their kinds in `nemeses`, and give no `schedule`"
+        raise HarnessError("the scenarios of this plan would not be played", advice=advice)
+    prepare(plan)
+    return recheck(
+        plan,
+        request.symptom,
+        request.measured,
+        store=request.store,
+        time_limit_s=request.time_limit_s,
+        workers=request.workers,
+        say=print_line,
+    )
+
+
+def main() -> None:
+    """Be the separate program; its arguments are the files of the answer and of the request."""
+    note_interruptions()
+    answer_file, request_file = map(Path, sys.argv[1:])
+    answer: Recheck | str
+    try:
+        answer = _here(pickle.loads(request_file.read_bytes()))
+    except HarnessError as error:
+        answer = str(error)
+    answer_file.write_bytes(pickle.dumps(answer))

@@ -1,0 +1,270 @@
+"""Runs plans on all workers until a deadline, and says of each run whether it shows a finding."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from contextvars import copy_context
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from splitbrain import catalog
+from splitbrain.checkers.every_run.stats import Stats
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.fault_history import by_beginning, fault_lives
+from splitbrain.core.findings import NeededFault, Symptom, Tally, symptoms_of
+from splitbrain.core.run import Monitor, Plan, RunResult
+from splitbrain.core.scenario import Played
+from splitbrain.core.suspects import described, earliest, suspects_of
+from splitbrain.core.verdict import Status
+from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.deadline import stopping_runs_when, time_is_up
+from splitbrain.runs.execute import execute
+from splitbrain.runs.prepare import prepare
+from splitbrain.runtime.control import Control
+from splitbrain.shrinking.excerpts import id_in_first_round
+from splitbrain.signals import collected_interrupts
+from splitbrain.workers.call import Call
+from splitbrain.workers.pool import Pool, Run
+
+STOPPING_S = 3.0
+"""Runs are stopped this long before the deadline, since healing and tearing down take time."""
+STOPPING_SHARE = 0.1
+"""Of a short time limit, no more than this is kept for that."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attempt:
+    """What one run says about a finding."""
+
+    path: Path | None = None
+    """None if the run could not start."""
+    shown: Symptom | None = None
+    """The name that the finding had in this run; None if it did not occur."""
+    suspects: Sequence[str] = ()
+    """The ids of the faults before it, the likeliest first."""
+    others: tuple[Symptom, ...] = ()
+    """Failures that are unlike it."""
+    why_not_counted: str | None = None
+    """Set if a fault did not take hold, or the run has no verdict."""
+    overhead_s: float = 0.0
+    """How much longer it took than the time limit of its load."""
+    interrupted: bool = False
+
+    def text(self, symptom: Symptom) -> str:
+        """Return the outcome in a few words. symptom: the one that was looked for."""
+        if self.shown is not None:
+            return self.shown.anomaly
+        if self.why_not_counted is not None:
+            return f"not counted: {self.why_not_counted}"
+        instead = f", but {self.others[0]}" if self.others else ""
+        return f"no {symptom.anomaly}{instead}"
+
+
+def tally_of(attempts: Sequence[Attempt]) -> Tally:
+    """Count the runs that have a verdict, and whose faults took hold."""
+    counted = [attempt for attempt in attempts if attempt.why_not_counted is None]
+    return Tally(sum(attempt.shown is not None for attempt in counted), len(counted))
+
+
+def attempt_of(symptom: Symptom, run: RunResult) -> Attempt:
+    """Return what a run says about the finding with this symptom."""
+    if run.interrupted or run.failure is not None:
+        why = "it was stopped" if run.interrupted else f"the run failed: {run.failure}"
+        return Attempt(path=run.path, why_not_counted=why, interrupted=run.interrupted)
+    assert run.plan is not None
+    symptoms = symptoms_of(run.verdicts)
+    shown = symptom if symptom in symptoms else next(filter(symptom.is_like, symptoms), None)
+    why_not_counted = _missed_fault(run.plan, run)
+    if why_not_counted is None and shown is None:
+        why_not_counted = _missed_failover(run.plan, run) or _missing_verdict(symptom, run)
+    times_ns = [phase.time_ns for _, phase in run.evidence.phases or ()] or [0]
+    return Attempt(
+        path=run.path,
+        shown=shown,
+        suspects=suspects_in(run, symptom),
+        others=tuple(other for other in symptoms if not symptom.is_like(other)),
+        why_not_counted=why_not_counted,
+        overhead_s=max(0.0, (times_ns[-1] - times_ns[0]) / 1e9 - run.plan.time_limit_s),
+    )
+
+
+def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
+    """Return the ids of the faults before a finding first showed in a run, the likeliest first."""
+    symptoms = symptoms_of(run.verdicts)
+    alike = [item for other in symptoms if symptom.is_like(other) for item in symptoms[other]]
+    if not alike:
+        return ()
+    anomaly = earliest(symptoms.get(symptom, alike))
+    return [suspect.fault.id for suspect in suspects_of(anomaly, fault_lives(run.evidence.faults))]
+
+
+def faults_of(run: RunResult) -> tuple[NeededFault, ...]:
+    """Describe the faults that began in a run."""
+    assert run.plan is not None
+    lives = by_beginning(fault_lives(run.evidence.faults))
+    return tuple(
+        described(life, run.plan.node_count) for life in lives if life.begun_ns is not None
+    )
+
+
+def _missed_fault(plan: Plan, run: RunResult) -> str | None:
+    """Name a fault that took hold in none of its rounds, if there is one."""
+    if not (plan.kinds() or plan.plays_scenarios):
+        return None  # the checker `faults` judges whether enough random faults took hold
+    lives = {life.id: life for life in fault_lives(run.evidence.faults)}
+    held = {id_in_first_round(life.id) for life in lives.values() if life.took_hold}
+    wanted = [fault.id for fault in run.schedule or ()]
+    if plan.plays_scenarios:  # a hunt deals more scenarios "in-turn" than a run has time for
+        due = [scenario for scenario in plan.scenarios if scenario.when != "in-turn"]
+        wanted += [step.id for scenario in due for step in scenario.injects]
+    for fault in wanted:
+        if id_in_first_round(fault) not in held:
+            reason = lives[fault].reason if fault in lives else None
+            return f"{fault} did not take hold: {reason or 'the run did not get that far'}"
+    return None
+
+
+def _missed_failover(plan: Plan, run: RunResult) -> str | None:
+    played = Played.of(run.evidence.facts).took_hold
+    reached = {plan.scenarios[index].situation for index in played if played[index]}
+    missed = {plan.scenarios[index].situation for index in played} - reached
+    return f"the situation {min(missed)!r} did not come about" if missed else None
+
+
+def _missing_verdict(symptom: Symptom, run: RunResult) -> str | None:
+    """Return why a run without the finding is no evidence against it, if it is none."""
+    own = run.verdicts.get(symptom.checker)
+    if own is None:
+        return f"the checker {symptom.checker} did not judge it"
+    if own.status is Status.INVALID:
+        return f"another anomaly of {symptom.checker} may hide it"
+    # A few recorded operations are too little for the other checkers, and were so when it failed.
+    is_recorded = run.plan is not None and run.plan.operations is not None
+    verdicts = {symptom.checker: own} if is_recorded else run.verdicts
+    for checker, verdict in verdicts.items():
+        if verdict.status is Status.UNKNOWN and (verdict.judges or verdict is own):
+            return ": ".join((f"{checker} is unknown", *verdict.reasons[:1]))
+    return None
+
+
+class _AbandonedWhenLate(Control):
+    """Ends a stopped run without collecting its logs, since it will not count."""
+
+    def look(self) -> None:
+        if time_is_up():
+            self.abandon()
+
+
+def _execute(plan: Plan, *, store: Path, monitor: Monitor) -> RunResult:
+    """Execute a plan, without the usual minimum of operations that succeed during faults.
+
+    One short fault, such as a power cut, leaves no time for them, so no run would have a verdict.
+    """
+    ready = prepare(plan)
+    checkers, recipes = list(ready.checkers), list(ready.recipes)
+    for index, checker in enumerate(checkers):
+        if isinstance(checker, Stats):
+            checkers[index] = stats = replace(checker, floor_during=0)
+            recipes[index] = {"name": stats.name, "parameters": dict(stats.parameters())}
+    ready = replace(ready, checkers=tuple(checkers), recipes=tuple(recipes))
+    return execute(plan, store=store, monitor=monitor, prepared=ready, control=_AbandonedWhenLate())
+
+
+@dataclass(kw_only=True)
+class Attempts:
+    """The runs that look for one finding: on a pool, or else one by one in this process."""
+
+    symptom: Symptom
+    store: Path
+    pool: Pool | None
+    left_s: Callable[[], float]
+    """Returns for how long runs may still go on."""
+    pressed: Sequence[int] = ()
+    """Grows with each Ctrl-C."""
+    under_way: list[Run] = field(default_factory=list)
+    _was_interrupted: bool = False
+
+    @property
+    def width(self) -> int:
+        """How many runs can be under way at a time."""
+        return 1 if self.pool is None else max(1, self.pool.width)
+
+    @property
+    def has_room(self) -> bool:
+        return len(self.under_way) < self.width
+
+    @property
+    def interrupted(self) -> bool:
+        return self._was_interrupted or bool(self.pressed)
+
+    def is_over(self) -> bool:
+        return self.interrupted or self.left_s() <= 0
+
+    def start(self, plan: Plan) -> Run:
+        """Begin a run. Setting its `is_stopped` ends it early."""
+        call = Call(_execute, plan, self.store, partial(attempt_of, self.symptom))
+        run = Run(call) if self.pool is None else self.pool.submit(call)
+        self.under_way.append(run)
+        return run
+
+    def wait(self) -> Sequence[tuple[Run, Attempt]]:
+        """Let the runs go on for a moment, and return those that have ended."""
+        if self.pool is None:
+            self._perform_here(self.under_way[0])
+        else:
+            self.pool.poll()
+        ended = [run for run in self.under_way if run.outcome is not None]
+        self.under_way = [run for run in self.under_way if run.outcome is None]
+        for run in ended:
+            if isinstance(run.outcome, HarnessError):
+                run.outcome = Attempt(why_not_counted=str(run.outcome), interrupted=run.is_stopped)
+        return [(run, run.outcome) for run in ended]
+
+    def _perform_here(self, run: Run) -> None:
+        try:
+            with stopping_runs_when(self.is_over):
+                result = _execute(run.call.plan, store=self.store, monitor=NullMonitor())
+        except HarnessError as error:
+            run.outcome = error
+        else:
+            self._was_interrupted |= result.interrupted and not self.is_over()
+            run.outcome = attempt_of(self.symptom, result)
+
+    def stop(self) -> None:
+        """Stop the runs under way, and wait until they have healed, or for a second Ctrl-C."""
+        for run in self.under_way:
+            run.is_stopped = True
+        while self.pool is not None and self.under_way and len(self.pressed) <= 1:
+            self.wait()
+
+
+@contextmanager
+def attempting(
+    plan: Plan,
+    symptom: Symptom,
+    *,
+    store: Path,
+    time_limit_s: float,
+    pool: Pool | None,
+    workers: int | None,
+) -> Iterator[Attempts]:
+    """Provide runs on the cluster of a plan; those that are under way at the end are stopped.
+
+    pool: one that is running. Without it, workers: how many clusters; None for as many as fit.
+    """
+    stop_s = time.monotonic() + time_limit_s - min(STOPPING_S, STOPPING_SHARE * time_limit_s)
+    callers_context = copy_context()  # it may have a deadline of its own, as a hunt does
+
+    def left_s() -> float:
+        return 0.0 if callers_context.run(time_is_up) else stop_s - time.monotonic()
+
+    kind = catalog.cluster_kind(plan.cluster)
+    with collected_interrupts() as pressed, ExitStack() as stack:
+        if pool is None and workers != 1 and not (kind.exists_once or kind.reproducible):
+            pool = stack.enter_context(Pool([plan], store, workers))
+        attempts = Attempts(symptom=symptom, store=store, pool=pool, left_s=left_s, pressed=pressed)
+        stack.callback(attempts.stop)
+        yield attempts

@@ -1,0 +1,282 @@
+"""Makes short plans with some of the faults of a run on real nodes.
+
+Such a run never repeats exactly: another node leads, and a failover takes longer or less long. An
+excerpt therefore keeps what the faults were aimed at and waited for, such as "the leader", a
+failover or a number of writes, and not the nodes and times that they happened to have. It keeps the
+seed too, so that a random target is the same node again.
+"""
+
+from __future__ import annotations
+
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from msgspec import structs
+
+from splitbrain import catalog
+from splitbrain.core.fault import After, At, Fault, Same, Schedule, When, reference_of
+from splitbrain.core.fault_history import by_beginning, fault_lives
+from splitbrain.core.observed import observed_in
+from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.scenario import (
+    AwaitFailover,
+    AwaitFault,
+    Heal,
+    Inject,
+    Played,
+    Scenario,
+    Sleep,
+    Step,
+)
+from splitbrain.core.value import Value
+from splitbrain.shrinking.plan_edits import with_faults, with_fixed_targets
+
+LEAD_S = 2.0
+"""The load before a fault, so that there is data to lose."""
+TAIL_S = 2.0
+"""The load after the last fault, in which clients can see what it did."""
+RESTART_S = 10.0
+"""How long a scenario waits for daemons that were killed in place of a power cut."""
+KILLS: Mapping[str, str] = {"power": "kill", "reboot": "kill", "file-power": "file-crash"}
+"""For each kind that restarts machines, the kind that only kills their daemons."""
+
+_ROUND = re.compile(r"-round\d+$")
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """Some faults of a run, by id, and how they are injected."""
+
+    faults: frozenset[str]
+    rounds: int = 1
+    """How often they come in one run. Rounds give a race more chances, and cost less than runs."""
+    is_late: bool = False
+    """Whether they come as late as in the run. Some bugs need a long log, or a snapshot."""
+    only_kills: bool = False
+    """Whether the kinds in `KILLS` are replaced."""
+
+
+def id_in_first_round(fault: str) -> str:
+    """Return the id of the fault that this one repeats, or else its own."""
+    return _ROUND.sub("", fault)
+
+
+def always_played(scenario: Scenario) -> Scenario:
+    """Return a scenario that is played even if the time limit of the load is over."""
+    return scenario if scenario.when == "throughout" else structs.replace(scenario, when="last")
+
+
+def excerpts_of(plan: Plan, run: RunResult) -> Excerpts:
+    """Return the excerpts of a stored run. plan: its plan, with the time that the load took."""
+    return _OfScenarios(plan, run) if plan.plays_scenarios else _OfSchedule(plan, run)
+
+
+class Excerpts(ABC):
+    """The plans that can be made from one run."""
+
+    def __init__(self, plan: Plan, run: RunResult) -> None:
+        # An early fault cannot wait until the data directories have been inferred again.
+        self._plan = replace(plan, data_dirs=observed_in(run.evidence).data_dirs or plan.data_dirs)
+        self._run = run
+        planned = {fault.id for fault in run.schedule or ()}
+        self.lives = {
+            life.id: life
+            for life in by_beginning(fault_lives(run.evidence.faults))
+            if life.id in planned and life.begun_ns is not None
+        }
+        """The faults that began, by id and in that order."""
+
+    @property
+    def has_rounds(self) -> bool:
+        """Whether `Candidate.rounds` may be more than 1."""
+        return False
+
+    def plan_of(self, candidate: Candidate) -> Plan:
+        """Return the plan that has the faults of a candidate, and no others."""
+        if candidate.faults:
+            return self._with_faults(candidate)
+        load_s = self._plan.time_limit_s
+        if not candidate.is_late:
+            load_s = min(load_s, LEAD_S + TAIL_S)
+        return without_faults(replace(self._plan, time_limit_s=load_s))
+
+    @abstractmethod
+    def companions(self, fault: str) -> frozenset[str]:
+        """Return a fault together with those that made the situation in which it came."""
+
+    @abstractmethod
+    def _with_faults(self, candidate: Candidate) -> Plan: ...
+
+    def _span_s(self, fault: str) -> tuple[float, float]:
+        """Return when a fault began and when it was healed, in seconds since the load began."""
+        life, load_s = self.lives[fault], self._plan.time_limit_s
+        main_ns = self._run.evidence.phase_start_ns("main") or 0
+        begun_s = ((life.begun_ns or main_ns) - main_ns) / 1e9
+        healed_s = load_s if life.healed_ns is None else (life.healed_ns - main_ns) / 1e9
+        return begun_s, max(begun_s, min(healed_s, load_s))
+
+    def _nemeses_for(self, kinds: Sequence[str]) -> tuple[str, ...]:
+        """Return the names of the nemeses with these kinds; users' own are named by their files."""
+        names, _ = catalog.expanded(self._plan.nemeses)
+        by_kind = {catalog.nemesis(name).kind: name for name in names}
+        return tuple(dict.fromkeys(by_kind.get(kind, kind) for kind in kinds))
+
+
+def without_faults(plan: Plan) -> Plan:
+    """Return the plan with the same load and no fault."""
+    return replace(plan, nemeses=(), scenarios=(), schedule=Schedule(), resolved=None)
+
+
+class _OfScenarios(Excerpts):
+    """Excerpts of a hunt's run: its scenarios, without the steps of the other faults."""
+
+    @property
+    def has_rounds(self) -> bool:
+        return not any(_ROUND.search(fault) for fault in self.lives)  # or ids would clash
+
+    def companions(self, fault: str) -> frozenset[str]:
+        together = {fault}
+        for scenario in self._plan.scenarios:
+            faults = {step.id for step in scenario.injects}
+            if fault in faults or scenario.when == "throughout":
+                together |= {id_ for id_ in faults & self.lives.keys() if self.lives[id_].took_hold}
+        return frozenset(together)
+
+    def _with_faults(self, candidate: Candidate) -> Plan:
+        played = Played.of(self._run.evidence.facts)
+        throughout, in_turn, round_s = [], [], 0.0
+        for index, whole in enumerate(self._plan.scenarios):
+            scenario = self._part_of(whole, candidate)
+            if not played.took_hold.get(index):  # the run failed without that failover
+                scenario = structs.replace(scenario, needs_failover=False)
+            if scenario.injects and scenario.when == "throughout":
+                throughout.append(scenario)
+            elif scenario.injects:
+                in_turn.append(always_played(scenario))
+                spans = [self._span_s(step.id) for step in scenario.injects]
+                round_s += max(end_s for _, end_s in spans) - spans[0][0]
+        load_s = LEAD_S + candidate.rounds * round_s + TAIL_S
+        later = [_in_round(item, n) for n in range(2, candidate.rounds + 1) for item in in_turn]
+        if candidate.is_late:
+            load_s = max(load_s, self._plan.time_limit_s)
+            in_turn[:1] = [self._at_its_time(first) for first in in_turn[:1]]
+        scenarios = (*throughout, *in_turn, *later)
+        kinds = [step.kind for scenario in scenarios for step in scenario.injects]
+        return replace(
+            self._plan,
+            scenarios=scenarios,
+            nemeses=self._nemeses_for(kinds),
+            time_limit_s=round(load_s, 1),
+            overtime=not self._plan.cluster_options.get("attach"),
+        )
+
+    def _at_its_time(self, scenario: Scenario) -> Scenario:
+        wait_s = round(self._span_s(scenario.injects[0].id)[0] - LEAD_S, 1)
+        if wait_s < LEAD_S or isinstance(scenario.steps[0], Sleep):
+            return scenario
+        return structs.replace(scenario, steps=(Sleep(wait_s), *scenario.steps))
+
+    def _part_of(self, scenario: Scenario, candidate: Candidate) -> Scenario:
+        steps = tuple(self._steps_of(scenario, candidate))
+        failovers = [step for step in scenario.steps if isinstance(step, AwaitFailover)]
+        needs_failover = scenario.needs_failover and bool(failovers) and failovers[0] in steps
+        part = structs.replace(scenario, steps=steps, needs_failover=needs_failover)
+        if part.injects == scenario.injects:
+            return part
+        return structs.replace(part, situation=" and ".join(step.kind for step in part.injects))
+
+    def _steps_of(self, scenario: Scenario, candidate: Candidate) -> Iterator[Step]:
+        injects = {step.id: step for step in scenario.injects}
+        kills = KILLS if candidate.only_kills else {}
+        for step in scenario.steps:
+            if isinstance(step, Inject):
+                if step.id in candidate.faults:
+                    kind = kills.get(step.kind, step.kind)
+                    target = self._target_of(step, injects, candidate)
+                    yield structs.replace(step, kind=kind, target=target)
+            elif not isinstance(step, (AwaitFault, AwaitFailover, Heal)):
+                yield step
+            elif step.fault in candidate.faults:
+                yield step
+                if isinstance(step, AwaitFault) and injects[step.fault].kind in kills:
+                    yield Heal(step.fault, RESTART_S)  # machines come back by themselves
+
+    def _target_of(
+        self, step: Inject, injects: Mapping[str, Inject], candidate: Candidate
+    ) -> Value:
+        """Return the target of a fault, without a reference to a fault that is left out."""
+        reference = reference_of(step.target)
+        if reference is None or reference.fault in candidate.faults:
+            target: Value = step.target
+            return target
+        if isinstance(reference, Same) and reference.fault in injects:
+            return self._target_of(injects[reference.fault], injects, candidate)
+        return [*self.lives[step.id].nodes]
+
+
+def _in_round(scenario: Scenario, number: int) -> Scenario:
+    """Return a scenario whose faults have new ids."""
+    suffix = f"-round{number}"
+
+    def renamed(step: Step) -> Step:
+        if isinstance(step, (AwaitFault, AwaitFailover, Heal)):
+            return structs.replace(step, fault=step.fault + suffix)
+        if not isinstance(step, Inject):
+            return step
+        target = step.target
+        if (reference := reference_of(target)) is not None:
+            key = "same" if isinstance(reference, Same) else "others"
+            target = {**target, key: reference.fault + suffix}
+        return structs.replace(step, id=step.id + suffix, target=target)
+
+    return structs.replace(scenario, steps=tuple(map(renamed, scenario.steps)))
+
+
+class _OfSchedule(Excerpts):
+    """Excerpts of a run with a schedule: its faults, without the long quiet times between them."""
+
+    def companions(self, fault: str) -> frozenset[str]:
+        begun_s, _ = self._span_s(fault)
+        spans = {life.id: self._span_s(life.id) for life in self.lives.values() if life.took_hold}
+        active = {other for other, (start_s, end_s) in spans.items() if start_s <= begun_s < end_s}
+        return frozenset({fault, *active})
+
+    def _with_faults(self, candidate: Candidate) -> Plan:
+        chosen = [fault for fault in self._run.schedule or () if fault.id in candidate.faults]
+        chosen.sort(key=lambda fault: self._span_s(fault.id))
+        # Neither the events that faults wait for nor recorded operations would move with them.
+        can_move = not (
+            candidate.is_late
+            or self._plan.operations is not None
+            or any(isinstance(fault.start, When) for fault in chosen)
+        )
+        faults, skipped_s, quiet_since_s = [], 0.0, 0.0
+        for fault in with_fixed_targets(chosen, self._run.evidence):
+            begun_s, healed_s = self._span_s(fault.id)
+            moved = fault
+            if not _can_wait(fault, candidate):
+                if can_move:
+                    skipped_s += max(0.0, begun_s - quiet_since_s - LEAD_S)
+                moved = structs.replace(fault, start=At(round(begun_s - skipped_s, 2)))
+            quiet_since_s = max(quiet_since_s, healed_s)
+            if candidate.only_kills and fault.kind in KILLS:
+                moved = structs.replace(moved, kind=KILLS[fault.kind], duration_s=0.0)
+            faults.append(moved)
+        load_s = quiet_since_s - skipped_s + TAIL_S if can_move else self._plan.time_limit_s
+        return replace(
+            with_faults(self._plan, faults),
+            scenarios=(),
+            nemeses=self._nemeses_for([fault.kind for fault in faults]),
+            time_limit_s=round(load_s, 1),
+        )
+
+
+def _can_wait(fault: Fault, candidate: Candidate) -> bool:
+    """Return whether a fault waits for an event or another fault that the candidate still has."""
+    if isinstance(fault.start, After):
+        return fault.start.fault in candidate.faults
+    if isinstance(fault.start, When):
+        return fault.start.after is None or fault.start.after in candidate.faults
+    return False

@@ -1,0 +1,246 @@
+"""Finds out by experiment which faults a failure on real nodes needs.
+
+A run takes ten seconds or more, and one that passes proves little. Delta debugging, which begins by
+removing everything and believes each answer, would use up the time before it has learnt anything.
+This search begins with the likeliest answer instead: the situation just before the anomaly, alone.
+If that passes it adds earlier faults, or repeats them. The smallest candidate that has failed is
+the best one. Smaller ones are derived from it, and each is run once before any is run again.
+
+The last part of the time goes to an experiment: the best candidate, and the same load without it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from statistics import median
+
+from splitbrain.checkers.shared.phrases import counted
+from splitbrain.core.findings import Tally
+from splitbrain.core.run import Plan
+from splitbrain.shrinking.attempts import Attempt, Attempts, tally_of
+from splitbrain.shrinking.excerpts import (
+    KILLS,
+    Candidate,
+    Excerpts,
+    id_in_first_round,
+    without_faults,
+)
+from splitbrain.workers.pool import Run
+
+EXPERIMENT_RUNS = 4
+"""With the faults, and again without: chance gives 4 of 4 against 0 of 4 once in 70 times."""
+EXPERIMENT_SHARE = 0.4
+"""The largest share of the time that is kept for the experiment."""
+LEAST_TRIES, MOST_TRIES = 2, 5
+"""How often a smaller candidate is run: if the best one always fails, and if it seldom does."""
+ROUNDS = 3
+"""How often the faults come in a candidate that repeats them."""
+FEW = 4
+"""So many situations are tried alone, and so many faults are named in a line."""
+
+NO_FAULTS = Candidate(frozenset())
+
+
+@dataclass(slots=True)
+class Tried:
+    """One run of a candidate."""
+
+    candidate: Candidate
+    plan: Plan
+    attempt: Attempt | None = None
+    """None while it is under way."""
+
+
+@dataclass(kw_only=True)
+class FaultSearch:
+    """The search for one failure. Call `run`, and then read `best` and the tallies."""
+
+    excerpts: Excerpts
+    suspects: Sequence[str]
+    """The ids of the faults before the anomaly, the likeliest first."""
+    attempts: Attempts
+    say: Callable[[str], None] = lambda _: None
+    discard: Callable[[Attempt], None] = lambda _: None
+    """Gets each run whose files are not needed."""
+    best: Tried | None = None
+    """The smallest run that has failed."""
+    _tried: dict[Run, Tried] = field(default_factory=dict)
+    _plans: dict[Candidate, Plan] = field(default_factory=dict)
+
+    def run(self) -> None:
+        """Search until nothing is left to try, or time is up."""
+        attempts = self.attempts
+        limit_s = attempts.left_s()
+        while not attempts.is_over():
+            while attempts.has_room and (candidate := self._next(limit_s)) is not None:
+                plan = self._plan_of(candidate)
+                self._tried[attempts.start(plan)] = Tried(candidate, plan)
+            if not attempts.under_way:
+                return
+            for run, attempt in attempts.wait():
+                self._learn(run, attempt)
+
+    @property
+    def ended(self) -> Sequence[Attempt]:
+        return [tried.attempt for tried in self._tried.values() if tried.attempt is not None]
+
+    def tally(self, candidate: Candidate) -> Tally:
+        return tally_of([tried.attempt for tried in self._runs_of(candidate) if tried.attempt])
+
+    def has_ruled_out_less(self, runs: int) -> bool:
+        """Return whether the best candidate passed so often without each fault, and with kills."""
+        assert self.best is not None
+        best = self.best.candidate
+        lesser = [replace(best, faults=best.faults - {fault}) for fault in best.faults]
+        lesser.append(replace(best, only_kills=True))
+        return all(self.tally(candidate).runs >= runs for candidate in self._smaller_among(lesser))
+
+    # -- what to run next
+
+    def _next(self, limit_s: float) -> Candidate | None:
+        if self.best is None:
+            openers = [*self._openers()]
+            return self._least_tried(openers, MOST_TRIES) if self._tried else openers[0]
+        best, left_s = self.best.candidate, self.attempts.left_s()
+        run_s = self._run_s(best)
+        experiment_s = math.ceil(2 * EXPERIMENT_RUNS / self.attempts.width) * run_s
+        # A smaller candidate that fails in the last moment could not be measured any more.
+        may_search = left_s - run_s / 2 > min(experiment_s, EXPERIMENT_SHARE * limit_s)
+        smaller = self._smaller_among([*self._derived_from(best)]) if may_search else []
+        tally = self.tally(best)
+        tries = min(MOST_TRIES, math.ceil(LEAST_TRIES * tally.runs / max(1, tally.failed)))
+        # An uncertain failure rate makes every later recheck long, so it gets more runs.
+        is_certain = tally.failed == tally.runs >= EXPERIMENT_RUNS
+        is_measuring = any(tried.attempt is None for tried in self._runs_of(best))
+        return (
+            self._least_tried(smaller, LEAST_TRIES)
+            or self._least_tried([best, NO_FAULTS], EXPERIMENT_RUNS)
+            or self._least_tried(smaller, tries)
+            or self._least_tried([] if is_certain or is_measuring else [best], 2 * EXPERIMENT_RUNS)
+        )
+
+    def _least_tried(self, candidates: Sequence[Candidate], tries: int) -> Candidate | None:
+        """Return the first of those with the fewest runs, if there is time and need for another."""
+        due = [
+            candidate
+            for candidate in candidates
+            if len(self._runs_of(candidate)) < tries
+            and self._run_s(candidate) < self.attempts.left_s()
+        ]
+        return min(due, key=lambda candidate: len(self._runs_of(candidate)), default=None)
+
+    def _openers(self) -> Iterator[Candidate]:
+        """Yield the candidates that may repeat the stored failure, the most promising first."""
+        everything = frozenset(self.excerpts.lives)
+        growing = [*_growing(self._situations(everything))] or [frozenset()]
+        yield from map(Candidate, growing[:2])
+        if self.excerpts.has_rounds and 0 < ROUNDS * len(growing[0]) <= max(
+            ROUNDS, len(everything)
+        ):
+            yield Candidate(growing[0], rounds=ROUNDS)
+        yield from map(Candidate, growing[2:])
+        yield Candidate(everything, is_late=True)
+
+    def _derived_from(self, best: Candidate) -> Iterator[Candidate]:
+        """Yield variants of the best candidate, the most promising first."""
+        situations = self._situations(best.faults)
+        suspects = [fault for fault in self.suspects if fault in best.faults]
+        for faults in _growing(situations):
+            yield replace(best, faults=faults)
+        for faults in (*situations[:FEW], frozenset(suspects[:1])):
+            yield replace(best, faults=faults)
+        yield replace(best, only_kills=True)
+        for faults in reversed(situations):
+            yield replace(best, faults=best.faults - faults)
+        for fault in (*sorted(best.faults.difference(suspects)), *reversed(suspects)):
+            yield replace(best, faults=best.faults - {fault})
+        yield replace(best, rounds=1)
+        yield replace(best, is_late=False)
+
+    def _situations(self, faults: frozenset[str]) -> Sequence[frozenset[str]]:
+        """Return the suspects among some faults in groups that came together, likeliest first."""
+        suspects = [fault for fault in self.suspects if fault in faults]
+        return [*dict.fromkeys(self.excerpts.companions(fault) & faults for fault in suspects)]
+
+    def _smaller_among(self, candidates: Sequence[Candidate]) -> Sequence[Candidate]:
+        """Leave out those that gain nothing. Runs without faults belong to the experiment."""
+        return [item for item in dict.fromkeys(candidates) if item.faults and self._is_gain(item)]
+
+    def _is_gain(self, candidate: Candidate) -> bool:
+        return self.best is None or self._size(candidate) < self._size(self.best.candidate)
+
+    def _size(self, candidate: Candidate) -> tuple[int, int, bool, bool]:
+        count, lives = len(candidate.faults), self.excerpts.lives
+        reboots = any(lives[fault].kind in KILLS for fault in candidate.faults)
+        return (
+            count * candidate.rounds,
+            count,
+            reboots and not candidate.only_kills,
+            candidate.is_late and count > 0,
+        )
+
+    def _plan_of(self, candidate: Candidate) -> Plan:
+        if self.best is not None and not candidate.faults:
+            return without_faults(self.best.plan)
+        if candidate not in self._plans:
+            self._plans[candidate] = self.excerpts.plan_of(candidate)
+        return self._plans[candidate]
+
+    def _run_s(self, candidate: Candidate) -> float:
+        overheads_s = [attempt.overhead_s for attempt in self.ended] or [0.0]
+        return self._plan_of(candidate).time_limit_s + median(overheads_s)
+
+    def _runs_of(self, candidate: Candidate) -> Sequence[Tried]:
+        """Return the runs of a candidate; without faults, all whose load was at least as long."""
+        if candidate.faults:
+            return [tried for tried in self._tried.values() if tried.candidate == candidate]
+        load_s = self._plan_of(candidate).time_limit_s
+        return [
+            tried
+            for tried in self._tried.values()
+            if not tried.candidate.faults and tried.plan.time_limit_s >= load_s
+        ]
+
+    # -- what a run has shown
+
+    def _learn(self, run: Run, attempt: Attempt) -> None:
+        tried = self._tried[run]
+        if attempt.interrupted:
+            del self._tried[run]
+            self.discard(attempt)
+            return
+        tried.attempt = attempt
+        outcome = attempt.text(self.attempts.symptom)
+        self.say(f"candidate {len(self.ended)}: {self._text(tried)}: {outcome}")
+        if attempt.shown is None or not self._is_gain(tried.candidate):
+            self.discard(attempt)
+            return
+        self.best, self.suspects = tried, attempt.suspects
+        if tried.candidate.rounds > 1:
+            self.suspects = [*dict.fromkeys(map(id_in_first_round, attempt.suspects))]
+        for other in self.attempts.under_way:
+            candidate = self._tried[other].candidate
+            if candidate != tried.candidate and not self._is_gain(candidate):
+                other.is_stopped = True
+
+    def _text(self, tried: Tried) -> str:
+        candidate = tried.candidate
+        kinds = [life.kind for life in self.excerpts.lives.values() if life.id in candidate.faults]
+        if candidate.only_kills:
+            kinds = [KILLS.get(kind, kind) for kind in kinds]
+        text = counted(len(kinds), "fault")
+        if 0 < len(kinds) <= FEW:
+            text += f" ({', '.join(kinds)})"
+        if candidate.rounds > 1:
+            text += f" in {candidate.rounds} rounds"
+        return f"{text}, {tried.plan.time_limit_s:.0f} s of load"
+
+
+def _growing(situations: Sequence[frozenset[str]]) -> Iterator[frozenset[str]]:
+    """Yield the faults of the first situation, of the first two, the first four, and so on."""
+    count = 1
+    while count < 2 * len(situations):
+        yield frozenset().union(*situations[:count])
+        count *= 2

@@ -1,0 +1,119 @@
+"""Writes a shrunk run as a pytest case that needs no store."""
+
+from __future__ import annotations
+
+import os
+import re
+import textwrap
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from msgspec import structs
+
+from splitbrain import catalog
+from splitbrain.checkers.shared.phrases import counted
+from splitbrain.core.findings import Needs, Symptom
+from splitbrain.core.run import DRAWINGS, Plan
+from splitbrain.core.value import Value
+from splitbrain.shrinking.python_source import INDENT, WIDTH, Expression, SourceWriter, literal
+from splitbrain.shrinking.recheck import required_runs
+
+
+def function_name(symptom: Symptom) -> str:
+    """Return the name of the test of a finding, such as test_lost_write."""
+    return "_".join(["test", *(re.findall("[a-z0-9]+", symptom.anomaly.lower()) or ["finding"])])
+
+
+def regression_test(plan: Plan, symptom: Symptom, needs: Needs, folder: Path) -> str:
+    """Return the source of a test. folder: where it will be; its paths are relative to that."""
+    paths, writer = _Paths(folder.resolve()), SourceWriter()
+    assignment = writer.lines("PLAN = ", paths.relative(_essential(plan)))
+    function = [
+        f"def {function_name(symptom)}(splitbrain):",
+        writer.lines("symptom = ", symptom, INDENT),
+        writer.lines("measured = ", needs.with_faults, INDENT),
+        f"{INDENT}result = splitbrain.recheck(PLAN, symptom, measured)",
+        f"{INDENT}assert result.passed, result.explanation",
+    ]
+    header = ["\n".join(writer.imports())]
+    if paths.is_used:
+        header = ["from pathlib import Path", *header, "HERE = Path(__file__).resolve().parent"]
+    blocks = [_docstring(plan, symptom, needs), *header, f"{assignment}\n", "\n".join(function)]
+    return "\n\n".join(blocks) + "\n"
+
+
+def _docstring(plan: Plan, symptom: Symptom, needs: Needs) -> str:
+    runs = counted(required_runs(plan, needs.with_faults), "run")
+    paragraphs = (
+        f"Regression test for {symptom.anomaly}, found by the checker {symptom.checker}.",
+        (
+            f"The failure {needs}. The test fails as soon as a run shows it, and passes after "
+            f"{runs} without it. A run counts if it has a verdict and its faults took hold."
+        ),
+    )
+    plain = [re.sub(r"[^\w .,:;()/-]", "?", paragraph) for paragraph in paragraphs]
+    return '"""' + "\n\n".join(textwrap.fill(text, WIDTH - 3) for text in plain) + '\n"""'
+
+
+def _essential(plan: Plan) -> Plan:
+    """Return the plan without what only served to draw its faults, or to show them."""
+    scenarios = [
+        structs.replace(scenario, when="in-turn") if scenario.when == "last" else scenario
+        for scenario in plan.scenarios
+    ]
+    return replace(
+        plan,
+        scenarios=tuple(scenarios),  # the fixture plays all of them
+        drawing=DRAWINGS[0],
+        interval_s=None,
+        bug=None,
+        home=None if plan.release else plan.home,
+        cluster_options={k: v for k, v in plan.cluster_options.items() if k != "messages"},
+    )
+
+
+@dataclass
+class _Paths:
+    """Replaces the paths in a plan with expressions that begin at the folder of the test."""
+
+    folder: Path
+    is_used: bool = False
+
+    def relative(self, plan: Plan) -> Plan:
+        parameters = self._values(plan.parameters)
+        if plan.workload == "commands":
+            parameters["directory"] = self._path(str(plan.parameters["directory"]))
+        is_file = not catalog.is_builtin("cluster", plan.cluster) and Path(plan.cluster).is_file()
+        return replace(
+            plan,
+            system=self._plugin(plan.system),
+            workload=self._plugin(plan.workload),
+            nemeses=tuple(map(self._plugin, plan.nemeses)),
+            checkers=tuple(map(self._plugin, plan.checkers)),
+            cluster=self._path(plan.cluster) if is_file else self._plugin(plan.cluster),
+            home=plan.home and self._path(plan.home),
+            mounts=tuple(map(self._path, plan.mounts)),
+            options=self._values(plan.options),
+            parameters=parameters,
+        )
+
+    def _plugin(self, name: str) -> str:
+        match = re.fullmatch(r"(.+\.py)(:\w+)?", name)
+        return name if match is None else self._path(match[1], match[2] or "")
+
+    def _values(self, values: Mapping[str, Value]) -> dict[str, Value]:
+        """Replace those that name a file of the project. Other paths may be meant for the nodes."""
+        replaced = dict(values)
+        for name, value in values.items():
+            is_path = isinstance(value, str) and "/" in value and os.path.exists(value)  # noqa: PTH110 - any text
+            if is_path and Path(str(value)).resolve().is_relative_to(Path.cwd()):
+                replaced[name] = self._path(str(value))
+        return replaced
+
+    def _path(self, path: str, suffix: str = "") -> str:
+        whole = Path(path).absolute()
+        if whole.parts[:2] != self.folder.parts[:2]:  # such as /opt: it is not in the repository
+            return f"{whole}{suffix}"
+        self.is_used = True
+        return Expression(f"str(HERE / {literal(os.path.relpath(whole, self.folder) + suffix)})")

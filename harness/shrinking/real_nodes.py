@@ -1,0 +1,102 @@
+"""Shrinks a run on real nodes, and stores the smallest run that failed."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Callable
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from splitbrain.checkers.shared.phrases import counted
+from splitbrain.checking.check import show_path
+from splitbrain.core.errors import UsageError
+from splitbrain.core.findings import Needs, Symptom
+from splitbrain.core.run import Plan, RunResult, Shrunk
+from splitbrain.runs.prepare import prepare
+from splitbrain.shrinking.attempts import Attempt, attempting, faults_of, suspects_in, tally_of
+from splitbrain.shrinking.excerpts import excerpts_of
+from splitbrain.shrinking.fault_search import LEAST_TRIES, NO_FAULTS, FaultSearch
+from splitbrain.store.needs_file import write_needs
+from splitbrain.store.run_copy import RunCopy
+from splitbrain.store.run_directory import require_store
+from splitbrain.workers.pool import Pool
+
+
+def shrink_on_real_nodes(
+    plan: Plan,
+    stored: RunResult,
+    symptom: Symptom,
+    *,
+    store: Path,
+    time_limit_s: float,
+    pool: Pool | None,
+    workers: int | None,
+    say: Callable[[str], None],
+) -> Shrunk:
+    """Do the work of `shrink` for a cluster whose runs do not repeat exactly."""
+    began_s = time.monotonic()
+    prepare(plan)  # reports a missing file once, and not for each candidate
+    require_store(store, plan)
+    excerpts = excerpts_of(plan, stored)
+    left_s = time_limit_s - (time.monotonic() - began_s)
+    with (
+        TemporaryDirectory(prefix="splitbrain-shrink-", ignore_cleanup_errors=True) as scratch,
+        attempting(
+            plan, symptom, store=Path(scratch), time_limit_s=left_s, pool=pool, workers=workers
+        ) as attempts,
+    ):
+        search = FaultSearch(
+            excerpts=excerpts,
+            suspects=suspects_in(stored, symptom),
+            attempts=attempts,
+            say=say,
+            discard=_delete,
+        )
+        search.run()
+        best = search.best
+        if best is None:
+            raise KeyboardInterrupt if attempts.interrupted else _not_repeated(stored, search)
+        attempts.stop()
+        assert best.attempt is not None
+        path, shown = best.attempt.path, best.attempt.shown or symptom
+        assert path is not None
+        result = show_path(RunCopy.of(path).write_to(store))
+    needs = Needs(
+        faults=faults_of(result),
+        with_faults=search.tally(best.candidate),
+        without_faults=search.tally(NO_FAULTS),
+        is_minimal=search.has_ruled_out_less(runs=1),
+    )
+    write_needs(result.path, shown, needs)
+    return Shrunk(
+        result=result,
+        checker=shown.checker,
+        anomaly=shown.anomaly,
+        runs=len(search.ended),
+        seconds=time.monotonic() - began_s,
+        faults=(len(stored.schedule or ()), len(result.schedule or ())),
+        operations=(len(stored.evidence.history or ()), len(result.evidence.history or ())),
+        nodes=(plan.node_count, plan.node_count),
+        is_minimal=search.has_ruled_out_less(runs=LEAST_TRIES) and search.tally(NO_FAULTS).runs > 0,
+        has_hosts=True,
+        interrupted=attempts.interrupted,
+        needs=needs,
+    )
+
+
+def _delete(attempt: Attempt) -> None:
+    if attempt.path is not None:
+        shutil.rmtree(attempt.path, ignore_errors=True)
+
+
+def _not_repeated(stored: RunResult, search: FaultSearch) -> UsageError:
+    ended, anomaly = search.ended, search.attempts.symptom.anomaly
+    if not ended:
+        message = f"{stored.path} was not shrunk, since no run ended in time"
+        return UsageError(message, advice="use `splitbrain shrink` with a higher --time-limit")
+    if not tally_of(ended).runs:
+        return UsageError(f"{stored.path} was not shrunk: {ended[-1].why_not_counted}")
+    runs = counted(tally_of(ended).runs, "run")
+    message = f"{stored.path} does not fail again with {anomaly} in {runs}"
+    return UsageError(message, advice="it may be rare: shrink it for longer, or take another run")

@@ -1,0 +1,187 @@
+"""Decides whether a finding is still there, by running the plan that showed it.
+
+One failing run proves that it is. Passing runs only make it unlikely, and how many that takes
+depends on how often the plan used to fail. That rate is itself known from a few runs only, so each
+pass lowers the estimate (Laplace's rule of succession): after f failures in r runs, the next one
+fails with the probability (f + 1) / (r + 2).
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from itertools import count
+from pathlib import Path
+
+from splitbrain import catalog
+from splitbrain.checkers.shared.phrases import counted
+from splitbrain.core.findings import Symptom, Tally
+from splitbrain.core.run import Plan
+from splitbrain.shrinking.attempts import Attempt, Attempts, attempting, tally_of
+from splitbrain.shrinking.excerpts import TAIL_S
+from splitbrain.workers.pool import Pool
+
+MISS_CHANCE = 0.02
+"""The accepted probability that a finding is called gone while it is still there."""
+LEAST_RUNS = 3
+"""Even if it always failed: the rate may have been measured on another machine."""
+UNMEASURED = Tally(failed=1, runs=2)
+"""What is assumed of a plan that has failed once, and was never repeated."""
+SPARE_RUNS = 3
+"""It gives up when more runs did not count than so many, and so many for each that did."""
+
+
+class Presence(StrEnum):
+    """Whether a finding still occurs."""
+
+    STILL_THERE = "still there"
+    GONE = "gone"
+    UNDECIDED = "undecided"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Recheck:
+    """The result of looking for a finding again."""
+
+    presence: Presence
+    tally: Tally
+    """Of the runs that had a verdict, and whose faults took hold."""
+    required: int
+    """How many such runs must pass."""
+    why: str | None = None
+    """Why it is undecided."""
+    shown: Symptom | None = None
+    path: Path | None = None
+    """How it showed again, and in which run."""
+    other_failures: tuple[Path, ...] = ()
+    """The runs that did not show it, but failed in another way."""
+    interrupted: bool = False
+
+    @property
+    def passed(self) -> bool:
+        """Whether the finding is gone, and nothing else failed."""
+        return self.presence is Presence.GONE and not self.other_failures
+
+    @property
+    def explanation(self) -> str:
+        """The result as text, with the runs to look at."""
+        lines = [str(self)]
+        if self.path is not None:
+            lines.append(f"see: splitbrain show {self.path}")
+        lines += [f"failed in another way: splitbrain show {path}" for path in self.other_failures]
+        return "\n".join(lines)
+
+    def __str__(self) -> str:
+        if self.presence is Presence.STILL_THERE:
+            return f"still there: {self.shown}"
+        if self.presence is Presence.GONE:
+            return f"gone: not seen in {counted(self.tally.runs, 'run')}"
+        return f"undecided after {self.tally.runs} of {counted(self.required, 'run')}: {self.why}"
+
+
+def required_runs(plan: Plan, measured: Tally | None) -> int:
+    """Return how many runs of a plan must pass. measured: how often it failed before the repair."""
+    if catalog.cluster_kind(plan.cluster).reproducible:
+        return 1 if plan.operations is None else LEAST_RUNS
+    if measured is None:
+        measured = UNMEASURED
+    elif not measured.failed:  # the run in which it was found
+        measured = Tally(1, max(measured.runs + 1, UNMEASURED.runs))
+    runs, all_pass = 0, 1.0
+    while all_pass > MISS_CHANCE:
+        all_pass *= 1 - (measured.failed + 1) / (measured.runs + runs + 2)
+        runs += 1
+    return max(LEAST_RUNS, runs)
+
+
+def recheck(
+    plan: Plan,
+    symptom: Symptom,
+    measured: Tally | None,
+    *,
+    store: Path,
+    time_limit_s: float | None = None,
+    pool: Pool | None = None,
+    workers: int | None = 1,
+    say: Callable[[str], None] = lambda _: None,
+) -> Recheck:
+    """Run a plan until it shows a finding, or has passed often enough. Its runs are stored.
+
+    measured: `Needs.with_faults`, if it was shrunk. pool, workers: as for `attempting`.
+    say: gets a line for each run.
+    """
+    limit_s = math.inf if time_limit_s is None else time_limit_s
+    with attempting(
+        plan, symptom, store=store, time_limit_s=limit_s, pool=pool, workers=workers
+    ) as attempts:
+        return repeat(plan, required_runs(plan, measured), attempts, say)
+
+
+def repeat(plan: Plan, required: int, attempts: Attempts, say: Callable[[str], None]) -> Recheck:
+    """Perform the runs of `recheck`."""
+    plans = _repetitions(plan)
+    ended: list[Attempt] = []
+    while not (attempts.is_over() or _is_futile(ended) or any(item.shown for item in ended)):
+        missing = required - tally_of(ended).runs
+        if missing <= 0:
+            break
+        while attempts.has_room and len(attempts.under_way) < missing:
+            attempts.start(next(plans))
+        for _, attempt in attempts.wait():
+            if not attempt.interrupted:
+                ended.append(attempt)
+                say(f"run {len(ended)}: {attempt.text(attempts.symptom)}")
+    tally = tally_of(ended)
+    failing = next((attempt for attempt in ended if attempt.shown), Attempt())
+    if failing.shown is not None:
+        presence, why = Presence.STILL_THERE, None
+    elif tally.runs >= required:
+        presence, why = Presence.GONE, None
+    else:
+        presence, why = Presence.UNDECIDED, _why_undecided(ended, attempts)
+    return Recheck(
+        presence=presence,
+        tally=tally,
+        required=required,
+        why=why,
+        shown=failing.shown,
+        path=failing.path,
+        other_failures=tuple(it.path for it in ended if it.path and it.others and not it.shown),
+        interrupted=attempts.interrupted,
+    )
+
+
+def _repetitions(plan: Plan) -> Iterator[Plan]:
+    """Yield the plan again and again, or variants of one whose operations are exactly timed.
+
+    Any change of the code may shift a race away from those few operations, and a repaired system
+    may refuse them. So its faults are also tried under the workload's own load, with other seeds.
+    """
+    is_exact = plan.operations is not None and catalog.cluster_kind(plan.cluster).reproducible
+    loaded = replace(
+        plan,
+        operations=None,
+        concurrency=max(plan.concurrency, 2 * plan.node_count),
+        time_limit_s=plan.time_limit_s + TAIL_S,
+    )
+    yield plan
+    for seed in count(plan.seed):
+        yield replace(loaded, seed=seed) if is_exact else plan
+
+
+def _is_futile(ended: Sequence[Attempt]) -> bool:
+    useful = tally_of(ended).runs
+    return len(ended) - useful > SPARE_RUNS * (useful + 1)
+
+
+def _why_undecided(ended: Sequence[Attempt], attempts: Attempts) -> str:
+    parts = []
+    if attempts.is_over():
+        parts.append("interrupted" if attempts.interrupted else "time is up")
+    reasons = Counter(attempt.why_not_counted for attempt in ended if attempt.why_not_counted)
+    for reason, _ in reasons.most_common(1):
+        parts.append(f"{counted(reasons.total(), 'run')} did not count: {reason}")
+    return "; ".join(parts)

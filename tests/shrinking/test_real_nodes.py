@@ -1,0 +1,268 @@
+"""Test shrinking and rechecking on real nodes, with scripted runs in virtual time."""
+
+from __future__ import annotations
+
+import itertools
+import math
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from scipy.stats import betabinom
+
+from splitbrain.core.evidence import from_journal
+from splitbrain.core.fault import After, At, Fault, Schedule
+from splitbrain.core.findings import Symptom, Tally
+from splitbrain.core.journal import FaultEvent, FaultState, Phase
+from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.scenario import (
+    PLAYED,
+    AwaitFailover,
+    AwaitFault,
+    AwaitWrites,
+    Heal,
+    Inject,
+    Played,
+    Scenario,
+)
+from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown, valid
+from splitbrain.shrinking.attempts import Attempt, Attempts, attempt_of
+from splitbrain.shrinking.excerpts import Candidate, excerpts_of
+from splitbrain.shrinking.fault_search import NO_FAULTS, FaultSearch
+from splitbrain.shrinking.recheck import MISS_CHANCE, Presence, repeat, required_runs
+from splitbrain.workers.pool import Run
+
+LOST = Symptom("linearizable", "lost-write")
+OVERHEAD_S = 4.0
+PASSED, FAILED = Attempt(path=Path("passed")), Attempt(path=Path("failed"), shown=LOST)
+MISSED = Attempt(why_not_counted="kill-1 did not take hold")
+
+
+def injected(fault, target="leader"):
+    return Inject(fault, fault.partition("-")[0], target), AwaitFault(fault, 3.0)
+
+
+ELECTED = Scenario(
+    "power cut: leader, just elected",
+    (
+        *injected("partition-20"),
+        AwaitFailover("partition-20", 5.0, 1.0),
+        AwaitWrites(500, 9.0),
+        *injected("power-21", {"same": "partition-20"}),
+    ),
+    needs_failover=True,
+)
+HUNTED = Plan(
+    system="raft",
+    workload="register",
+    nemeses=("pause?", "partition?", "power?"),
+    scenarios=(*(Scenario("pause", injected(f"pause-{n}")) for n in range(20)), ELECTED),
+    time_limit_s=50.0,
+)
+
+
+def injects(plan):
+    return [step for scenario in plan.scenarios for step in scenario.injects]
+
+
+def ids(plan):
+    return [step.id for step in injects(plan)]
+
+
+def run_of(plan, *, missed=(), starts_s=None, **verdicts):
+    """Return a run in which the faults of a plan lasted a second each."""
+    faults = [*(plan.schedule or [step.fault() for step in injects(plan)])]
+    records = [Phase(name="main", time_ns=0)]
+    for fault, start_s in zip(faults, starts_s or itertools.count(2, 2), strict=False):
+        outcome = FaultState.MISSED if fault.id in missed else FaultState.ACTIVE
+        for state, after_s in ((FaultState.INJECTING, 0), (outcome, 0), (FaultState.HEALED, 1)):
+            at_ns = (start_s + after_s) * 10**9
+            records.append(FaultEvent(fault=fault.id, kind=fault.kind, state=state, time_ns=at_ns))
+    played = Played(took_hold=dict.fromkeys(range(len(plan.scenarios)), "failover" not in missed))
+    return RunResult(
+        label="scripted",
+        path=Path("run"),
+        status=Status.UNKNOWN,
+        verdicts={"linearizable": valid(), **verdicts},
+        evidence=replace(from_journal(records), facts={PLAYED: played.to_value()}),
+        plan=plan,
+        schedule=Schedule(tuple(faults)),
+    )
+
+
+class ScriptedPool:
+    """Stands in for a `Pool`: a function of the plan gives the outcome of each run."""
+
+    def __init__(self, outcome_of, width=1, limit_s=math.inf):
+        self.outcome_of, self.width = outcome_of, width
+        self.now_s, self.ends_s, self.most_at_once = 0.0, {}, 0
+        self.attempts = Attempts(
+            symptom=LOST, store=Path(), pool=self, left_s=lambda: limit_s - self.now_s
+        )
+
+    def submit(self, call):
+        run = Run(call)
+        self.ends_s[run] = self.now_s + call.plan.time_limit_s + OVERHEAD_S
+        return run
+
+    def poll(self):
+        self.now_s += 1
+        running = [run for run in self.ends_s if run.outcome is None]
+        self.most_at_once = max(self.most_at_once, len(running))
+        for run in running:
+            if run.is_stopped:
+                run.outcome = Attempt(why_not_counted="it was stopped", interrupted=True)
+            elif self.ends_s[run] <= self.now_s:
+                plan = run.call.plan
+                outcome = self.outcome_of(plan)
+                run.outcome = replace(outcome, suspects=ids(plan)[::-1], overhead_s=OVERHEAD_S)
+
+
+def searched(fails, **options):
+    pool = ScriptedPool(lambda plan: FAILED if fails(plan) else PASSED, **options)
+    search = FaultSearch(
+        excerpts=excerpts_of(HUNTED, run_of(HUNTED)),
+        suspects=ids(HUNTED)[::-1],
+        attempts=pool.attempts,
+    )
+    search.run()
+    return search, pool
+
+
+def cuts_power(plan):
+    return "power" in plan.nemeses
+
+
+def test_the_first_run_is_the_likeliest_situation_with_what_it_waited_for():
+    _, pool = searched(cuts_power)
+    first = next(iter(pool.ends_s)).call.plan
+    assert [scenario.steps for scenario in first.scenarios] == [ELECTED.steps]
+    assert first.time_limit_s < HUNTED.time_limit_s / 5
+
+
+@pytest.mark.parametrize("width", [1, 4])
+@pytest.mark.parametrize(
+    "needed", [{"power-21"}, {"pause-3"}, {"pause-18", "partition-20"}, {"pause-0", "pause-19"}]
+)
+def test_exactly_the_needed_faults_are_left(needed, width):
+    search, pool = searched(lambda plan: needed <= {*ids(plan)}, width=width)
+    assert {*ids(search.best.plan)} == needed
+    assert search.tally(search.best.candidate) == Tally(4, 4)
+    assert search.tally(NO_FAULTS) == Tally(0, 4)
+    assert search.has_ruled_out_less(runs=2)
+    assert pool.most_at_once == width
+
+
+@pytest.mark.parametrize(
+    ("fails", "kind"), [(cuts_power, "power"), (lambda plan: "power-21" in ids(plan), "kill")]
+)
+def test_one_worker_tells_a_power_cut_from_a_kill_in_a_hunts_share(fails, kind):
+    search, pool = searched(fails, limit_s=50)
+    assert injects(search.best.plan) == [Inject("power-21", kind, "leader")]
+    assert isinstance(search.best.plan.scenarios[0].steps[-1], Heal) == (kind == "kill")
+    assert search.has_ruled_out_less(runs=1)
+    assert search.tally(NO_FAULTS).runs > 0
+    assert pool.now_s <= 50
+
+
+def test_untried_faults_are_not_called_needed():
+    search, _ = searched(cuts_power, limit_s=12)
+    assert ids(search.best.plan) == ["partition-20", "power-21"]
+    assert not search.has_ruled_out_less(runs=1)
+    assert search.tally(NO_FAULTS) == Tally()
+
+
+def test_a_run_under_way_is_stopped_at_the_time_limit():
+    search, pool = searched(cuts_power, limit_s=3)
+    pool.attempts.stop()
+    assert search.best is None
+    assert [run.outcome.interrupted for run in pool.ends_s] == [True]
+
+
+def test_a_failure_that_needs_no_fault_keeps_none():
+    search, _ = searched(lambda _: True)
+    assert search.best.plan.nemeses == search.best.plan.scenarios == ()
+    assert search.tally(NO_FAULTS) == Tally(4, 4)
+
+
+def test_a_race_gets_several_rounds():
+    search, _ = searched(lambda plan: sum(step.kind == "partition" for step in injects(plan)) > 2)
+    assert ids(search.best.plan) == ["partition-20", "partition-20-round2", "partition-20-round3"]
+
+
+def test_the_search_for_a_failure_that_never_returns_ends():
+    search, pool = searched(lambda _: False)
+    assert search.best is None
+    assert ids(HUNTED) in [ids(run.call.plan) for run in pool.ends_s]
+
+
+def test_scheduled_faults_move_early_and_keep_their_order():
+    first = Fault(id="first", kind="pause", start=At(20), duration_s=1)
+    second = Fault(id="second", kind="kill", start=After("first", 5), duration_s=1)
+    plan = Plan(system="raft", workload="register", schedule=Schedule((first, second)))
+    excerpts = excerpts_of(plan, run_of(plan, starts_s=(20, 25)))
+    both = excerpts.plan_of(Candidate(frozenset({"first", "second"})))
+    assert [fault.start for fault in both.schedule] == [At(2), second.start]
+    assert both.time_limit_s == 10
+    alone = excerpts.plan_of(Candidate(frozenset({"second"})))
+    assert ([fault.start for fault in alone.schedule], alone.nemeses) == ([At(2)], ("kill",))
+
+
+def showing(name):
+    return Verdict(status=Status.INVALID, anomalies=(Anomaly(name=name, explanation="seen"),))
+
+
+def test_another_name_of_the_finding_counts_but_an_outage_does_not():
+    renamed = attempt_of(LOST, run_of(HUNTED, linearizable=showing("stale-read")))
+    assert (renamed.shown.anomaly, renamed.others) == ("stale-read", ())
+    outage = attempt_of(LOST, run_of(HUNTED, recovery=showing("no-recovery")))
+    assert (outage.shown, outage.others) == (None, (Symptom("recovery", "no-recovery"),))
+
+
+@pytest.mark.parametrize(
+    ("run", "why"),
+    [
+        (run_of(HUNTED, missed=["power-21"]), "power-21 did not take hold"),
+        (run_of(HUNTED, missed=["failover"]), "did not come about"),
+        (run_of(HUNTED, stats=unknown("no write succeeded")), "no write succeeded"),
+        (replace(run_of(HUNTED), verdicts={}), "did not judge"),
+        (replace(run_of(HUNTED), failure="n1 did not start"), "n1 did not start"),
+    ],
+)
+def test_runs_that_tested_too_little_do_not_count(run, why):
+    assert attempt_of(LOST, run_of(HUNTED)).why_not_counted is None
+    assert why in attempt_of(LOST, run).why_not_counted
+
+
+@pytest.mark.parametrize("measured", [Tally(4, 4), Tally(1, 1), Tally(4, 8), Tally(1, 8)])
+def test_required_runs_are_the_fewest_that_make_a_miss_unlikely(measured):
+    runs = required_runs(HUNTED, measured)
+    rate = measured.failed + 1, measured.runs - measured.failed + 1
+    assert betabinom.pmf(0, runs, *rate) <= MISS_CHANCE < betabinom.pmf(0, runs - 1, *rate)
+
+
+def rechecked(outcomes, **options):
+    ahead = itertools.cycle(outcomes)
+    return repeat(HUNTED, 3, ScriptedPool(lambda _: next(ahead), **options).attempts, print)
+
+
+@pytest.mark.parametrize("width", [1, 2, 8])
+def test_recheck_counts_only_runs_whose_faults_took_hold(width):
+    gone = rechecked([MISSED, PASSED], width=width)
+    assert (gone.passed, str(gone)) == (True, "gone: not seen in 3 runs")
+    there = rechecked([PASSED, MISSED, PASSED, FAILED], width=width)
+    assert (there.passed, there.presence, there.path) == (False, Presence.STILL_THERE, FAILED.path)
+
+
+def test_an_undecided_recheck_does_not_pass():
+    missed, late = rechecked([MISSED]), rechecked([PASSED], limit_s=60)
+    assert (missed.passed, late.passed) == (False, False)
+    assert MISSED.why_not_counted in missed.explanation
+    assert str(late) == "undecided after 1 of 3 runs: time is up"
+
+
+def test_another_failure_does_not_pass_a_recheck():
+    crashed = Attempt(path=Path("crashed"), others=(Symptom("logs", "crash-in-log"),))
+    result = rechecked([PASSED, crashed, PASSED])
+    assert (result.presence, result.passed) == (Presence.GONE, False)
+    assert result.other_failures == (crashed.path,)
