@@ -50,7 +50,7 @@ TURNS = {
     "bugs": (_BUGS,),
     "simulator": ("system_under_test/node/", "system_under_test/test_store_runs.py"),
     "shrinking-raft": (f"{_SHRINKING}test_every_planted_bug_shrinks[raft-",),
-    "shrinking": (_SHRINKING,),
+    "shrinking": (_SHRINKING, "shrinking/test_pytest_case.py::"),
     "faults": (_FAULTS, "cluster/test_embedded_"),
     "seeds": (f"{_SEEDS}[100]",),
     "more-seeds": (_SEEDS,),
