@@ -61,6 +61,17 @@ def test_it_fails_if_a_bug_is_found_under_another_name(
     assert f"splitbrain run --bug {BUG} --cluster sim --seed 0" in output
 
 
+@pytest.mark.thorough
+def test_it_cannot_pass_before_a_correct_system_has_run(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    out_of_time = ("--bugs", "0", "--seeds", "2", "--limit", "0", "--partly", "correct")
+    assert gate(tmp_path, *out_of_time) == 2
+    assert "no run of the correct system: raft/register" in capsys.readouterr().out
+    assert gate(tmp_path, "--bugs", "0", "--seeds", "1") == 0
+    assert gate(tmp_path, *out_of_time) == 0
+
+
 def test_it_fails_if_a_bug_is_not_found(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -38,7 +38,7 @@ from splitbrain.gate.summary import (
     pair_rows,
     unfinished,
 )
-from splitbrain.gate.task import Task
+from splitbrain.gate.task import Kind, Task
 from splitbrain.sources import sources_hash
 
 REPORT_S = 10.0
@@ -87,9 +87,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     patterns = options.pairs or ([] if options.only else ["*"])
     hunts = options.drawn, options.drawn_limit
     embedded = task_lists.embedded(bugs) if options.embedded > 0 else []
+    correct = task_lists.correct(options.seeds, patterns, *hunts)
+    required = task_lists.one_for_each_workload(correct)
     parallel = [
+        *required,
         *task_lists.directed(bugs, options.bugs),
-        *task_lists.correct(options.seeds, patterns, *hunts),
+        *(task for task in correct if task not in required),
         *task_lists.drawn(bugs, *hunts),
     ]
     tasks = [*embedded, *parallel]
@@ -110,6 +113,9 @@ def _verdict(console: Console, tasks: Sequence[Task], seconds: float, partly: Se
     left = unfinished(tasks)
     for line in left:
         console.print(Text(f"not done: {line}"))
+    untested = _untested_workloads(tasks)
+    if untested:
+        console.print(Text(f"no run of the correct system: {', '.join(untested)}"))
     # Last, so that errors are visible at the end of the output.
     failures = [line for task in tasks for line in task.failures]
     for line in failures[:SHOWN]:
@@ -118,12 +124,19 @@ def _verdict(console: Console, tasks: Sequence[Task], seconds: float, partly: Se
         console.print(Text(f"and {len(failures) - SHOWN} more"))
     if failures:
         code, word = INVALID, "failed"
-    elif [line for line in left if not line.startswith(tuple(partly))]:
+    elif untested or [line for line in left if not line.startswith(tuple(partly))]:
         code, word = UNKNOWN, "incomplete: the same command resumes it"
     else:
         code, word = VALID, "passed"
     console.print(Text(f"gate: {word}; {_done(tasks):,} runs known, {_duration(seconds)} now"))
     return code
+
+
+def _untested_workloads(tasks: Sequence[Task]) -> list[str]:
+    """Return the workloads of correct systems that have had no run: `--partly` excuses none."""
+    correct = [task for task in tasks if task.kind is Kind.CORRECT and task.seeds]
+    tested = {task_lists.workload_of(task) for task in correct if task.outcomes}
+    return sorted({task_lists.workload_of(task) for task in correct} - tested)
 
 
 def _print_tables(

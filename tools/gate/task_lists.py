@@ -81,6 +81,20 @@ def correct(
     return [task for task in tasks if any(fnmatchcase(task.name, pattern) for pattern in patterns)]
 
 
+def workload_of(task: Task) -> str:
+    """Return the system and the workload of a task, such as raft/register."""
+    return f"{task.plan.system}/{task.plan.workload or 'hunt'}"
+
+
+def one_for_each_workload(tasks: Sequence[Task]) -> Sequence[Task]:
+    """Return the first pair of each workload of each system. A time limit must not cut these."""
+    first: dict[str, Task] = {}
+    for task in tasks:
+        if task.plan.workload:
+            first.setdefault(workload_of(task), task)
+    return list(first.values())
+
+
 def _task_for(bug: PlantedBug, kind: Kind, plan: Plan, seeds: int) -> Task:
     wanted = bug.checker, bug.anomaly
     return Task(kind=kind, name=bug.name, plan=plan, seeds=seeds, wanted=wanted)
