@@ -56,6 +56,34 @@ def test_a_bug_must_be_found_by_its_checker_under_its_name(position: int) -> Non
     assert not scene.as_expected(result(Status.VALID, linearizable=valid()))
 
 
+@pytest.mark.parametrize(
+    ("name", "first", "is_repeated"),
+    [
+        ("correct", result(Status.INVALID, linearizable=broken("stale-read")), False),
+        ("correct", replace(result(Status.UNKNOWN), failure="the harness failed"), False),
+        ("correct", result(Status.UNKNOWN), True),
+        ("forgotten-vote", result(Status.VALID), True),
+    ],
+)
+def test_only_misses_and_unknown_runs_are_repeated(name, first, is_repeated, monkeypatch, tmp_path):
+    played = []
+
+    def expected(scene):
+        if scene.bug is None:
+            return result(Status.VALID)
+        return result(Status.INVALID, **{scene.bug.checker: broken(scene.bug.anomaly)})
+
+    def play(planned, store, console):
+        played.append([scene.name for scene in planned])
+        results = {scene.name: expected(scene) for scene in planned}
+        return results | {name: first} if len(played) == 1 else results
+
+    monkeypatch.setattr(embedded.embedded, "status", lambda: ("ok", []))
+    monkeypatch.setattr(embedded.tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr(embedded, "_play", play)
+    assert (embedded.main(), played[1:]) == ((0, [[name]]) if is_repeated else (1, []))
+
+
 def test_demo_without_root_prints_what_is_missing(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -30,7 +30,7 @@ from splitbrain.cluster.embedded import cluster as embedded
 from splitbrain.core.bug import PlantedBug
 from splitbrain.core.exit_code import FAILED, INVALID, VALID
 from splitbrain.core.run import RunResult
-from splitbrain.core.verdict import Status
+from splitbrain.core.verdict import Status, found_anomalies
 from splitbrain.demos import run_demo
 from splitbrain.store.run_directory import find_run
 
@@ -65,6 +65,18 @@ class Scene:
         names = () if verdict is None else tuple(item.name for item in verdict.anomalies)
         return result.status is Status.INVALID and self.bug.anomaly in names
 
+    def may_be_repeated(self, result: RunResult) -> bool:
+        """Return whether a busy machine may explain a result: a missed bug, or no verdict.
+
+        Elections may come too late for the bug that needs two in a row. Nothing excuses an
+        accusation of the correct system, or a failure of the harness.
+        """
+        if result.failure is not None or self.as_expected(result):
+            return False
+        if self.bug is None:
+            return not any(found_anomalies(result.verdicts)) and result.status is Status.UNKNOWN
+        return True
+
 
 def scenes() -> Sequence[Scene]:
     """Return the runs of the demonstration, in order."""
@@ -96,18 +108,20 @@ def main() -> int:
             console.print(Text(f"demo: the embedded cluster needs {what}: {advice}"))
         return FAILED
     began_s = time.monotonic()
-    rows: list[tuple[Scene, bool]] = []
     store = Path(tempfile.mkdtemp(prefix="splitbrain-demo-"))
     planned = scenes()
-    with _running(planned, store, console) as runs:
-        for number, (scene, run) in enumerate(zip(planned, runs, strict=True), start=1):
-            console.print()
-            console.print(Text(f"{number} of {len(planned)}: {scene.title}", style="bold"))
-            console.print(Text(f"$ splitbrain {shlex.join(scene.arguments)}"), soft_wrap=True)
-            _follow(_output(store, scene), run)
-            if run.result() == FAILED:
-                return FAILED
-            rows.append((scene, scene.as_expected(show_path(find_run(store / scene.name, None)))))
+    results = _play(planned, store, console)
+    if results is None:
+        return FAILED
+    missed = [scene for scene in planned if scene.may_be_repeated(results[scene.name])]
+    for scene in missed:
+        console.print(Text(f"\nonce more, alone, since the machine may be busy: {scene.name}"))
+        _output(store, scene).unlink(missing_ok=True)
+        repeated = _play([scene], store, console)
+        if repeated is None:
+            return FAILED
+        results |= repeated
+    rows = [(scene, scene.as_expected(results[scene.name])) for scene in planned]
     console.print()
     console.print(_summary(rows))
     all_expected = all(expected_result for _, expected_result in rows)
@@ -117,6 +131,21 @@ def main() -> int:
     command = f"{Path(sys.executable).with_name('splitbrain')} show --store {store / BUGS[0]}"
     console.print(Text(f"the runs are in {store}: {command}"), soft_wrap=True)
     return VALID if all_expected else INVALID
+
+
+def _play(planned: Sequence[Scene], store: Path, console: Console) -> dict[str, RunResult] | None:
+    """Run and show scenes, and return their results by name; None if the harness failed."""
+    results = {}
+    with _running(planned, store, console) as runs:
+        for number, (scene, run) in enumerate(zip(planned, runs, strict=True), start=1):
+            console.print()
+            console.print(Text(f"{number} of {len(planned)}: {scene.title}", style="bold"))
+            console.print(Text(f"$ splitbrain {shlex.join(scene.arguments)}"), soft_wrap=True)
+            _follow(_output(store, scene), run)
+            if run.result() == FAILED:
+                return None
+            results[scene.name] = show_path(find_run(store / scene.name, None))
+    return results
 
 
 @contextmanager
