@@ -10,6 +10,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
+from allowed_skips import SkipGuard
 from hypothesis import HealthCheck, settings
 from scaling import EXAMPLES, is_scaled
 from tiers import TIERS, may_contain, tier_of
@@ -47,6 +48,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if IN_CI:
+        config.pluginmanager.register(SkipGuard())
     quick = config.getoption("--quick")
     settings.register_profile(
         "splitbrain",

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
-import os
 from pathlib import Path
 
 import pytest
+from public_histories import DATA, MISSING
 from session_histories import sessions
 
 from splitbrain import History, catalog, judge
@@ -90,11 +90,8 @@ def test_dataframe_can_be_checked(name):
     assert verdict.judges is (name != "staleness")
 
 
-DATA = Path(os.environ.get("SPLITBRAIN_DATA") or Path(__file__).parents[3] / "shared" / "data")
 AWDIT = DATA / "awdit"
-needs_data = pytest.mark.skipif(
-    not AWDIT.is_dir(), reason=f"there are no histories at {AWDIT}: set SPLITBRAIN_DATA"
-)
+needs_data = pytest.mark.skipif(not AWDIT.is_dir(), reason=MISSING)
 
 
 def transactions(path: Path) -> tuple[History, bool]:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
+from public_histories import DATA, MISSING
 
 from splitbrain.checking.check import CheckOptions, check_path, judge
 from splitbrain.core.errors import UsageError
@@ -13,7 +13,6 @@ from splitbrain.core.evidence import from_history
 from splitbrain.core.verdict import Status
 from splitbrain.formats import read_history, write_history
 
-DATA = Path(os.environ.get("SPLITBRAIN_DATA") or Path(__file__).parents[3] / "shared" / "data")
 KNOWN = {
     "bank.edn": ("bank", []),
     "bank-negative-balances.json": ("bank", ["overdrawn", "out-of-bounds"]),
@@ -22,10 +21,7 @@ KNOWN = {
     "long-fork.edn": ("long-fork", ["long-fork"]),
 }
 
-needs_data = pytest.mark.skipif(
-    not (DATA / "jepsen").is_dir(),
-    reason=f"the histories are not at {DATA}: set SPLITBRAIN_DATA to where they are",
-)
+needs_data = pytest.mark.skipif(not (DATA / "jepsen").is_dir(), reason=MISSING)
 
 
 @pytest.mark.thorough

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-import os
-from pathlib import Path
-
 import pytest
+from public_histories import DATA, MISSING
 
 from splitbrain.checking.check import CheckOptions, check_path
 
-DATA = Path(os.environ.get("SPLITBRAIN_DATA") or Path(__file__).parents[3] / "shared" / "data")
 AWDIT = {path.relative_to(DATA).as_posix(): path.parent.name for path in DATA.glob("awdit/*/*.txt")}
 ELLE = {"elle/paper-example.edn": "G-single-item", "elle/list-append-gh-30.edn": "G2-item"}
 LEVELS = ("read-committed", "read-atomic", "causal")
 
-needs_data = pytest.mark.skipif(
-    not AWDIT, reason=f"the histories are not at {DATA}: set SPLITBRAIN_DATA to where they are"
-)
+needs_data = pytest.mark.skipif(not AWDIT, reason=MISSING)
 
 
 @needs_data

@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import os
-import re
-from pathlib import Path
-
 import pytest
+from public_histories import DATA, MISSING
 
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.core.evidence import from_history
 from splitbrain.formats import read_history
 
-DATA = Path(os.environ.get("SPLITBRAIN_DATA") or Path(__file__).parents[3] / "shared" / "data")
+LINEARIZABLE_LOGS = {2, 5, 7, 18, 25, 31, 38, 45, 48, 49}
+"""Of etcd_000.log to etcd_049.log, as Porcupine's own tests assert."""
 
 
 def known() -> dict[str, bool]:
     """The verdict of each file by its path; empty without the data."""
-    if not DATA.is_dir():
-        return {}
-    rows = re.findall(r"\| (jepsen/\S+) \| (true|false)", (DATA / "INDEX.md").read_text())
-    table = {f"porcupine/{name}": verdict == "true" for name, verdict in rows}
+    table = {
+        str(path.relative_to(DATA)): int(path.stem[-3:]) in LINEARIZABLE_LOGS
+        for path in DATA.glob("porcupine/jepsen/etcd_0[0-4]?.log")
+    }
     for path in DATA.glob("porcupine/kv/*.txt"):
         table[str(path.relative_to(DATA))] = path.stem.endswith("-ok")
     for path in DATA.glob("knossos/cas-register/*/*.edn"):
@@ -34,9 +32,7 @@ WITHOUT_SUCCESS = {
 }
 """Knossos calls these valid, although no operation succeeded."""
 
-needs_data = pytest.mark.skipif(
-    not KNOWN, reason=f"the histories are not at {DATA}: set SPLITBRAIN_DATA to where they are"
-)
+needs_data = pytest.mark.skipif(not KNOWN, reason=MISSING)
 
 
 @needs_data
