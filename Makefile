@@ -8,7 +8,9 @@
 ## make check               format, lint, types, import contracts, and the quick tests without hosts
 ## make test                make check without types, and the quick tests on embedded hosts: 5 minutes
 ## make test-all            every test but the slow ones, with all examples: 20 minutes
-## make test-rest           of those, what make test leaves out or shortens
+## make test-rest           of those, what make test leaves out or shortens, except make test-wheel
+## make test-wheel          the wheel, and copies of examples/ that run against it (root)
+## make lint-scripts        ShellCheck, ESLint, gofmt and go vet
 ## make databases           installs the packages of all databases, which the slow tests start (root)
 ## make test-slow           the long ones; TIER=smoke for one short case of each feature
 ## make test-defaults       every system is valid without faults; hours: ONLY=postgres
@@ -62,7 +64,7 @@ BLIND ?=
 TIER ?=
 OF_TIER := $(if $(TIER),--tier $(TIER))
 
-.PHONY: install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-embedded test-other-hosts test-wheel test-slow databases test-defaults constraints clean
+.PHONY: packages-ci findings-ci blind-ci lint-scripts install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-embedded test-other-hosts test-wheel test-slow databases test-defaults constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
 
@@ -114,7 +116,7 @@ gate: install
 	$(AS_ROOT) $(BIN)/python -m splitbrain.gate --seeds $(SEEDS) --bugs $(BUGS) --drawn $(DRAWN) \
 	    $(if $(PAIRS),--pairs '$(PAIRS)') $(GATE)
 
-# Bugs on embedded hosts and seeds of correct systems may be left out; the output names them.
+# Bugs on embedded hosts may be left out, and runs of correct systems, but none of their workloads.
 gate-ci:
 	@$(MAKE) gate SEEDS=2 BUGS=1 DRAWN=0 GATE='--embedded 90 --limit 480 --partly embedded,correct'
 
@@ -124,6 +126,12 @@ findings: install
 	$(AS_ROOT) $(BIN)/python -m splitbrain.gate.findings $(if $(ONLY),--only '$(ONLY)') \
 	    $(if $(RELEASE),--release '$(RELEASE)') $(FINDINGS)
 
+# Findings that need no luck, and a control for each database. The results go into a copy of the page.
+findings-ci: install
+	@cp benchmarks/findings.md build/findings.md
+	@$(MAKE) findings FINDINGS='--seeds 1 --page build/findings.md' \
+	    ONLY=etcd-serializable-reads,etcd-registers-control,redis-lost-writes,redis-control,postgres-write-skew,postgres-snapshot-control
+
 # ONLY: numbers of bugs, or systems. The stores in build/recall let it resume.
 recall: install
 	$(BIN)/python -m splitbrain.gate.recall $(if $(ONLY),--only '$(ONLY)',--page docs/recall.md) $(RECALL)
@@ -131,10 +139,14 @@ recall: install
 # One pair of releases: the bug must be found in the first, and not in the second.
 recall-ci: install
 	@rm -rf build/recall-ci
-	@$(MAKE) recall ONLY=21 RECALL='--for 100 --seeds 3 --expect 1 --store build/recall-ci'
+	@$(MAKE) recall ONLY=21 RECALL='--for 240 --seeds 3 --expect 1 --store build/recall-ci'
 
 blind: install
 	$(BIN)/python benchmarks/blind/measure.py $(ONLY) $(BLIND)
+
+# The correct store must not be accused, and one of two mistakes must be found.
+blind-ci:
+	@$(MAKE) blind ONLY='correct leader-reads-locally new-leader-reads-early' BLIND='--expect 1'
 
 verdicts: install
 	$(AS_ROOT) $(BIN)/python benchmarks/default_runs.py $(ONLY)
@@ -163,6 +175,9 @@ style: install
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/lint-imports
+
+lint-scripts:
+	.ci/lint
 
 types: install
 	$(BIN)/mypy -p splitbrain
@@ -193,7 +208,7 @@ test-all: install
 test-rest: install
 	@$(SIDE_BY_SIDE) -j3 --keep-going QUICK=--after-quick \
 	    test-other-hosts test-commands test-judging test-running types
-	@$(MAKE) --no-print-directory test-embedded test-wheel QUICK=--after-quick
+	@$(MAKE) --no-print-directory test-embedded QUICK=--after-quick
 
 # Of a plug-in that pytest finds by itself, it compiles the whole package anew to rewrite assertions.
 PLUGINS := --disable-plugin-autoload -p splitbrain.pytest_plugin -p timeout -p hypothesispytest
@@ -214,18 +229,25 @@ test-running: install
 QUICK_HOSTS := tests/runs/test_embedded_runs.py \
     $(patsubst %,tests/cluster/test_embedded_%.py,network daemons disks clocks)
 ALL_HOSTS := tests 'system_under_test/suites/test_reference_systems.py::test_raft[register]'
-ON_HOSTS := $(AS_ROOT) $(BIN)/python -m pytest -q $(PLUGINS) -m '(embedded or browser) and not slow' --cluster embedded
+ON_HOSTS := $(AS_ROOT) $(BIN)/python -m pytest -q $(PLUGINS) -m '(embedded or browser) and not slow and not wheel' --cluster embedded
 test-embedded: install
 	$(ON_HOSTS) $(if $(QUICK),$(QUICK) $(QUICK_HOSTS),$(ALL_HOSTS))
 
 test-other-hosts: install
 	$(ON_HOSTS) $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS))
 
+# Importing all other test files would take longer than building the wheel.
 test-wheel: install
-	$(BIN)/python -m pytest -q -m wheel tests
+	$(BIN)/python -m pytest -q $(PLUGINS) -m 'wheel and not slow and not vagrant' \
+	    $$(grep -rl --include='test_*.py' 'mark\.wheel' tests)
 
 databases: install
 	$(BIN)/splitbrain doctor --fix --system etcd,redis,postgres,patroni,zookeeper,rabbitmq,nats,kafka,cassandra,hazelcast,galera,mysql,mongodb
+
+# What later parts of CI would otherwise install while another one runs.
+packages-ci: databases
+	$(BIN)/splitbrain doctor --fix --cluster replay
+	sh harness/install_packages.sh go-dqlite
 
 test-slow: install
 	$(AS_ROOT) $(BIN)/python -m pytest -q $(PLUGINS) -m slow tests --cluster embedded \

@@ -16,6 +16,7 @@ _ADMIN = "test_every_command_of_administration_is_carried_out"
 _COMPOSE = "cluster/containers/test_compose_runs.py::"
 _DEFAULTS = "system_under_test/databases/test_defaults_are_valid.py::"
 _FAULTS = "runs/test_embedded_faults.py::"
+_KILLED = "system_under_test/databases/test_under_faults.py::test_kill_and_partition"
 _PODS = "cluster/kubernetes/test_kubernetes_runs.py::"
 _SEEDS = "runs/test_embedded_runs.py::test_ten_seeds_in_a_row_are_valid_and_see_every_fault"
 _SHRINKING = "shrinking/test_shrink_runs.py::"
@@ -66,6 +67,10 @@ TURNS = {
         "system_under_test/databases/test_members.py",
         "system_under_test/databases/test_release_sources.py",
     ),
+    "stores": tuple(f"{_KILLED}[{name}]" for name in ("etcd", "redis", "zookeeper", "mongodb")),
+    "sql": tuple(f"{_KILLED}[{name}]" for name in ("postgres", "patroni", "galera", "mysql")),
+    "brokers": tuple(f"{_KILLED}[{name}]" for name in ("nats", "rabbitmq", "kafka")),
+    "sharded": tuple(f"{_KILLED}[{name}]" for name in ("cassandra", "hazelcast")),
     "admin": (f"{_DEFAULTS}{_ADMIN}",),
     "vagrant-cleanup": ("cluster/vagrant/test_vagrant_death.py",),
     "vagrant": ("cluster/vagrant/",),

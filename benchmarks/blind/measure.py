@@ -91,6 +91,9 @@ def main() -> int:
         if done := [results[name] for name in members if name in results]:
             count = sum(bool(result.anomalies) for result in done)
             _print_row(f"**{group}**", f"{count} of {len(done)}", "", done)
+    found_count = sum(bool(results[name].anomalies) for name in results if name != CORRECT)
+    if found_count < given.expect:
+        sys.exit(f"found {found_count} mistakes, but --expect is {given.expect}")
     is_accused = bool(results.get(CORRECT, Result()).anomalies)
     return int(is_accused or any(result.error for result in results.values()))
 
@@ -101,6 +104,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("names", nargs="*", help="mistakes, seen, unseen or correct [seen unseen]")
     parser.add_argument("--for", dest="time", default="3m", help="of each hunt [3m]")
     parser.add_argument("--seed", type=int, default=1, help="of each hunt [1]")
+    parser.add_argument("--expect", type=int, default=0, help="mistakes that must be found [0]")
     parser.add_argument("--jobs", type=int, default=1, help="hunts side by side [1]")
     parser.add_argument("--program", default=own, help="the splitbrain that hunts [this one]")
     parser.add_argument("--with", dest="options", default="", help="further options of `hunt`")

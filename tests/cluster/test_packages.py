@@ -122,9 +122,10 @@ def test_system_packages_must_be_package_names():
         require_system(Named(), "x")
 
 
+@pytest.mark.skipif(shutil.which("shellcheck") is None, reason="apt-get install shellcheck")
 def test_script_passes_shellcheck():
     from importlib import resources
 
     for name in (SCRIPT, "system_packages.sh"):
         with resources.as_file(resources.files("splitbrain") / name) as path:
-            subprocess.run(["sh", "-n", str(path)], check=True)
+            subprocess.run(["shellcheck", "--severity=warning", str(path)], check=True)

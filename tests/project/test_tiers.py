@@ -98,26 +98,3 @@ def test_every_long_case_has_a_tier_that_is_run(repository, tmp_path):
 def test_ci_runs_each_tier_once(repository, script, tiers):
     named = re.findall(r"TIER=([\w-]+)", (repository / ".ci" / script).read_text())
     assert sorted(named) == sorted(tiers)
-
-
-def test_the_turns_are_targets_and_come_by_the_number_of_commits(repository, tmp_path):
-    for program, answer in (("make", '"$1"'), ("git", "$COMMITS")):
-        (tmp_path / program).write_text(f"#!/bin/sh\necho {answer}\n")
-        (tmp_path / program).chmod(0o755)
-
-    def turn(**variables):
-        own = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "COMMITS": "0", **variables}
-        script = repository / ".ci/turn"
-        return subprocess.run(script, env=own, capture_output=True, text=True, check=False)
-
-    refused = turn(TURN="none")
-    names = refused.stderr.partition("one of")[2].split()
-    assert refused.returncode == 2
-    assert {*names} > {*TURNS}
-    makefile = (repository / "Makefile").read_text()
-    for commits, name in enumerate(names, len(names)):
-        said, target = turn(COMMITS=str(commits)).stdout.splitlines()
-        assert f"the turn is {name};" in said
-        assert f"\n{target}:" in makefile
-    assert all(f"\ntest-{name}:" in makefile for name in MANUAL)
-    assert f"the turn is {names[3]};" in turn(TURN=names[3]).stdout

@@ -1,0 +1,220 @@
+"""The scripts of CI, in a repository of their own with a stand-in for make, and its skips."""
+
+from __future__ import annotations
+
+import os
+import runpy
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tiers import MANUAL
+
+from splitbrain.core.polling import wait_until
+
+MAKE = """#!/bin/sh
+echo "$*" >>calls
+echo "output of $1"
+if [ "$1" = "${HANGS:-}" ]; then
+    trap 'touch cleaned; exit 1' INT
+    touch hanging
+    while :; do sleep 0.1; done
+fi
+case " ${FAILS:-} " in *" $1 "*) exit 2 ;; esac
+"""
+
+
+class Checkout:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+
+    def start(self, command: str, **variables: str) -> subprocess.Popen[str]:
+        path = f"{self.folder}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+        return subprocess.Popen(
+            command.split(),
+            cwd=self.folder,
+            env={"PATH": path, "HOME": str(Path.home()), **variables},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            # pytest itself may have been started in the background.
+            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
+        )
+
+    def run(self, command: str, status: int = 0, **variables: str) -> str:
+        process = self.start(command, **variables)
+        output, _ = process.communicate()
+        assert process.returncode == status, output
+        return output
+
+    def write(self, path: str, text: str = "") -> None:
+        (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / path).write_text(text)
+
+    def commit(self, path: str) -> str:
+        self.write(path)
+        self.run("git add .")
+        self.run("git -c user.name=t -c user.email=t@t -c commit.gpgsign=false commit -nm change")
+        return self.run("git rev-parse HEAD").strip()
+
+    @property
+    def calls(self) -> list[str]:
+        file = self.folder / "calls"
+        return file.read_text().splitlines() if file.exists() else []
+
+
+@pytest.fixture
+def checkout(repository, tmp_path) -> Checkout:
+    checkout = Checkout(tmp_path / "checkout")
+    shutil.copytree(repository / ".ci", checkout.folder / ".ci")
+    checkout.write("tests/tiers.py", (repository / "tests/tiers.py").read_text())
+    checkout.write(".ci/install", "make install\n")
+    checkout.write("make", MAKE)
+    (checkout.folder / "make").chmod(0o755)
+    checkout.run("git init")
+    checkout.commit("README.md")
+    return checkout
+
+
+@pytest.mark.thorough
+def test_a_release_runs_every_part_and_turn_once(checkout, repository):
+    output = checkout.run("bash .ci/run --all-turns")
+    assert output.splitlines()[-1].startswith("ci: passed in")
+    parts = checkout.run("bash .ci/run nothing", status=2).partition("choose from")[2].split()
+    turns = checkout.run(".ci/turn --list").split()
+    assert len(set(checkout.calls)) == len(checkout.calls) == len(parts) - 1 + len(turns)
+    targets = {word for call in checkout.calls for word in call.split() if "=" not in word}
+    for target in targets | {f"test-{name}" for name in MANUAL}:
+        assert f"\n{target}:" in (repository / "Makefile").read_text()
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+@pytest.mark.parametrize("target", ["test-slow", "test-replay"])
+def test_a_failure_ends_it_and_is_not_retried(checkout, shell, target):
+    output = checkout.run(f"{shell} .ci/run demo smoke replay", status=1, FAILS=target)
+    assert sorted(checkout.calls) == ["test-replay TIER=replay-smoke", "test-slow TIER=smoke"]
+    assert f"output of {target}" in output
+    assert "ci: not run: demo" in output
+
+
+def test_it_can_go_on_and_name_all_failures(checkout):
+    command = "bash .ci/run --keep-going --without vagrant"
+    output = checkout.run(command, status=1, FAILS="test demo", TURN="fuzz")
+    assert output.endswith(".ci/run test demo\n")
+    assert "ci: not run: vagrant\n" in output
+    assert checkout.calls[-1] == "fuzz-ci"
+
+
+@pytest.mark.parametrize(
+    ("words", "status"),
+    [("--list", 0), ("--help", 0), ("demo tset", 2), ("turn:no", 2), ("demo --without demo", 2)],
+)
+def test_questions_and_mistakes_run_nothing(checkout, words, status):
+    assert checkout.run(f"bash .ci/run {words}", status)
+    assert not checkout.calls
+
+
+def test_a_part_ends_at_its_deadline(checkout):
+    output = checkout.run("bash .ci/run demo", status=1, HANGS="demo", DEADLINE_FACTOR="0.001")
+    assert "FAILED: not done after" in output
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_an_interrupted_part_cleans_up(checkout, number, tmp_path):
+    process = checkout.start("bash .ci/run -k test demo", HANGS="test", TMPDIR=str(tmp_path))
+
+    def not_started():
+        is_known = any(file.read_text() for file in tmp_path.glob("*/test.pid"))
+        return None if is_known and (checkout.folder / "hanging").exists() else "not yet"
+
+    assert wait_until(not_started, 60) is None
+    process.send_signal(number)
+    process.communicate()
+    assert (process.returncode, checkout.calls) == (130, ["test"])
+    assert (checkout.folder / "cleaned").exists()
+
+
+@pytest.mark.parametrize(
+    ("path", "turn"),
+    [
+        ("system_under_test/databases/kafka/client.py", "brokers"),
+        ("checkers/registers/linearizable.py", "linearizable"),
+        ("tests/cluster/replay/test_new.py", "replay"),
+    ],
+)
+def test_a_changed_path_chooses_the_turn(checkout, path, turn):
+    checkout.commit(path)
+    assert f"the turn is {turn}; {path} has changed;" in checkout.run(".ci/turn --print")
+    assert not checkout.calls
+
+
+@pytest.mark.thorough
+def test_a_shallow_clone_chooses_the_same_turn(checkout, tmp_path):
+    base = checkout.commit("first")
+    checkout.commit("harness/formats/new.py")
+    checkout.commit("harness/cluster/replay/new.py")
+    checkout.run(f"git clone --depth=1 {checkout.folder.as_uri()} ../shallow")
+    shallow = Checkout(tmp_path / "shallow")
+    assert "the turn is replay; harness" in shallow.run(".ci/turn --print")
+    since_base = shallow.run(".ci/turn --print", CI_BASE=base)
+    assert "fuzz" in since_base
+    assert since_base == checkout.run(".ci/turn --print", CI_BASE=base)
+    assert "cannot compare with gone" in shallow.run(".ci/turn --print", CI_BASE="gone")
+
+
+@pytest.mark.thorough
+def test_other_changes_get_various_turns(checkout):
+    for number in range(7):
+        checkout.commit(f"docs/{number}.md")
+        checkout.run(".ci/turn")
+    assert len(set(checkout.calls)) > 1
+
+
+def test_the_paths_of_turns_exist(repository):
+    for _, beginnings in runpy.run_path(str(repository / ".ci/turn"))["TURNS"].values():
+        for beginning in beginnings.split():
+            assert any(repository.glob(f"{beginning}*")), beginning
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(shutil.which("shellcheck") is None, reason="apt-get install shellcheck")
+def test_only_new_scripts_are_linted(checkout):
+    checkout.write(".ci/unlinted", ".ci/eslint.config.cjs\n.ci/run\nold.sh\n")
+    for name in ("old.sh", "new.sh", "bin/tool"):
+        checkout.write(name, "#!/bin/sh\nls $1\n")
+    output = checkout.run(".ci/lint", status=1)
+    assert "In new.sh" in output
+    assert "In bin/tool" in output
+    assert "old.sh" not in output
+
+
+SKIPS = """
+import pytest
+from public_histories import MISSING
+
+def test_listed(): pytest.skip("this kernel runs no programs of 32 bits")
+def test_probe(): pytest.skip("no FUSE")
+def test_histories(): pytest.skip(MISSING)
+
+@pytest.mark.parametrize("case", [])
+def test_no_cases(case): pass
+"""
+
+
+@pytest.mark.thorough
+def test_a_skip_that_is_not_listed_fails_in_ci(repository, tmp_path):
+    project = Checkout(tmp_path)
+    project.write("test_some.py", SKIPS)
+    project.write("test_file.py", "import pytest\npytest.importorskip('no_such_module')\n")
+    command = "python -m pytest --disable-plugin-autoload -p conftest"
+    variables = {"PYTHONPATH": str(repository / "tests"), "SPLITBRAIN_DATA": "mistyped"}
+    project.run(command, **variables)
+    project.run(f"{command} test_some.py::test_listed", SPLITBRAIN_CI="1", **variables)
+    output = project.run(command, status=1, SPLITBRAIN_CI="1", **variables)
+    assert "FAILED test_some.py::test_probe: no FUSE" in output
+    assert "FAILED test_file.py: could not import" in output
+    assert output.count("FAILED") == 4
