@@ -1,0 +1,1 @@
+"""A nemesis and a checker that test how soon a system fails over."""

@@ -1,0 +1,31 @@
+"""The projects in examples/ work outside the checkout, against the installed wheel."""
+
+import json
+import shlex
+
+import pytest
+
+
+@pytest.mark.wheel
+@pytest.mark.embedded
+def test_dqlite(example):
+    project = example("dqlite")
+    project.run("pytest", "--splitbrain-store", "store")
+    checkers = json.loads(project.run("splitbrain", "show", "--json").stdout)["checkers"]
+    assert checkers["linearizable"]["verdict"] == "valid"
+    (kill,) = checkers["faults"]["stats"]["faults"]
+    assert not kill["missed"]
+
+
+@pytest.mark.wheel
+def test_plugin(example):
+    project = example("plugin")
+    assert "deaf" not in project.run("splitbrain", "list", "nemeses").stdout
+    commands = (project.folder / "README.md").read_text().split("```")[1].strip().splitlines()
+    install, listing, run, tests = map(shlex.split, commands)
+    project.run(*install, "--no-build-isolation", "--no-index")
+    assert "deaf" in project.run(*listing).stdout
+    report = project.run(*run).stdout
+    assert "deaf-1" in report
+    assert "write-outage" in report
+    assert "3 passed" in project.run(*tests).stdout
