@@ -171,7 +171,8 @@ def test_every_fault_once(etcd):
     words = ("--time-limit=50", "--rate=40", *faults)
     result = etcd.test(*words, status=None)
     assert result["verdict"] != "invalid", result
-    assert not (result.get("failure") or result.get("error")), result
+    assert not result.get("failure"), result
+    assert not result.get("error"), result
     if result["verdict"] == "unknown" or proved_kinds(result) != sorted(KINDS):  # a busy machine
         etcd.delete()
         etcd.create()
