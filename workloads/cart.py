@@ -30,14 +30,14 @@ class CartParameters(msgspec.Struct, frozen=True, kw_only=True):
     ops_per_cart: Positive = 30
     """Operations before a cart is retired."""
     concurrent_carts: Count = 0
-    """Carts in use at a time; 0: as many as leave each a worker at every node."""
+    """Carts in use at a time; 0: as many as leave each a client at every node."""
     adds: Positive = 6
     removals: Count = 1
     reads: Count = 2
 
 
 class ShoppingCart(KeyedWorkload[CartParameters]):
-    """Workers fill shared carts, one cart after another."""
+    """Clients fill shared carts, one cart after another."""
 
     name = "cart"
     vocabulary = Vocabulary.of(READ, ADD, REMOVE)

@@ -33,7 +33,7 @@ class CounterParameters(KeyParameters, frozen=True, kw_only=True):
 
 
 class Counters(KeyedWorkload[CounterParameters]):
-    """Increments, decrements and reads of counters that a few workers share."""
+    """Increments, decrements and reads of counters that a few clients share."""
 
     name = "counter"
     vocabulary = COUNTER

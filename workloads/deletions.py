@@ -26,7 +26,7 @@ class DeletionsParameters(KeyParameters, frozen=True, kw_only=True):
 
 
 class Deletions(KeyedWorkload[DeletionsParameters]):
-    """Reads, writes and deletes on keys that a few workers share, one key after another.
+    """Reads, writes and deletes on keys that a few clients share, one key after another.
 
     Registers are checked for regularity, which R+W>N guarantees: a read returns the result of the
     latest preceding write or delete, or of a concurrent one. A deleted key reads as null.

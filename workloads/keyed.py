@@ -80,7 +80,7 @@ class KeyParameters(msgspec.Struct, frozen=True, kw_only=True):
     ops_per_key: Positive = 100
     """Operations before a key is retired; operations of unknown outcome may retire it earlier."""
     concurrent_keys: Count = 0
-    """Keys in use at a time; 0: as many as leave each a worker at every node."""
+    """Keys in use at a time; 0: as many as leave each a client at every node."""
 
     @property
     def keys(self) -> tuple[int, int]:

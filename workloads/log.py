@@ -55,7 +55,7 @@ class LogParameters(KeyParameters, frozen=True, kw_only=True):
 
 
 class Logs(KeyedWorkload[LogParameters]):
-    """Values sent to logs that all workers poll; at the end every log is read at every node."""
+    """Values sent to logs that all clients poll; at the end every log is read at every node."""
 
     name = "log"
     vocabulary = LOG

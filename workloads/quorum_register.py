@@ -28,7 +28,7 @@ class QuorumParameters(KeyParameters, frozen=True, kw_only=True):
 
 
 class QuorumRegister(KeyedWorkload[QuorumParameters]):
-    """Reads and writes on keys that a few workers share, one key after another.
+    """Reads and writes on keys that a few clients share, one key after another.
 
     N, R and W are options of the system.
     """

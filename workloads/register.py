@@ -86,7 +86,7 @@ class RegisterParameters(KeyParameters, frozen=True, kw_only=True):
 
 
 class Register(KeyedWorkload[RegisterParameters]):
-    """Reads, writes and compare-and-set on keys that a few workers share, one key after another.
+    """Reads, writes and compare-and-set on keys that a few clients share, one key after another.
 
     Systems without compare-and-set get only reads and writes.
     """

@@ -32,7 +32,7 @@ class SessionsParameters(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Sessions(KeyedWorkload[SessionsParameters]):
-    """Each worker is a session that reads and writes a few keys at one node after another.
+    """Each client is a session that reads and writes a few keys at one node after another.
 
     The history is checked for the guarantees of the level and the four session guarantees.
     """

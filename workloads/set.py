@@ -25,7 +25,7 @@ class SetParameters(KeyParameters, frozen=True, kw_only=True):
 
 
 class Sets(KeyedWorkload[SetParameters]):
-    """Elements that are added to sets, which a few workers share one after another."""
+    """Elements that are added to sets, which a few clients share one after another."""
 
     name = "set"
     vocabulary = SET

@@ -102,7 +102,7 @@ class TopicParameters(msgspec.Struct, frozen=True, kw_only=True):
     """Parameters of the topics workload."""
 
     subscribers: Count = 0
-    """Workers that subscribe, while the others publish; 0: half of them."""
+    """Clients that subscribe, while the others publish; 0: half of them."""
     topics: Positive = 3
     """N for the topics t/1/1 to t/N/N."""
     kinds: tuple[Kind, ...] = KINDS

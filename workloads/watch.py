@@ -77,7 +77,7 @@ class WatchParameters(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Watches(KeyedWorkload[WatchParameters]):
-    """Puts, deletes and compactions, with a worker at each node that watches the changes."""
+    """Puts, deletes and compactions, with a client at each node that watches the changes."""
 
     name = "watch"
     vocabulary = WATCHES

@@ -36,7 +36,10 @@ def _section(name: str, command: click.Command, first_in: dict[str, str]) -> str
     context = click.Context(command, info_name=name)
     usage = " ".join([name, *command.collect_usage_pieces(context)])
     text = "\n\n".join(" ".join(part.split()) for part in (command.help or "").split("\n\n"))
-    lines = [f"## {name}", "", f"`{usage}`", "", _cell(text)]
+    lines = [f"## {name}", ""]
+    if usage != f"{name} [OPTIONS]":
+        lines += [f"`{usage}`", ""]
+    lines.append(_cell(text))
     by_command: dict[str, list[click.Option]] = {}
     for item in command.params:
         if isinstance(item, click.Option):

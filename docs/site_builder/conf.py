@@ -24,10 +24,11 @@ include_patterns = [
     "benchmarks/**",
     "decisions/**",
     "docs/**",
-    "examples/**",
+    "examples/README.md",
+    "examples/*/README.md",
     "system_under_test/**",
 ]
-exclude_patterns = [".*", "**/.*", "build", "store", "**/store/*-hunt", "**/store/claims"]
+exclude_patterns = [".*", "**/.*", "build", "store"]
 
 myst_heading_anchors = 6  # at every level, named as on a git host
 smartquotes = False  # it would turn the -- of an option into a dash
@@ -52,7 +53,8 @@ html_show_copyright = False
 
 def _add_directives(_app: Sphinx, page: str, source: list[str]) -> None:
     if page == "docs/reference/python-api":
-        source[0] = with_entries(source[0])
+        # The list of the page's contents has its names, but not their members.
+        source[0] = "---\ntocdepth: 3\n---\n" + with_entries(source[0])
     source[0] = with_example_files(source[0]) + menu_of(page)
 
 
