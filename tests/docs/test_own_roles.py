@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,7 @@ from command_line import run_cli
 @pytest.mark.thorough
 def test_the_example_is_valid_and_its_balancer_is_spared(repository: Path, tmp_path: Path) -> None:
     page = (repository / "docs/extend/roles.md").read_text()
-    (tmp_path / "vault.py").write_text(re.findall(r"```python\n(.*?)```", page, re.DOTALL)[0])
+    shutil.copy(repository / "examples/snippets/vault.py", tmp_path)
     command = re.findall(r"^splitbrain (run .*?) +#", page, re.MULTILINE)[1]
     done = run_cli(*command.split(), "--time-limit", "8", "--seed", "1", cwd=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr

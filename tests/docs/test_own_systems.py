@@ -17,7 +17,6 @@ from splitbrain.core.exit_code import INVALID, VALID
 
 LISTING = re.compile(r"^```(?:python|go|js)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r"^splitbrain (new system kv|run .*|hunt .*)$", re.MULTILINE)
-NAMED = re.compile(r"Put this into `([^`]+)`.*?\n\n```\w+\n(.*?)^```", re.MULTILINE | re.DOTALL)
 SHORT = ["--time-limit", "14", "--interval", "4"]
 BUILD = {"go": ["go", "build", "-o", "client", "client.go"], "node": ["chmod", "+x", "client.js"]}
 CLIENTS = {"go": "./client", "node": "./client.js"}
@@ -98,8 +97,7 @@ def test_a_client_in_another_language_works_as_printed(
 ) -> None:
     if shutil.which(language) is None and "SPLITBRAIN_CI" not in os.environ:
         pytest.skip(f"needs {language}, which is not on the path")
-    for name, code in NAMED.findall(page_of(repository, "extend/system.md")):
-        (folder / name).write_text(code)
+    shutil.copytree(repository / "examples/snippets", folder, dirs_exist_ok=True)
     subprocess.run(BUILD[language], check=True)
     assert run_command(["new", "system", "kv"]) == VALID
     (folder / "mine.py").write_text(

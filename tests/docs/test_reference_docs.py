@@ -57,6 +57,7 @@ def test_every_documented_name_can_be_imported(reference: Path) -> None:
 
 def test_examples_import_only_stable_names(repository: Path) -> None:
     pages = [page for page in (repository / "docs").rglob("*.md") if "claims" not in page.parts]
+    pages += (repository / "examples").glob("*/*.py")
     text = "\n".join(
         file.read_text() for file in (*pages, *Path(templates.__path__[0]).glob("*.py"))
     )

@@ -21,7 +21,6 @@ from splitbrain.runs.prepare import prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.stored_run import require_hosts
 
-BLOCK = re.compile(r"Put this into `([^`]+)`[^\n]*\n\n```python\n(.*?)```", re.DOTALL)
 COMMANDS = re.compile(r"^splitbrain run (--system .*)$", re.MULTILINE)
 
 
@@ -31,8 +30,8 @@ def page(repository: Path) -> str:
 
 
 @pytest.fixture
-def system(page: str, tmp_path: Path) -> str:
-    ((name, code),) = BLOCK.findall(page)
+def system(repository: Path, tmp_path: Path) -> str:
+    name, code = "systems/copies.py", (repository / "examples/snippets/copies.py").read_text()
     (tmp_path / name).parent.mkdir()
     (tmp_path / name).write_text(code)
     return f"{tmp_path / name}:Copies"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import pytest
@@ -13,8 +12,6 @@ from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.shrinking.stored_run import shrink
-
-CODE = re.compile(r"Put this into `systems/copies\.py`[^\n]*\n\n```python\n(.*?)```", re.DOTALL)
 
 WRITES = """
         self.values[key] = value
@@ -42,7 +39,7 @@ MENDED = """"value": self.values.get(key) if Path("mended").exists() else None}"
 @pytest.fixture
 def stage(repository: Path, tmp_path: Path):
     """Return a function that runs a changed version of the documented system."""
-    (code,) = CODE.findall((repository / "docs/clusters/simulator.md").read_text())
+    code = (repository / "examples/snippets/copies.py").read_text()
 
     def run(*changes: tuple[str, str]) -> Path:
         changed = code
