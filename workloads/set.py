@@ -20,7 +20,7 @@ class SetParameters(KeyParameters, frozen=True, kw_only=True):
     ops_per_key: Positive = 200
     adds: Positive = 3
     reads: Count = 1
-    consistency: Literal["linearizable", "eventual"] = "linearizable"
+    consistency: Literal["linearizable", "read-after-write", "eventual"] = "linearizable"
     """See the checker."""
 
 

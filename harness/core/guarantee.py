@@ -32,6 +32,7 @@ _NAMES: Mapping[str, str] = {
     "sequential": "sequential consistency",
     "ordered-sequential": "sequential consistency with linearizable writes",
     "causal": "causal consistency",
+    "read-after-write": "read-after-write consistency",
     "regular": "regularity",
     "strong": "linearizability",
     "realtime": "order in real time",

@@ -306,3 +306,37 @@ def test_removals_match_definition(seed: int) -> None:
         assert alone, rows
     else:
         assert not has_order(rows, frozenset(), removing), (rows, verdict)
+
+
+def reads_after_writes(rows: Sequence[Operation]) -> bool:
+    """Return whether each read has all adds that ended before it, and only adds that had begun."""
+    adds = [o for o in rows if o.f == "add" and o.may_take_effect]
+    for read in (o for o in rows if o.f == "read" and o.took_effect):
+        must = {o.argument for o in adds if o.took_effect and o.complete_index < read.invoke_index}
+        may = {o.argument for o in adds if o.invoke_index < read.complete_index}
+        if not must <= set(read.result) <= may:
+            return False
+    return True
+
+
+def test_read_after_write_equals_its_definition() -> None:
+    for seed in range(scaled(1000)):
+        rng = random.Random(seed)
+        keys = [drawn(rng, key) for key in range(2)]
+        operations = [shifted(o, 50 * key, str) for key, rows in enumerate(keys) for o in rows]
+        verdict = judge(*operations, settled=bool(seed % 2), consistency="read-after-write")
+        blamed = {o.key for anomaly in verdict.anomalies for o in anomaly.operations}
+        assert blamed == {key for key, rows in enumerate(keys) if not reads_after_writes(rows)}, (
+            seed
+        )
+
+
+def test_read_after_write_lies_between_the_other_levels() -> None:
+    level = {"consistency": "read-after-write"}
+    flickers = at(0, 1, "add", 1, "info"), at(2, 3, "read", [1]), at(4, 5, "read", [])
+    scan = at(1, 2, "add", "early"), at(3, 4, "add", "late"), at(0, 5, "read", ["late"])
+    for allowed in (flickers, scan, EXAMPLES["long-fork"]):
+        assert judge(*allowed).anomalies
+        assert judge(*allowed, **level).valid
+    assert names(judge(*EXAMPLES["stale-read"], **level)) == ["stale-read"]
+    assert judge(*scan, at(6, 7, "remove", "late"), **level).status is Status.UNKNOWN

@@ -45,7 +45,7 @@ REMOVED = (
     "elements of sets with removals are checked one by one: concurrent reads may still contradict "
     "each other, and so may reads of several elements"
 )
-LINEARIZABLE, EVENTUAL = "linearizable", "eventual"
+LINEARIZABLE, READ_AFTER_WRITE, EVENTUAL = "linearizable", "read-after-write", "eventual"
 
 
 @dataclass(frozen=True)
@@ -56,8 +56,8 @@ class Set(HistoryChecker):
     """
 
     consistency: str = LINEARIZABLE
-    """"linearizable", or "eventual" if reads may lag and only elements missing in the end are
-    wrong."""
+    """"linearizable"; "read-after-write" if a read need only contain the elements that were
+    acknowledged before it began; or "eventual" if only elements missing in the end are wrong."""
 
     name = "set"
     functions = frozenset({*ADDS, "remove", "read", FINAL_READ})
@@ -65,7 +65,7 @@ class Set(HistoryChecker):
         **dict.fromkeys(ADDS, WRITE),
         "read": Shape(result=COLLECTION, of_scalars=SCALARS),
     }
-    choices: ClassVar = {"consistency": (LINEARIZABLE, EVENTUAL)}
+    choices: ClassVar = {"consistency": (LINEARIZABLE, READ_AFTER_WRITE, EVENTUAL)}
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
         history, is_final = without_marks(history, evidence)
@@ -83,7 +83,12 @@ class Set(HistoryChecker):
         is_settled = np.full(len(found.row), has_settled(evidence))
         if is_final is not None:
             is_settled &= is_final[found.row]
-        return check(Visibility.of(found), reasons, is_settled)
+        visibility = Visibility.of(found)
+        if self.consistency == READ_AFTER_WRITE:
+            if history.is_f("remove").any():
+                return unknown(f"{READ_AFTER_WRITE} is checked only for sets without `remove`")
+            visibility = visibility.by_acknowledgement()
+        return check(visibility, reasons, is_settled)
 
     def _without_removals(
         self, visibility: Visibility, reasons: list[str], is_settled: Booleans
@@ -102,11 +107,10 @@ class Set(HistoryChecker):
         if self.consistency == EVENTUAL:
             reasons += _unsettled(int((missed.for_good & ~is_lost).sum()))
         else:
+            findings.append(Violations("stale-read", np.flatnonzero(~is_lost), missing))
+        if self.consistency == LINEARIZABLE:
             forked = [*forks(found.windows.key[found.row], found.held)]
-            findings += [
-                Violations("stale-read", np.flatnonzero(~is_lost), missing),
-                Violations("long-fork", forked, lambda fork: _fork(found, fork)),
-            ]
+            findings.append(Violations("long-fork", forked, lambda fork: _fork(found, fork)))
         return verdict_of(findings, _stats(visibility, missed), reasons)
 
     def _with_removals(

@@ -16,7 +16,7 @@ not certainly followed by a `remove` before the read began, or by a read that mi
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -60,6 +60,11 @@ class Visibility:
         earliest = np.maximum(windows.begun[found.row], found.held.most_by_read(tried, 0))
         known = np.minimum(found.acked, read_by)
         return cls(found=found, read_by=read_by, known=known, earliest=earliest)
+
+    def by_acknowledgement(self) -> Visibility:
+        """Return the visibility in which a read need only show adds that ended before it began."""
+        found = self.found
+        return replace(self, known=found.acked, earliest=found.windows.begun[found.row])
 
     def shown_by(self, members: Integers) -> Integers:
         """Return the operations whose end proves that these members were present."""
