@@ -22,6 +22,8 @@ STATUS_STYLES: Mapping[Status, str] = {
 NAME_LIMIT = 20
 REASON_LIMIT = 400
 REASONS_SHOWN = 3
+LEAST_DISPLAY_LIMIT = 5
+"""Checkers that do not count their anomalies describe at least so many of each name."""
 FIGURES_SHOWN = 6
 LABEL_LIMIT = 32
 FIGURE_LIMIT = 24
@@ -107,16 +109,26 @@ def status_text(verdict: Verdict) -> Text:
 
 
 def anomaly_names(verdict: Verdict, glyphs: Glyphs) -> str:
-    """Return the names of a verdict's anomalies with their counts: "stale-read x2"."""
-    counted = Counter(anomaly.name for anomaly in verdict.anomalies)
-    found = verdict.stats.get("found")  # a checker describes only the first few of each name
-    for name, count in found.items() if isinstance(found, dict) else ():
-        if name in counted and isinstance(count, int):
-            counted[name] = max(counted[name], count)
-    return ", ".join(
-        glyphs.text(name, 40) + (f" {glyphs.times}{count:,}" if count > 1 else "")
-        for name, count in counted.items()
-    )
+    """Return the names of a verdict's anomalies with their counts: "stale-read x2".
+
+    A checker describes only the first few. If it has not counted the rest, the count ends in "+".
+    """
+    found = verdict.stats.get("found")
+    totals = found if isinstance(found, dict) else verdict.stats  # where `log` has its counts
+    left_out = verdict.stats.get("anomalies_not_shown")
+    if isinstance(found, int):
+        left_out = found - len(verdict.anomalies)
+    texts = []
+    for name, shown in Counter(anomaly.name for anomaly in verdict.anomalies).items():
+        total = totals.get(name)
+        if isinstance(total, int):
+            count = f"{max(shown, total):,}"
+        elif left_out or (left_out is None and shown >= LEAST_DISPLAY_LIMIT):
+            count = f"{shown:,}+"
+        else:
+            count = f"{shown:,}"
+        texts.append(glyphs.text(name, 40) + ("" if count == "1" else f" {glyphs.times}{count}"))
+    return ", ".join(texts)
 
 
 def _details(

@@ -89,6 +89,12 @@ class DecidedKeys:
             anomalies.append(self._with_hint(found))
         return tuple(anomalies)
 
+    def lost_count(self) -> int:
+        """Return how many keys lost a write, whether or not they are shown."""
+        from splitbrain.checkers.registers.linearizability import lost_writes  # noqa: PLC0415
+
+        return len(lost_writes.lost_writes(self.history, self.judged.parts).keys)
+
     def _with_hint(self, anomaly: Anomaly) -> Anomaly:
         """Add a hint to a value from nowhere if it was written in another form."""
         if anomaly.name != "thin-air-read":
@@ -215,6 +221,8 @@ class Totals:
         if self.emptiness is None or not emptiness or self.emptiness == (_NO_SUCCESS,):
             self.emptiness = emptiness
         if stats["keys_illegal"]:
+            if lost := results.lost_count():
+                self._stats = summed(self._stats, {"found": {"lost-write": lost}})
             if len(self._illegal) < _ANOMALY_LIMIT:
                 self._illegal += results.anomalies()
         elif not self._illegal and len(self._stale) < _ANOMALY_LIMIT:

@@ -19,6 +19,7 @@ import numpy as np
 
 from splitbrain.checkers.registers.linearizability.clusters import Parts, number_cells, parts_of
 from splitbrain.checkers.registers.models import CasRegister
+from splitbrain.checkers.shared.key_batches import key_batches
 from splitbrain.checkers.shared.observations import effect
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.columns import Booleans, Integers
@@ -28,6 +29,8 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 
 NAME = "lost-write"
+OF_CHECKERS = ("linearizable", "regular")
+"""The checkers that report it for plain registers."""
 _NEVER = np.iinfo(np.int64).min
 """Before every index of a history. Those of imported histories may be negative."""
 
@@ -124,6 +127,16 @@ def lost_writes(history: History, parts: Parts, *, is_linearizable: bool = True)
     write[~(first < last) | _may_remain(history, (write, reads[~is_old]), late, parts)] = -1
     late = np.sort(late[write[key] >= 0])
     return LostWrites(history=history, parts=parts, write=write, late=late, _values=values)
+
+
+def lost_rows(history: History, initial: Value, checker: str) -> Integers:
+    """Return the rows of all lost writes, of which one of `OF_CHECKERS` describes only a few."""
+    indexes: list[int] = []
+    for batch in key_batches(history):
+        parts = parts_of(batch, CasRegister(), initial)
+        lost = lost_writes(batch, parts, is_linearizable=checker == "linearizable")
+        indexes += batch.invoke_index[lost.write[lost.keys]].tolist()
+    return np.searchsorted(history.invoke_index, sorted(indexes))
 
 
 def _may_remain(

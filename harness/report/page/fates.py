@@ -34,7 +34,7 @@ from splitbrain.core.run import RunResult
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Verdict
 from splitbrain.report.page.excerpt import is_long
-from splitbrain.report.page.losses import Written, lost
+from splitbrain.report.page.losses import Written, counted_elements, lost
 
 WRITES = ("write", "cas", "add", "broadcast", "append", "enqueue", "send")
 EXTENDING = ("add", "broadcast", "append")
@@ -76,11 +76,11 @@ class Values:
 
 
 def fates(
-    history: History, verdicts: Mapping[str, Verdict], final: int = 0
+    history: History, verdicts: Mapping[str, Verdict], final: int = 0, initial: Value = None
 ) -> NDArray[np.int8] | None:
     """Return the fate of each operation; None if nothing was written that is read in any way.
 
-    final: as in `Written`.
+    final, initial: as in `Written`.
     """
     found = writes_of(history)
     if found is None:
@@ -92,7 +92,7 @@ def fates(
         np.where(is_seen, Fate.RECOVERED, Fate.UNKNOWN),
     )
     fate[outcome == FAIL_CODE] = Fate.REFUSED
-    fate[lost(replace(found, final=final), verdicts)] = Fate.LOST
+    fate[lost(replace(found, final=final, initial=initial), verdicts)] = Fate.LOST
     if fate.max() < Fate.SEEN:
         return None
     by_operation = np.zeros(len(history), np.int8)
@@ -104,16 +104,30 @@ def fates_of(result: RunResult) -> NDArray[np.int8] | None:
     """Return the `fates` of a result; None also if its history is too long for that."""
     history, phases = result.evidence.history, result.evidence.phases or ()
     final = next((index for index, phase in phases if phase.name == "final"), 0)
-    return None if not history or is_long(history) else fates(history, result.verdicts, final)
+    if not history or is_long(history):
+        return None
+    return fates(history, result.verdicts, final, result.evidence.facts.get("initial"))
 
 
 def loss_text(result: RunResult) -> str | None:
-    """Return how many writes were lost; None if none was."""
-    found = fates_of(result)
-    if found is None or not (count := int(np.count_nonzero(found == Fate.LOST))):
+    """Return how many writes were lost; None if none was.
+
+    Only sets and queues show every loss. In a register a later write hides it.
+    """
+    history, fate = result.evidence.history, fates_of(result)
+    if history is None or fate is None:
         return None
-    kept = int(np.count_nonzero((found == Fate.SEEN) | (found == Fate.UNREAD)))
-    return f"{count:,} of {count + kept:,} acknowledged writes were lost"
+    is_lost = fate == Fate.LOST
+    is_acknowledged = (fate != Fate.NO_WRITE) & history.took_effect
+    prefix = "" if int(is_lost.sum()) == counted_elements(result.verdicts) else "at least "
+    parts = []
+    if count := int((is_lost & is_acknowledged).sum()):
+        total = int(is_acknowledged.sum())
+        parts.append(f"{prefix}{count:,} of {total:,} acknowledged writes were lost")
+    if count := int((is_lost & ~is_acknowledged).sum()):
+        writes = "write was" if count == 1 else "writes were"
+        parts.append(f"{prefix}{count:,} unacknowledged {writes} read and then lost")
+    return "; ".join(parts) or None
 
 
 def writes_of(history: History) -> Written | None:

@@ -11,8 +11,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from splitbrain.checkers.registers.linearizability.lost_writes import OF_CHECKERS, lost_rows
 from splitbrain.core.columns import Booleans, Integers, present_in
 from splitbrain.core.history import OK_CODE, OPEN, History
+from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Verdict
 
 ELEMENTS = ("lost-element", "lost-item", "lost-message")
@@ -35,6 +37,8 @@ class Written:
     """The row of the operation that returned it."""
     final: int = 0
     """When the final phase began, as an index in the journal; 0 if there was none."""
+    initial: Value = None
+    """What an unwritten register holds."""
 
     def known(self) -> Integers:
         """Return by when each value was certainly there, as an index in the journal."""
@@ -62,12 +66,31 @@ def lost(written: Written, verdicts: Mapping[str, Verdict]) -> Booleans:
         elements = [item for item in verdict.anomalies if item.name in ELEMENTS]
         if elements:
             found |= _elements(written, verdict, elements)
+        if any(item.name == "lost-write" for item in verdict.anomalies):
+            if checker in OF_CHECKERS:
+                found |= np.isin(written.row, lost_rows(written.history, written.initial, checker))
+            elif checker == "log":
+                found |= _missing_in_logs(written)
         for item in verdict.anomalies:
             if item.name == "lost-write":
                 found |= _single(written, item, -1) | _skipped(written, item)
             elif item.name == "lost-update" and checker != "list-append":  # lists keep both
                 found |= _single(written, item, -2)
     return found
+
+
+def counted_elements(verdicts: Mapping[str, Verdict]) -> Value:
+    """Return how many lost elements a checker has counted; None if none has."""
+    for verdict in verdicts.values():
+        for item in verdict.anomalies:
+            if item.name in ELEMENTS:
+                return _count(verdict, item.name)
+    return None
+
+
+def _count(verdict: Verdict, name: str) -> Value:
+    counts = verdict.stats.get("found")
+    return verdict.stats.get("lost", counts.get(name) if isinstance(counts, dict) else counts)
 
 
 def disappearance(written: Written, anomaly: Anomaly) -> tuple[int, int, int] | None:
@@ -99,9 +122,7 @@ def _elements(written: Written, verdict: Verdict, anomalies: Sequence[Anomaly]) 
     is_empty = history.is_f("dequeue") & ~(history.applied & present_in(history.result))
     is_read = history.is_f("read") | history.is_f("drain") | is_empty
     missing = _missing(written, np.flatnonzero(is_read & (history.outcome == OK_CODE)))
-    counts = verdict.stats.get("found")
-    count = counts.get(anomalies[0].name) if isinstance(counts, dict) else counts
-    if missing.sum() == verdict.stats.get("lost", count):
+    if missing.sum() == _count(verdict, anomalies[0].name):
         return missing
     reads = [row for item in anomalies for row in _rows(history, item, READS)[-1:]]
     return _missing(written, np.array(reads, np.int64))
@@ -133,6 +154,18 @@ def _single(written: Written, anomaly: Anomaly, index: int) -> Booleans:
     writes = [row for row in rows if row in written.row]
     found: Booleans = np.isin(written.row, writes[index:][:1])
     return found
+
+
+def _missing_in_logs(written: Written) -> Booleans:
+    """Return the messages that the final phase did not find in logs that it read completely."""
+    history, key = written.history, written.history.key.codes().items
+    is_final = history.is_f("poll") & history.took_effect & (history.invoke_index > written.final)
+    polls = np.flatnonzero(is_final).tolist() if written.final else []
+    from_start = {key[row] for row in polls if history.argument.value(row) == 0}
+    to_end = {key[row] for row in polls if history.result.value(row) == []}
+    missing: Booleans = np.isin(key[written.row], [*from_start & to_end])
+    missing[written.write[is_final[written.reader]]] = False
+    return missing & (written.known() < written.final)
 
 
 def _skipped(written: Written, anomaly: Anomaly) -> Booleans:

@@ -94,7 +94,7 @@ def test_anomalies_that_are_alike_share_a_card(skewed):
     found = found_anomalies(skewed.verdicts)
     assert len(re.findall('<(?:article|section) class="card">', text)) == len(found)
     assert len(re.findall('<article class="card">', text)) == len({item.name for _, item in found})
-    assert re.search(r"<h3>G2-item ×5 ", text)  # noqa: RUF001 - the sign of the headline
+    assert "<h3>G2-item (5 examples) " in text
 
 
 def test_a_terminal_draws_the_cycle_too(skewed, capsys):

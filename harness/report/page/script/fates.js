@@ -8,7 +8,7 @@ const FATES = [
   ['unknown', 'info', 'outcome unknown, and it was never read'],
   ['seen', 'change', 'succeeded, and was read'],
   ['recovered', 'valid', 'outcome unknown, but it was read'],
-  ['lost', 'wrong', 'succeeded, and then disappeared'],
+  ['lost', 'wrong', 'succeeded or was read, and then disappeared'],
 ]
 const FATE_ORDER = [6, 4, 2, 5, 3, 1]
 const LOST = 6
