@@ -41,6 +41,8 @@ class Accounts(HistoryChecker):
     def judge(self, history: History, evidence: Evidence) -> Verdict:
         """Check each bank's final total, and every read for a negative balance."""
         reads = [o for o in history if o.f == "read" and o.took_effect]
+        malformed = [read for read in reads if number_of(read.result) is None]
+        reads = [read for read in reads if number_of(read.result) is not None]
         banks: dict[str, dict[str, Operation]] = {_bank_of(o): {} for o in history}
         final = final_phase(evidence)
         for read in reads:
@@ -56,6 +58,10 @@ class Accounts(HistoryChecker):
         if not reasons:
             opening = self.accounts * Fraction(str(evidence.facts["opening_balance"]))
             found += _wrong_totals(complete, opening)
+        if reads:  # other reads show that the client returns balances
+            found += [anomaly("wrong-accounts", _no_number(read), [read]) for read in malformed]
+        elif malformed:
+            reasons.insert(0, _no_number(malformed[0]))
         stats: dict[str, Value] = {"banks": len(banks), "added_up": len(complete)}
         if found:
             return invalid(found[:SHOWN], **stats, found=len(found))
@@ -82,10 +88,12 @@ def _bank_of(operation: Operation) -> str:
     return str(operation.key).partition(".")[0]
 
 
+def _no_number(read: Operation) -> str:
+    return f"a read of {read.key!r} returned {read.result!r}, which is not a number"
+
+
 def _balance(read: Operation) -> Fraction:
-    """Return the balance that a read found. A result that is not a number counts as negative."""
-    found = number_of(read.result)
-    return Fraction(-1) if found is None else Fraction(found)
+    return Fraction(number_of(read.result) or 0)
 
 
 def _wrong_totals(

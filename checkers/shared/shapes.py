@@ -1,7 +1,7 @@
 """The shapes of operations that a checker understands, and the operations that do not fit them.
 
-A client of a run knows what it must return, so there a wrong shape is the system's fault. In a
-file it more likely means that the test was another one than we think.
+In a run, a wrong shape among right ones is the system's fault. In a file it more likely means that
+the test was another one than we think.
 """
 
 from __future__ import annotations

@@ -57,7 +57,12 @@ def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, V
         except KeyboardInterrupt:
             is_over = True
             verdicts[name] = unknown("interrupted before it was judged")
-    return {name: unless_overloaded(verdict, evidence) for name, verdict in verdicts.items()}
+    verdicts = {name: unless_overloaded(verdict, evidence) for name, verdict in verdicts.items()}
+    if not evidence.phases:  # a history file has no client of ours
+        return verdicts
+    from splitbrain.checking.client_fit import with_client_fit  # noqa: PLC0415 - slow
+
+    return with_client_fit(verdicts, checkers, evidence)
 
 
 def _as_promised(name: str, verdict: Verdict, evidence: Evidence) -> Verdict:

@@ -22,6 +22,7 @@ class GapKind(StrEnum):
     SKIPPED_COMMAND = "skipped-command"
     NO_GOAL_REACHED = "no-goal-reached"
     FAILING_OPERATION = "failing-operation"
+    UNFIT_CLIENT = "unfit-client"
     HINDERED_OPERATION = "hindered-operation"
     TOO_LITTLE_LOAD = "too-little-load"
     RESTARTED_DAEMON = "restarted-daemon"

@@ -13,6 +13,7 @@ from pathlib import Path
 from statistics import fmean, median
 
 from splitbrain import catalog
+from splitbrain.checking.client_fit import unfit_reason
 from splitbrain.core.episode import FAILOVER
 from splitbrain.core.errors import UsageError
 from splitbrain.core.randomness import Keyed
@@ -130,6 +131,9 @@ class Planner:
         self._scenarios_s.extend(played.took_s.values())
         if not self._is_single(plan):
             self._left_out |= played.left_out
+        unfit = unfit_reason(result.run.verdicts) if result.run else None
+        if unfit is not None and plan.workload not in self._judged:
+            self._turns.unfit[plan.workload] = unfit
         is_judged = result.status is not Status.UNKNOWN
         self._judged |= {plan.workload} if is_judged else set()
         missed = [
@@ -152,6 +156,7 @@ class Planner:
             self._left_out,
             waiting,
             earlier=self._earlier,
+            unfit=self._turns.unfit,
         )
 
     def _is_single(self, plan: Plan) -> bool:

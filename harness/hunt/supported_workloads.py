@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from splitbrain import catalog
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
+from splitbrain.core.operation import Vocabulary
 from splitbrain.core.roles import node_count
 from splitbrain.core.simulated import Simulated, require_simulated
 from splitbrain.core.value import Value
@@ -46,5 +47,18 @@ def supports(
 def supported_workloads(
     system: str, cluster: str, options: Mapping[str, Value] | None = None
 ) -> Sequence[str]:
-    """Return the names of all workloads in the catalogue that a system supports."""
-    return [name for name in catalog.WORKLOADS if supports(system, name, cluster, options)]
+    """Return the names of all workloads in the catalogue that a system supports.
+
+    Its `default_workload` says what its operations mean. A workload that has an operation of the
+    same name with other arguments is left out, as `accounts` is for a `bank`.
+    """
+    names = [name for name in catalog.WORKLOADS if supports(system, name, cluster, options)]
+    default = abilities_of(catalog.system(system, options or {}, seed=0)).default_workload
+    if default not in names:
+        return names
+    meant = catalog.workload(default).vocabulary
+    return [name for name in names if _agree(meant, catalog.workload(name).vocabulary)]
+
+
+def _agree(first: Vocabulary, second: Vocabulary) -> bool:
+    return all(second.functions.get(function.name, function) == function for function in first)

@@ -38,12 +38,18 @@ def tested(
     waiting: Sequence[str],
     *,
     earlier: int,
+    unfit: Mapping[str, str],
 ) -> Tested:
-    """Return the account. waiting: workloads without a verdict. earlier: as in `Tested`."""
+    """Return the account. waiting: workloads without a verdict. earlier: as in `Tested`.
+
+    unfit: the workloads that the client does not fit, each with the reason.
+    """
     usable = [kind for kind in kinds if kind.name not in left_out]
     possible = situations_of(usable, known.observed.file_operations)
     counts = {situation.name: 0 for situation in possible} | known.situations
-    untested = [*_of_faults(usual, kinds, known, left_out)]
+    waiting = [name for name in waiting if name not in unfit]
+    untested = [(f"workload {name}", reason) for name, reason in unfit.items()]
+    untested += _of_faults(usual, kinds, known, left_out)
     untested += [(f"workloads {', '.join(waiting)}", _BY_NAME)] * bool(waiting)
     if not catalog.is_builtin("system", usual.plan.system):
         untested += _of_members(usual, known)

@@ -38,6 +38,8 @@ class WorkloadTurns:
             elif {*used} <= {*functions.get(REGISTER, ())}:
                 self._weights[name] *= IMPLIED
         self._turns = turns
+        self.unfit: dict[str, str] = {}
+        """The workloads that the client does not fit, each with why. They get no more turns."""
 
     @property
     def runs(self) -> Counter[str]:
@@ -52,7 +54,8 @@ class WorkloadTurns:
             turns = self._turns.get(name, (0, 0))[is_heavy] + rng.child(name).uniform(0.3, 0.7)
             return turns / self._weights[name]
 
-        names = [name for name in self._weights if name not in avoided] or [*self._weights]
+        usable = [name for name in self._weights if name not in self.unfit] or [*self._weights]
+        names = [name for name in usable if name not in avoided] or usable
         name = min([name for name in names if name in preferred] or names, key=due)
         light, heavy = self._turns.get(name, (0, 0))
         self._turns[name] = light + (not is_heavy), heavy + is_heavy

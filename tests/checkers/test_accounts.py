@@ -60,7 +60,7 @@ def test_final_total_equals_opening_total() -> None:
 
 def test_overdrawn_account() -> None:
     assert names(judge(95, 105, 100, early=-1)) == ["overdrawn"]
-    assert names(judge(95, 105, 100, early=None, settled=False)) == ["overdrawn"]
+    assert names(judge(95, 105, 100, early=None, settled=False)) == ["wrong-accounts"]
 
 
 def test_total_needs_complete_evidence() -> None:

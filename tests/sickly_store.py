@@ -1,0 +1,117 @@
+"""A simulated store of registers and sets that can fall ill when a node is restarted."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+from splitbrain.core.client import Answer, Fail, Info, Ok, Request
+from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.run import Plan
+from splitbrain.core.simulated import Booted, OnlySimulated, RequestedBytes, Step
+
+BOUND_S = 3.0
+
+
+def sickly_plan(illness="none", for_s=1000.0, **changes) -> Plan:
+    """Return a run in which n1 is down from 1 s to 1.5 s."""
+    kill = Fault(id="first", kind="kill", start=At(1.0), duration_s=0.5, target=["n1"])
+    plan = Plan(
+        system=f"{__file__}:SicklyStore",
+        workload="register",
+        cluster="sim",
+        node_count=2,
+        concurrency=4,
+        time_limit_s=2.5,
+        rate_hz=100.0,
+        operation_timeout_s=0.3,
+        schedule=Schedule((kill,)),
+        options={"illness": illness, "for_s": for_s},
+    )
+    return replace(plan, **changes)
+
+
+class SicklyStore(OnlySimulated):
+    """All nodes share the data. The first restart brings the illness, and the second cures it."""
+
+    name = "sickly"
+    ordered_links = True
+
+    def __init__(self, *, illness="none", for_s=0.0):
+        self.facts = {"recovery_bound_s": BOUND_S}
+        self.illness, self.for_s = illness, for_s
+        self.data, self.hidden = {}, set()
+        self.restarts = self.ill_until_ns = 0
+
+    def boot(self, node, topology, disk, moment, number):
+        if number > 1:
+            self.restarts += 1
+            self.ill_until_ns = moment.wall_ns + self.for_s * 1e9 if self.restarts == 1 else 0
+            self.hidden = set(self.data)
+        return Booted(life=_Node(self), disk=disk)
+
+    def perform(self, now_ns, f, key, argument):
+        illness = self.illness if now_ns < self.ill_until_ns else "none"
+        if self.illness == "other-client":
+            return {"value": {"0": 10, "1": 10} if f == "read" else None}
+        if illness == "down" or (illness == "read-only" and f != "read"):
+            return {"error": "database is locked"}
+        if f == "read":
+            is_hidden = illness == "amnesia" and key in self.hidden
+            return {"value": None if is_hidden else self.data.get(key)}
+        if f == "cas" and self.data.get(key) != argument[0]:
+            return {"applied": False, "value": self.data.get(key)}
+        if f == "add":
+            self.data.setdefault(key, []).append(argument)
+        else:
+            self.data[key] = argument[1] if f == "cas" else argument
+        return {}
+
+    def client_core(self, vocabulary, topology):
+        return _Client
+
+    def encode_request(self, request):
+        return json.dumps(request).encode()
+
+    def decode_reply(self, payload):
+        return json.loads(payload)
+
+    def message_kind(self, payload):
+        return "message"
+
+    def ask_by(self, ask):
+        pass
+
+
+class _Node:
+    def __init__(self, store):
+        self.store = store
+
+    def handle(self, moment, events=()):
+        replies = []
+        for event in events:
+            if isinstance(event, RequestedBytes):
+                reply = self.store.perform(moment.wall_ns, **json.loads(event.payload))
+                replies.append((event.token, json.dumps(reply).encode()))
+        return Step(replies=replies)
+
+    start = stop = persisted = handle
+
+    def encode_traces(self, moment, traces):
+        return b""
+
+    def answer(self, question):
+        return None
+
+
+class _Client:
+    def open(self, node, session):
+        self.node = node
+
+    def exchange(self, f, key, argument):
+        if f == "transfer":  # as the workload `bank` has it
+            argument = argument["amount"]
+        response = yield Request(self.node, {"f": f, "key": key, "argument": argument})
+        if not isinstance(response, Answer):
+            return Info(response.reason)
+        return Fail(response.body["error"]) if "error" in response.body else Ok(**response.body)
