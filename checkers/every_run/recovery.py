@@ -2,19 +2,19 @@
 
 A system that stays down after a partition is as broken as one that returns wrong results. But
 "nothing succeeded" proves it only if healing is certain, operations were still tried, and the time
-limit has passed.
+limit has passed. `outages` applies the same to each kind of operation, and to earlier faults.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice
 from typing import ClassVar
 
 import numpy as np
 
 from splitbrain.checkers.every_run.down_daemons import with_down_daemons
+from splitbrain.checkers.every_run.outages import with_outages
 from splitbrain.checkers.every_run.stats import client_errors, most_frequent_error
 from splitbrain.checkers.every_run.total_loss import total_losses
 from splitbrain.checkers.every_run.unavailable_keys import ATTEMPTS, unavailable_keys
@@ -54,13 +54,15 @@ class Recovery(HistoryChecker):
         """Check recovery. The module's docstring says when an anomaly is reported."""
         if (reason := _unproved_healing(fault_lives(evidence.faults))) is not None:
             return unknown(reason)
-        is_blind = evidence.facts.get(OWN_CLIENTS)
-        verdict = figures() if is_blind else self._of_operations(history, evidence)
+        if evidence.facts.get(OWN_CLIENTS):
+            return with_down_daemons(figures(), history, evidence)
+        bound_s = recovery_bound_s(evidence.facts) if self.bound_s is None else self.bound_s
+        verdict = self._of_operations(history, evidence, bound_s)
+        verdict = with_outages(verdict, history, evidence, bound_s)
         return with_down_daemons(verdict, history, evidence)
 
-    def _of_operations(self, history: History, evidence: Evidence) -> Verdict:
+    def _of_operations(self, history: History, evidence: Evidence, bound_s: float) -> Verdict:
         by_default = self.bound_s is None and has_default_recovery_bound(evidence.facts)
-        bound_s = recovery_bound_s(evidence.facts) if self.bound_s is None else self.bound_s
         lives = fault_lives(evidence.faults)
         healed_ns = max(
             (life.healed_ns for life in lives if life.healed_ns is not None), default=None
@@ -74,8 +76,8 @@ class Recovery(HistoryChecker):
         verdict = _verdict(history, window, evidence, by_default=by_default)
         late_ns, final = from_ns + round(bound_s * NS), final_phase(evidence)
         sure_ns = min(late_ns, final[1].time_ns) if final and final[1].settled else late_ns
-        if losses := [*islice(total_losses(history, sure_ns), SHOWN)]:
-            return invalid(losses, **verdict.stats)
+        if losses := [*total_losses(history, sure_ns)]:
+            return invalid(losses[:SHOWN], **verdict.stats, found={"total-loss": len(losses)})
         if verdict.anomalies and (slow := _slow_successes(evidence, from_ns, late_ns)):
             reason = (
                 f"{slow} operations succeeded after healing, but only after their timeout: the "
@@ -83,7 +85,7 @@ class Recovery(HistoryChecker):
             )
             return unknown(reason, **verdict.stats)
         if not verdict.anomalies and (keys := _unavailable(history, evidence, from_ns, bound_s)):
-            verdict = invalid(keys, **verdict.stats)
+            verdict = invalid(keys[:SHOWN], **verdict.stats, found={"unavailable-key": len(keys)})
         verdict = _unless_client_failed(verdict, history, from_ns)
         if healed_ns is None and verdict.valid:
             return figures(**verdict.stats)  # there was no fault to recover from
@@ -221,7 +223,7 @@ def _unavailable(
             ),
             operations=tuple({one.node: one for one in refused}.values()),
         )
-        for refused in islice(found, SHOWN)
+        for refused in found
     ]
 
 

@@ -33,6 +33,12 @@ def unless_overloaded(verdict: Verdict, evidence: Evidence) -> Verdict:
     if starved_s(evidence, healed_ns, healed_ns + bound_s * NS) >= SHARE * bound_s:
         has_settled = any(phase.settled for _, phase in evidence.phases or ())
         excused |= AFTER_HEALING if has_settled else AFTER_HEALING | UNLESS_SETTLED
+    for anomaly in verdict.anomalies:
+        if anomaly.name == "no-recovery" and anomaly.operations:  # it may precede the last fault
+            first, last = anomaly.operations[0], anomaly.operations[-1]
+            until_ns = min(last.start_ns, first.start_ns + bound_s * NS)
+            if starved_s(evidence, first.start_ns, until_ns) >= SHARE * bound_s:
+                excused.add(anomaly.name)
     if any(recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON)):
         excused.discard("no-recovery")  # a daemon that has exited is not just late
     if left := tuple(one for one in verdict.anomalies if one.name not in excused):

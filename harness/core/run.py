@@ -60,6 +60,10 @@ class Plan:
     """How a schedule is drawn: one of `ALL_DRAWINGS`."""
     overtime: bool = False
     """Whether the load goes on after its time limit while too little was tested."""
+    awaits_recovery: bool = True
+    """Whether missing data is read again until the recovery bound, and overtime also waits for a
+    kind of operation that fails. False in stored plans from before that, which replay as they ran.
+    """
     operation_timeout_s: float = 2.0
     """Time after which the outcome of an operation is unknown, on plain hardware."""
     patient_timeout_s: float | None = None

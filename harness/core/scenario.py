@@ -56,6 +56,13 @@ class AwaitWrites(msgspec.Struct, frozen=True, tag="await-writes"):
     within_s: Seconds
 
 
+class AwaitRecovery(msgspec.Struct, frozen=True, tag="await-recovery"):
+    """Wait until each kind of operation works again, or a daemon has exited.
+
+    If neither happens within the recovery bound, the run gets no further faults.
+    """
+
+
 class Sleep(msgspec.Struct, frozen=True, tag="sleep"):
     """Let time pass."""
 
@@ -69,7 +76,7 @@ class Heal(msgspec.Struct, frozen=True, tag="heal"):
     within_s: Seconds = 0.0
 
 
-Step = Inject | AwaitFault | AwaitFailover | AwaitWrites | Sleep | Heal
+Step = Inject | AwaitFault | AwaitFailover | AwaitWrites | AwaitRecovery | Sleep | Heal
 
 
 class Scenario(msgspec.Struct, frozen=True):

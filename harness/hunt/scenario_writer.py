@@ -13,6 +13,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import (
     AwaitFailover,
     AwaitFault,
+    AwaitRecovery,
     AwaitWrites,
     Heal,
     Inject,
@@ -158,6 +159,7 @@ class ScenarioWriter:
         for crash in plainest(self.kinds, CRASH) if kind.effect == DISK else ():
             self._steps.append(Heal(fault, 2 * self.times.restart_s))
             self._steps.append(AwaitWrites(20, 2 * self.times.failover_s))
+            self._steps.append(AwaitRecovery())  # the crash would cure an outage, and hide it
             self._inject(crash, crash.victims[0], {"same": fault})
 
     def _beside(self, kind: FaultKind, situation: Situation, other: FaultKind) -> None:
@@ -210,6 +212,7 @@ class ScenarioWriter:
         self._steps.append(Heal(away, 2 * self.times.restart_s))
         if kind.effect == CRASH:  # it must start from what it has received
             self._sleep(0.7, 2.0)
+            self._steps.append(AwaitRecovery())
             self._inject(kind, who, {"same": away})
         else:  # after so long a time, its peers and clients are slow to connect again
             self._sleep(4.0, 7.0)

@@ -9,6 +9,7 @@ import logging
 import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, cast
 
 from msgspec import json, structs
@@ -24,7 +25,7 @@ from splitbrain.core.cluster import (
 from splitbrain.core.effects import STOPPING, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
 from splitbrain.core.errors import ESCAPES, ContractError, UsageError
-from splitbrain.core.evidence import PLAN_WARNINGS
+from splitbrain.core.evidence import PLAN_WARNINGS, Evidence
 from splitbrain.core.fault import (
     BRANCH,
     After,
@@ -158,6 +159,7 @@ def prepare(plan: Plan) -> Prepared:
         roles=cluster.topology.roles,
         own_timeouts=own_timeouts(plan, readers, asked_nodes),
         overtime=_overtime(plan, system, cluster, checkers, nemeses, spare=spare),
+        missing_keys=partial(_missing_keys, checkers),
     )
     recipes = tuple(_recipe(checker) for checker in checkers)
     with plugin_code(f"{plan.system}: goals"):
@@ -165,6 +167,14 @@ def prepare(plan: Plan) -> Prepared:
     return Prepared(
         experiment=experiment, checkers=checkers, recipes=recipes, goals=goals, warnings=warnings
     )
+
+
+def _missing_keys(
+    checkers: Sequence[Checker], evidence: Evidence, keys: Sequence[Value]
+) -> Sequence[Value]:
+    from splitbrain.checking.missing_data import keys_to_read_again  # noqa: PLC0415 - slow
+
+    return keys_to_read_again(checkers, evidence, keys)
 
 
 def _derived(workload: Workload, plan: Plan, cluster: Cluster, readers: int) -> Workload:
@@ -223,7 +233,8 @@ def vocabulary_of(workload: Workload, system: System, cluster: Cluster) -> Vocab
         if needed:
             raise UsageError(
                 f"the workload {workload.name!r} needs the operation {needed[0]!r}, and the system "
-                f"{system.name!r} has {', '.join(sorted(functions)) or 'none'}"
+                f"{system.name!r} has {', '.join(sorted(functions)) or 'none'}",
+                advice=_workload_advice(functions),
             )
         whole = whole.without(lacking)
     less = whole.without(spare)
@@ -235,6 +246,24 @@ def vocabulary_of(workload: Workload, system: System, cluster: Cluster) -> Vocab
         _require_client(system, cluster, less)
         return less
     return whole
+
+
+def _workload_advice(functions: Collection[str]) -> str:
+    """Return how to choose a workload that needs only these operations."""
+    fitting = []
+    for name in catalog.WORKLOADS:
+        workload = catalog.workload(name)
+        spare = workload.optional if isinstance(workload, DoesWithout) else frozenset()
+        if set(workload.vocabulary.functions) - spare <= set(functions):
+            fitting.append(name)
+    if not fitting:
+        return "no built-in workload fits: name your own with --workload or `default_workload`"
+    advice = (
+        f'use --workload {fitting[0]}, or set `default_workload = "{fitting[0]}"` in the system'
+    )
+    if len(fitting) > 1:
+        advice += f" (it also has the operations of {', '.join(fitting[1:])})"
+    return advice
 
 
 def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) -> None:

@@ -80,6 +80,10 @@ class DaemonWatch:
             if last_s - first_s >= self._grace_s + self.bound_s * self._restarts(*daemon)
         ]
 
+    def has_exited(self) -> bool:
+        """Return whether a daemon does not run just now; it asks every node."""
+        return bool({*self._absent()} - self._ended_early)
+
     def finish(self) -> bool:
         """Record the daemons that do not run, once it is clear for each; return whether all do."""
         self._look()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from splitbrain.core.cluster import Cluster
@@ -47,6 +47,8 @@ class Experiment:
     """By worker, the timeouts that replace the plan's during the load."""
     overtime: Overtime | None = None
     """None if the load ends at its time limit in any case."""
+    missing_keys: Callable[[Evidence, Sequence[Value]], Sequence[Value]] | None = None
+    """Returns those of the keys whose data the checkers would call lost."""
     patience_s: float | None = None
     """Limits the wait for a system that does not settle, though not below its recovery bound. Its
     final phase is shorter then."""

@@ -16,6 +16,7 @@ from splitbrain.core.generator import Generator
 from splitbrain.core.journal import FaultState
 from splitbrain.generators.limits import TimeLimit
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
+from splitbrain.runtime.recovery_wait import RecoveryWait
 
 OVERTIME = 12.0
 """By how many failovers the load may exceed its time limit, multiplied by the pace."""
@@ -54,9 +55,11 @@ class FaultProgress:
         pace: float,
         concurrency: int,
         succeeded: Callable[[], int],
+        recovery: RecoveryWait | None = None,
     ) -> None:
         """succeeded: returns how many operations have succeeded so far."""
         self._overtime, self._episodes, self._succeeded = overtime, episodes, succeeded
+        self._recovery = recovery
         self._limit_s, self._concurrency = time_limit_s, concurrency
         self._failover_s = overtime.failover_s * pace
         self._bound_s = time_limit_s * max(1.0, pace) + OVERTIME * self._failover_s
@@ -97,6 +100,10 @@ class FaultProgress:
         self._lack = self._lacking()  # the next step of the scheduler may take long
 
     def direct(self, scheduler: ActiveSchedule) -> None:
+        if self._recovery is not None:
+            self._recovery.direct(scheduler)
+            if self._recovery.has_begun:
+                return
         scheduler.add(Schedule(tuple(self.next_faults(scheduler.elapsed_s()))))
 
     def next_faults(self, now_s: float) -> Sequence[Fault]:
@@ -107,8 +114,13 @@ class FaultProgress:
 
     def goes_on(self, now_s: float) -> bool:
         """Return whether the load is to go on; not for a system that never answered."""
-        lack = self._lack
-        if lack is None or now_s >= self._bound_s or self._succeeded() == self._before:
+        if self._succeeded() == self._before:
+            return False
+        lack = self._lack if now_s < self._bound_s else None
+        if self._recovery is not None and (lack is None or self._recovery.has_begun):
+            kind = self._recovery.awaited(now_s)
+            lack = None if kind is None else f"no {kind} had succeeded again"
+        if lack is None:
             return False
         self.reason = self.reason or lack
         self.overtime_s = math.ceil(max(0.1, now_s - self._limit_s) * 10) / 10

@@ -56,6 +56,7 @@ from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts, Specs
 from splitbrain.runtime.interpreter import RealTimeInterpreter
 from splitbrain.runtime.observer import Observer
 from splitbrain.runtime.progress import ProgressReporter
+from splitbrain.runtime.recovery_wait import RecoveryWait
 from splitbrain.runtime.replica_reader import ReplicaReader
 from splitbrain.runtime.run_journal import RunJournal
 from splitbrain.runtime.scenario_player import ScenarioPlayer
@@ -316,6 +317,7 @@ class Lifecycle:
         self._is_sound &= settler.finish(
             self._interpreter, load, limit_s, healed_s=self._healed_s, is_sound=self._is_sound
         )
+        settler.read_missing_again(self._interpreter, load, limit_s, healed_s=self._healed_s)
 
     def _has_down_daemon(self) -> bool:
         return self._daemons is not None and bool(self._daemons.down())
@@ -401,6 +403,13 @@ class Lifecycle:
         overtime, pace = self._experiment.overtime, self._cluster.topology.pace
         if overtime is None:
             return None
+        recovery = None
+        if self._plan.awaits_recovery and self._experiment.own_clients is None:
+            recovery = RecoveryWait(
+                service=ServiceWatch(self._run.follow_journal()),
+                limit_s=self._outage_proof_s(),
+                has_down_daemon=self._has_down_daemon,
+            )
         return FaultProgress(
             overtime,
             overtime.episodes([*self._nemeses.values()], pace),
@@ -408,6 +417,7 @@ class Lifecycle:
             pace=pace,
             concurrency=load.concurrency,
             succeeded=lambda: self._counts()["ok"],
+            recovery=recovery,
         )
 
     def _player(self, load: Load) -> ScenarioPlayer:
@@ -419,9 +429,11 @@ class Lifecycle:
             time_limit_s=load.time_limit_s,
             failover_s=failover_s(facts, recovery_bound_s(facts)),
             recovery_bound_s=self._recovery_bound_s(),
+            outage_proof_s=self._outage_proof_s(),
             floor=overtime.floor if overtime else None,
             leaders=self._timing.leaders(lambda: primaries(topology)) if primaries else tuple,
             has_down_daemon=self._has_down_daemon,
+            has_exited_daemon=self._daemons.has_exited if self._daemons else bool,
             played=Played(left_out={**self._left_out}),
         )
 
@@ -469,12 +481,18 @@ class Lifecycle:
             bound_s=self._recovery_bound_s(),
             now_s=self._now_s,
             has_down_daemon=self._has_down_daemon,
+            evidence=lambda: replace(self._run.read_evidence(), facts=self._facts()),
             wait_for=self._progress.wait_for,
             warn=partial(self._records.note, "warning"),
         )
 
     def _recovery_bound_s(self) -> float:
         return recovery_bound_s(self._facts())
+
+    def _outage_proof_s(self) -> float:
+        """Return the recovery bound, plus the time for operations to begin and fail after it."""
+        timeout_s = max(1.0, self._plan.operation_timeout_s) * self._cluster.topology.pace
+        return self._recovery_bound_s() + 2 * timeout_s
 
     def _testbed(self) -> Testbed:
         workers = self._interpreter

@@ -13,6 +13,7 @@ from splitbrain.core.journal import FaultState
 from splitbrain.core.scenario import (
     AwaitFailover,
     AwaitFault,
+    AwaitRecovery,
     AwaitWrites,
     Heal,
     Inject,
@@ -53,11 +54,15 @@ class ScenarioPlayer:
     failover_s: float
     """As the system declares it, on plain hardware."""
     recovery_bound_s: float
+    outage_proof_s: float
+    """For how long after healing operations must fail to prove an outage."""
     floor: int | None = None
     """How many operations must succeed during faults; None if the load must end in time."""
     leaders: Callable[[], Sequence[str]] = tuple
     """Asks a system that can tell who leads."""
     has_down_daemon: Callable[[], bool] = bool
+    has_exited_daemon: Callable[[], bool] = bool
+    """Does not wait to see whether it stays down."""
     played: Played = field(default_factory=Played)
     reason: str | None = None
     overtime_s: float = 0.0
@@ -65,6 +70,8 @@ class ScenarioPlayer:
     """Whether the system has stopped serving, so that more load would test nothing."""
     _playing: Waiting[None] | None = None
     _is_over: bool = False
+    _has_outage: bool = False
+    _awaits_recovery: bool = False
 
     def changed(self, fault: Fault, state: FaultState) -> None:
         """Do nothing: the player asks the scheduler for the faults that it waits for."""
@@ -80,6 +87,8 @@ class ScenarioPlayer:
     def goes_on(self, now_s: float) -> bool:
         """Return whether the load is to go on after its time limit."""
         bound_s = 2 * (self.time_limit_s + self.recovery_bound_s)
+        if self._awaits_recovery:
+            bound_s += 2 * self.outage_proof_s
         if self._is_over or self.floor is None or now_s > bound_s:
             return False
         self.reason = "the last scenario was not over"
@@ -134,6 +143,7 @@ class ScenarioPlayer:
                 scheduler.heal_now(fault)
                 entry = scheduler.entry(fault)
                 yield from self._until(lambda: entry.state in _OVER, within_s)
+                self.service.restart()
             case AwaitFault(fault, within_s):
                 entry = scheduler.entry(fault)
                 yield from self._until(lambda: entry.state not in _BEGINNING, within_s)
@@ -141,6 +151,9 @@ class ScenarioPlayer:
             case AwaitWrites(count, within_s):
                 self.service.restart()
                 yield from self._until(lambda: self.service.writes >= count, within_s)
+            case AwaitRecovery():
+                yield from self._await_recovery(self.has_exited_daemon)
+                return not self._has_outage
             case Sleep(s):
                 yield from self._until(lambda: False, s)
         return True
@@ -184,13 +197,38 @@ class ScenarioPlayer:
         return is_healed
 
     def _await_service(self) -> Waiting[bool]:
-        """Wait for writes, or in the end for any reply: some workloads seldom write."""
+        """Let the system serve for a moment; return whether it can take further faults."""
+        if self._has_outage:
+            return False
         yield from self._take(AwaitWrites(SERVED_WRITES, 2 * self.failover_s))
-        bound_s = self.recovery_bound_s / self._scheduler.pace
-        yield from self._until(lambda: self.service.replies > 0 or self.has_down_daemon(), bound_s)
+        yield from self._await_recovery(self.has_down_daemon)
         outage_s = min(self.service.outage_s / self._scheduler.pace, self.failover_s)
         yield from self._take(Sleep(max(REST_S, REST_SHARE * outage_s)))
-        return self.service.replies > 0
+        # Rarer kinds of operation have been tried only now.
+        yield from self._await_recovery(self.has_down_daemon)
+        return self.service.replies > 0 and not self._has_outage
+
+    def _await_recovery(self, is_futile: Callable[[], bool]) -> Waiting[None]:
+        """Wait until each kind of operation works, waiting is futile, or an outage is proved."""
+        if self._has_outage:
+            return
+        self._awaits_recovery = True
+        self._has_outage = yield from self._outlasts_bound(is_futile)
+        if self._has_outage and self.service.has_faults:
+            # A fault that lasts throughout the load would excuse the outage.
+            for fault in self._scheduler.faults():
+                self._scheduler.heal_now(fault.id)
+            bound_s = self.recovery_bound_s / self._scheduler.pace
+            yield from self._until(lambda: not self.service.has_faults, bound_s)
+            yield from self._outlasts_bound(is_futile)
+        self._awaits_recovery = False
+
+    def _outlasts_bound(self, is_futile: Callable[[], bool]) -> Waiting[bool]:
+        deadline_s = self._now_s() + self.outage_proof_s
+        while self._now_s() < deadline_s:
+            if (yield from self._until(self.service.serves_all_kinds, _ASK_EVERY_S)) or is_futile():
+                return False
+        return True
 
     def _until(self, holds: Callable[[], bool], within_s: float) -> Waiting[bool]:
         deadline_s = self._now_s() + within_s * self._scheduler.pace

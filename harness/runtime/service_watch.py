@@ -2,12 +2,33 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import dataclass, field
 
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource
 from splitbrain.core.operation import POLL, READ
+from splitbrain.core.operation_kinds import LEAST_FAILURES, READ_ONLY_TXN, kind_of, outage_outcomes
 
-_READS = (READ.name, POLL.name)
+_READS = (READ.name, POLL.name, READ_ONLY_TXN)
+_UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
+LEAST_UNANSWERED = 3
+"""A kind of operation that was tried less often is too rare to wait for."""
+
+
+@dataclass(slots=True)
+class _KindState:
+    """What became of the operations of one kind."""
+
+    has_worked: bool = False
+    marks_refusals: bool = False
+    tried: int = 0
+    """Since `restart`."""
+    is_answered: bool = False
+    """Whether one of those was."""
+    failures: int = 0
+    """Since its last answer."""
+    replies_before: int = 0
+    """The successes of all kinds before the first of these failures."""
 
 
 @dataclass(slots=True)
@@ -28,7 +49,10 @@ class ServiceWatch:
     _index: int = 0
     _since: int = 0
     _written_ns: int | None = None
-    _reading: set[int] = field(default_factory=set)
+    _all_replies: int = 0
+    _in_flight: dict[int, str] = field(default_factory=dict)
+    _kinds: defaultdict[str, _KindState] = field(default_factory=lambda: defaultdict(_KindState))
+    _under_way: set[str] = field(default_factory=set)
     _active: set[str] = field(default_factory=set)
     _active_since: int = 0
 
@@ -36,31 +60,74 @@ class ServiceWatch:
         """Count `replies` and `writes` from now on."""
         self.look()
         self.replies, self.writes, self._since = 0, 0, self._index
+        for state in self._kinds.values():
+            state.tried, state.is_answered = 0, False
+
+    @property
+    def has_faults(self) -> bool:
+        """Whether a fault has begun and is not healed yet."""
+        return bool(self._under_way)
+
+    def serves_all_kinds(self) -> bool:
+        """Return whether each kind of operation that once worked has worked since `restart`."""
+        return self.replies > 0 and not any(
+            state.has_worked
+            and state.tried >= LEAST_UNANSWERED
+            and not state.is_answered
+            and outage_outcomes(kind, marks_refusals=state.marks_refusals)
+            for kind, state in self._kinds.items()
+        )
+
+    def stalled_kind(self) -> str | None:
+        """Return a kind of operation that once worked, and now fails while others succeed."""
+        for kind, state in self._kinds.items():
+            other_replies = self._all_replies - state.replies_before
+            if state.has_worked and min(state.failures, other_replies) >= LEAST_FAILURES:
+                return kind
+        return None
 
     def look(self) -> None:
         """Read what is new."""
         records, self._offset = self.source(self._offset)
         for record in records:
-            if isinstance(record, Invoke) and record.f in _READS:
-                self._reading.add(self._index)
+            if isinstance(record, Invoke):
+                self._in_flight[self._index] = kind = kind_of(record.f, record.argument)
+                self._kinds[kind].tried += 1
             elif isinstance(record, Complete):
-                if record.outcome == "ok":
-                    self._succeeded(record)
-                self._reading.discard(record.invoke)
+                self._completed(record, self._in_flight.pop(record.invoke))
             elif isinstance(record, FaultEvent):
                 self._changed(record)
             self._index += 1
 
-    def _succeeded(self, reply: Complete) -> None:
+    def _completed(self, reply: Complete, kind: str) -> None:
+        state = self._kinds[kind]
+        if reply.outcome == "ok":
+            state.has_worked = True
+            state.marks_refusals |= not reply.applied
+            self._succeeded(reply, kind)
+        elif reply.outcome in outage_outcomes(kind, marks_refusals=state.marks_refusals):
+            if not state.failures:
+                state.replies_before = self._all_replies
+            state.failures += 1
+            return
+        state.failures = 0
+        state.is_answered |= reply.invoke >= self._since
+
+    def _succeeded(self, reply: Complete, kind: str) -> None:
+        self._all_replies += 1
         self.replies += reply.invoke >= self._since
         self.during_faults += bool(self._active) and reply.invoke > self._active_since
-        if reply.invoke not in self._reading:
+        if kind not in _READS:
             self.all_writes += 1
             self.writes += reply.invoke >= self._since
             gap_s = (reply.time_ns - (self._written_ns or reply.time_ns)) / 1e9
             self.outage_s, self._written_ns = max(self.outage_s, gap_s), reply.time_ns
 
     def _changed(self, event: FaultEvent) -> None:
+        if event.state in _UNDER_WAY:
+            self._under_way.add(event.fault)
+        else:
+            self._under_way.discard(event.fault)
         if event.state == FaultState.INJECTING:
             self.outage_s = 0.0
         elif event.state == FaultState.ACTIVE:

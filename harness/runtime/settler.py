@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from splitbrain.core.abilities import Abilities
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.host import Topology
 from splitbrain.core.polling import pause_after
+from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.experiment import Experiment
@@ -19,6 +21,8 @@ FINAL_LIMIT_S = 60.0
 FINAL_SHARE = 1 / 30
 """A long run has more keys to read: its final phase may take this share of the load's time."""
 UNSETTLED_FINAL_S = 15.0
+FIRST_REREAD_S = 0.5
+"""The pause before missing data is read again. It doubles, so that the history stays short."""
 DOWN_PATIENCE_S = 3.0
 """How long the others get to settle, or to answer a final read, once a daemon stays down."""
 
@@ -34,6 +38,8 @@ class Settler:
     bound_s: float
     now_s: Callable[[], float]
     has_down_daemon: Callable[[], bool]
+    evidence: Callable[[], Evidence]
+    """Returns what the journal has so far."""
     wait_for: Callable[[str], None]
     warn: Callable[[str], None]
 
@@ -106,8 +112,34 @@ class Settler:
         self._perform_final(workers, load, limit_s)
         return not has_lost_key
 
-    def _perform_final(self, workers: Workers, load: Load, limit_s: float) -> bool:
-        final = self.experiment.workload.final(load, workers.keys_used())
+    def read_missing_again(
+        self, workers: Workers, load: Load, limit_s: float, *, healed_s: float
+    ) -> None:
+        """Read the keys that lack data until it is back, or the recovery bound has passed.
+
+        A system that reports when it has settled has had its time before the final reads.
+        """
+        plan, missing_keys = self.experiment.plan, self.experiment.missing_keys
+        is_fixed = plan.operations is not None or not plan.awaits_recovery
+        if missing_keys is None or is_fixed or self.abilities.unsettled is not None:
+            return
+        deadline_s, pause_s = healed_s + self.bound_s, FIRST_REREAD_S
+        is_last = False
+        while not (is_last or self.control.stopped or workers.has_lost_key):
+            keys = missing_keys(self.evidence(), workers.keys_used())
+            if not keys or self.has_down_daemon():
+                break
+            self.wait_for(f"missing data to come back, up to {self.bound_s:g} s after healing")
+            left_s = max(0.0, deadline_s - self.now_s())
+            is_last = left_s <= pause_s
+            self.timing.wait(self.control, min(pause_s, left_s))
+            self._perform_final(workers, load, limit_s, keys)
+            pause_s *= 2
+
+    def _perform_final(
+        self, workers: Workers, load: Load, limit_s: float, keys: Sequence[Value] = ()
+    ) -> bool:
+        final = self.experiment.workload.final(load, keys or workers.keys_used())
         succeeded, succeeded_s = -1, 0.0
         patience_s = (
             DOWN_PATIENCE_S + self.experiment.plan.operation_timeout_s * self._topology.pace

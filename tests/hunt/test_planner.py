@@ -13,12 +13,14 @@ from empty_releases import use_empty_releases
 
 import splitbrain.hunt
 from splitbrain.cluster.embedded import disk
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import Schedule
+from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.run import Plan
-from splitbrain.core.scenario import AwaitFailover, AwaitWrites, Played
-from splitbrain.core.verdict import Failure, Status
+from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.scenario import AwaitFailover, AwaitRecovery, AwaitWrites, Played
+from splitbrain.core.verdict import Failure, Status, unknown
 from splitbrain.hunt.planner import Planner
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.repeats import Repeats
@@ -348,3 +350,28 @@ def test_nothing_in_a_hunt_reads_the_list_of_released_bugs():
     sources = Path(splitbrain.hunt.__file__).parents[1].rglob("*.py")
     readers = [path.name for path in sources if "released_bugs" in path.read_text("utf-8")]
     assert readers == ["recall.py"]
+
+
+def test_a_workload_that_the_client_does_not_fit_gets_one_run(tmp_path):
+    gap = Gap(GapKind.UNFIT_CLIENT, "the client does not fit this workload: TypeError")
+    verdicts = {"set": unknown(gap.text).with_gaps([gap])}
+    run = RunResult(
+        label="set", path=tmp_path, status=Status.UNKNOWN, verdicts=verdicts, evidence=Evidence()
+    )
+
+    def result(plan):
+        if plan.workload == "set":
+            return result_of(plan, status=run.status, run=run)
+        return result_of(plan)
+
+    planner = Planner(planned(), tmp_path)
+    assert [plan.workload for plan in hunted(planner, 8, result)].count("set") == 1
+    untested = planner.tested().untested
+    assert untested["workload set"] == gap.text
+    assert "workloads set" not in untested
+
+
+def test_the_crash_after_a_disk_fault_waits_for_recovery(tmp_path):
+    plans = hunted(Planner(planned(nemeses=("disk", "kill")), tmp_path), 3)
+    scenarios = [one for plan in plans for one in plan.scenarios if AwaitRecovery() in one.steps]
+    assert ["disk", "kill"] in [[step.kind for step in one.injects] for one in scenarios]

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from splitbrain import catalog
+from splitbrain.core.errors import UsageError
 from splitbrain.hunt.supported_workloads import supported_workloads, supports
+from splitbrain.runs.prepare import cluster_for_systems, vocabulary_of
 
 
 @pytest.mark.parametrize("system", ["etcd", "redis", "postgres", "galera", "raft"])
@@ -41,3 +44,38 @@ class MyDb:
     )
     spoken = supported_workloads(f"{file}:MyDb", "embedded", {"functions": ["read", "add"]})
     assert [*spoken] == ["set"]
+
+
+def bank(folder, default: str) -> str:
+    file = folder / "bank.py"
+    file.write_text(
+        f"""
+class Bank:
+    name = "bank"
+    facts = dict()
+    functions = frozenset(["read", "transfer"])
+    default_workload = {default!r}
+
+    def install(self, host, topology):
+        pass
+
+    def daemons(self, node, topology):
+        return []
+
+    def client(self, vocabulary, topology):
+        return object
+"""
+    )
+    return f"{file}:Bank"
+
+
+@pytest.mark.parametrize("default", ["bank", "accounts"])
+def test_the_default_workload_says_what_an_operation_means(tmp_path, default):
+    assert supported_workloads(bank(tmp_path, default), "embedded") == [default]
+
+
+def test_the_error_for_a_missing_operation_names_a_workload_that_fits(tmp_path):
+    system = catalog.system(bank(tmp_path, "register"), {}, seed=0)
+    cluster = cluster_for_systems("embedded", 3, {}, system)
+    with pytest.raises(UsageError, match=r"needs the operation 'write'.*default_workload = .bank"):
+        vocabulary_of(catalog.workload("register"), system, cluster)

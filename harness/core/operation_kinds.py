@@ -1,0 +1,47 @@
+"""Kinds of operation, and which of their failures show that a system does not serve them.
+
+The checker `recovery` and the parts of a run that wait for recovery share these rules.
+"""
+
+from __future__ import annotations
+
+from splitbrain.core.operation import TXN
+from splitbrain.core.value import Value
+
+READ_ONLY_TXN, WRITING_TXN = "read-only txn", "writing txn"
+MICRO_READS = ("r", "read")
+
+LEAST_FAILURES = 10
+"""Fewer failures in a row say nothing about a kind of operation."""
+
+_UNCONDITIONAL = frozenset(
+    {
+        *("read", "write", "append", "add", "increment", "generate", READ_ONLY_TXN, WRITING_TXN),
+        *("enqueue", "send", "poll", "publish", "broadcast", "update", "lease", "leased"),
+    }
+)
+"""A healthy system performs these whatever data it holds."""
+_NEVER_BLOCKING = frozenset({"cas", "transfer", "delete", "remove", "decrement"})
+"""A healthy system may refuse these, but it answers."""
+_OF_LOCKS = frozenset({"acquire", "release"})
+"""A client that died may hold a lock forever, so these may fail or block forever."""
+
+
+def kind_of(f: str, argument: Value) -> str:
+    """Return the name of an operation; for a transaction, also whether it writes."""
+    if f != TXN.name:
+        return f
+    steps = argument if isinstance(argument, list) else []
+    writes = any(isinstance(step, list) and step and step[0] not in MICRO_READS for step in steps)
+    return WRITING_TXN if writes else READ_ONLY_TXN
+
+
+def outage_outcomes(kind: str, *, marks_refusals: bool) -> tuple[str, ...]:
+    """Return the outcomes that a healthy system does not give to a kind of operation for long.
+
+    marks_refusals: whether the client has returned `Ok(applied=False)` for this kind. Otherwise its
+    `Fail` may be a compare-and-set that did not match, and its timeout a wait at an empty queue.
+    """
+    if kind in _UNCONDITIONAL or (marks_refusals and kind not in _OF_LOCKS):
+        return ("fail", "info")
+    return ("info",) if kind in _NEVER_BLOCKING else ()
