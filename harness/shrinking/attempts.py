@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass, field, replace
@@ -76,7 +76,8 @@ def attempt_of(symptom: Symptom, run: RunResult) -> Attempt:
         return Attempt(path=run.path, why_not_counted=why, interrupted=run.interrupted)
     assert run.plan is not None
     symptoms = symptoms_of(run.verdicts)
-    shown = symptom if symptom in symptoms else next(filter(symptom.is_like, symptoms), None)
+    names = _names_of(symptom, symptoms)
+    shown = names[0] if names else None
     why_not_counted = _missed_fault(run.plan, run)
     if why_not_counted is None and shown is None:
         why_not_counted = _missed_failover(run.plan, run) or _missing_verdict(symptom, run)
@@ -85,19 +86,32 @@ def attempt_of(symptom: Symptom, run: RunResult) -> Attempt:
         path=run.path,
         shown=shown,
         suspects=suspects_in(run, symptom),
-        others=tuple(other for other in symptoms if not symptom.is_like(other)),
+        others=tuple(other for other in symptoms if other not in names),
         why_not_counted=why_not_counted,
         overhead_s=max(0.0, (times_ns[-1] - times_ns[0]) / 1e9 - run.plan.time_limit_s),
     )
 
 
+def _names_of(sought: Symptom, symptoms: Iterable[Symptom]) -> Sequence[Symptom]:
+    """Return the symptoms that are the same finding; first the one with the same name, if any.
+
+    A crash that an earlier release stored has no signature, and so matches each of its name.
+    """
+    names = [
+        symptom
+        for symptom in symptoms
+        if sought.is_like(symptom) or sought == Symptom(symptom.checker, symptom.anomaly)
+    ]
+    return sorted(names, key=lambda symptom: symptom.failure != sought.failure)
+
+
 def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
     """Return the ids of the faults before a finding first showed in a run, the likeliest first."""
     symptoms = symptoms_of(run.verdicts)
-    alike = [item for other in symptoms if symptom.is_like(other) for item in symptoms[other]]
-    if not alike:
+    names = _names_of(symptom, symptoms)
+    if not names:
         return ()
-    anomaly = earliest(symptoms.get(symptom, alike))
+    anomaly = earliest(symptoms[names[0]])
     return [suspect.fault.id for suspect in suspects_of(anomaly, fault_lives(run.evidence.faults))]
 
 

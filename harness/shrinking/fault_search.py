@@ -19,6 +19,7 @@ from statistics import median
 from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.findings import Tally
 from splitbrain.core.run import Plan
+from splitbrain.core.suspects import LASTING
 from splitbrain.shrinking.attempts import Attempt, Attempts, tally_of
 from splitbrain.shrinking.excerpts import (
     KILLS,
@@ -35,8 +36,12 @@ EXPERIMENT_SHARE = 0.4
 """The largest share of the time that is kept for the experiment."""
 LEAST_TRIES, MOST_TRIES = 2, 5
 """How often a smaller candidate is run: if the best one always fails, and if it seldom does."""
+OPENING_TRIES = 10
+"""How often each candidate is run before a failure counts as one that does not repeat."""
 ROUNDS = 3
 """How often the faults come in a candidate that repeats them."""
+DAMAGING_SUSPECTS = 2
+"""More would delay the longer candidates, which have these faults too."""
 FEW = 4
 """So many situations are tried alone, and so many faults are named in a line."""
 
@@ -101,8 +106,7 @@ class FaultSearch:
 
     def _next(self, limit_s: float) -> Candidate | None:
         if self.best is None:
-            openers = [*self._openers()]
-            return self._least_tried(openers, MOST_TRIES) if self._tried else openers[0]
+            return self._next_opener()
         best, left_s = self.best.candidate, self.attempts.left_s()
         run_s = self._run_s(best)
         experiment_s = math.ceil(2 * EXPERIMENT_RUNS / self.attempts.width) * run_s
@@ -121,33 +125,46 @@ class FaultSearch:
             or self._least_tried([] if is_certain or is_measuring else [best], 2 * EXPERIMENT_RUNS)
         )
 
+    def _next_opener(self) -> Candidate | None:
+        """Begin with the likeliest candidate, and then give each about the same time."""
+        openers = [*self._openers()]
+        if not self._tried:
+            return openers[0]
+
+        def halfway_s(candidate: Candidate) -> float:
+            """Return how much time it will have had in the middle of its next run."""
+            return (len(self._runs_of(candidate)) + 0.5) * self._run_s(candidate)
+
+        return min(self._due(openers, OPENING_TRIES), key=halfway_s, default=None)
+
     def _least_tried(self, candidates: Sequence[Candidate], tries: int) -> Candidate | None:
-        """Return the first of those with the fewest runs, if there is time and need for another."""
-        due = [
+        due = self._due(candidates, tries)
+        return min(due, key=lambda candidate: len(self._runs_of(candidate)), default=None)
+
+    def _due(self, candidates: Sequence[Candidate], tries: int) -> Sequence[Candidate]:
+        """Return those that have had fewer tries, and whose next run would end in time."""
+        return [
             candidate
             for candidate in candidates
             if len(self._runs_of(candidate)) < tries
             and self._run_s(candidate) < self.attempts.left_s()
         ]
-        return min(due, key=lambda candidate: len(self._runs_of(candidate)), default=None)
 
     def _openers(self) -> Iterator[Candidate]:
-        """Yield the candidates that may repeat the stored failure, the most promising first."""
+        """Yield the candidates that may repeat the stored failure; first the likeliest."""
         everything = frozenset(self.excerpts.lives)
         growing = [*_growing(self._situations(everything))] or [frozenset()]
-        yield from map(Candidate, growing[:2])
-        if self.excerpts.has_rounds and 0 < ROUNDS * len(growing[0]) <= max(
-            ROUNDS, len(everything)
-        ):
+        yield from map(Candidate, (*growing, *self._with_earlier_damage(everything)))
+        is_few = 0 < ROUNDS * len(growing[0]) <= max(ROUNDS, len(everything))
+        if is_few and self.excerpts.has_rounds:
             yield Candidate(growing[0], rounds=ROUNDS)
-        yield from map(Candidate, growing[2:])
         yield Candidate(everything, is_late=True)
 
     def _derived_from(self, best: Candidate) -> Iterator[Candidate]:
         """Yield variants of the best candidate, the most promising first."""
         situations = self._situations(best.faults)
         suspects = [fault for fault in self.suspects if fault in best.faults]
-        for faults in _growing(situations):
+        for faults in (*_growing(situations), *self._with_earlier_damage(best.faults)):
             yield replace(best, faults=faults)
         for faults in (*situations[:FEW], frozenset(suspects[:1])):
             yield replace(best, faults=faults)
@@ -158,6 +175,15 @@ class FaultSearch:
             yield replace(best, faults=best.faults - {fault})
         yield replace(best, rounds=1)
         yield replace(best, is_late=False)
+
+    def _with_earlier_damage(self, faults: frozenset[str]) -> Sequence[frozenset[str]]:
+        """Pair the likeliest fault with each of a few that changed what a node has stored.
+
+        Such damage often shows only much later, when a restart reads the files again.
+        """
+        suspects = [fault for fault in self.suspects if fault in faults]
+        lasting = [fault for fault in suspects[1:] if self.excerpts.lives[fault].hit(*LASTING)]
+        return [frozenset({suspects[0], fault}) for fault in lasting[:DAMAGING_SUSPECTS]]
 
     def _situations(self, faults: frozenset[str]) -> Sequence[frozenset[str]]:
         """Return the suspects among some faults in groups that came together, likeliest first."""

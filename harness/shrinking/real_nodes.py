@@ -99,4 +99,6 @@ def _not_repeated(stored: RunResult, search: FaultSearch) -> UsageError:
         return UsageError(f"{stored.path} was not shrunk: {ended[-1].why_not_counted}")
     runs = counted(tally_of(ended).runs, "run")
     message = f"{stored.path} does not fail again with {anomaly} in {runs}"
-    return UsageError(message, advice="it may be rare: shrink it for longer, or take another run")
+    return UsageError(
+        message, advice="it may be rare: try again with more time, or with another run"
+    )

@@ -77,7 +77,15 @@ def run_of(plan, *, missed=(), starts_s=None, **verdicts):
         outcome = FaultState.MISSED if fault.id in missed else FaultState.ACTIVE
         for state, after_s in ((FaultState.INJECTING, 0), (outcome, 0), (FaultState.HEALED, 1)):
             at_ns = (start_s + after_s) * 10**9
-            records.append(FaultEvent(fault=fault.id, kind=fault.kind, state=state, time_ns=at_ns))
+            records.append(
+                FaultEvent(
+                    fault=fault.id,
+                    kind=fault.kind,
+                    state=state,
+                    time_ns=at_ns,
+                    resolved={"nodes": ["n1"]},
+                )
+            )
     played = Played(took_hold=dict.fromkeys(range(len(plan.scenarios)), "failover" not in missed))
     return RunResult(
         label="scripted",
@@ -118,11 +126,11 @@ class ScriptedPool:
                 run.outcome = replace(outcome, suspects=ids(plan)[::-1], overhead_s=OVERHEAD_S)
 
 
-def searched(fails, **options):
+def searched(fails, plan=HUNTED, **options):
     pool = ScriptedPool(lambda plan: FAILED if fails(plan) else PASSED, **options)
     search = FaultSearch(
-        excerpts=excerpts_of(HUNTED, run_of(HUNTED)),
-        suspects=ids(HUNTED)[::-1],
+        excerpts=excerpts_of(plan, run_of(plan)),
+        suspects=ids(plan)[::-1],
         attempts=pool.attempts,
     )
     search.run()
@@ -208,8 +216,23 @@ def test_scheduled_faults_move_early_and_keep_their_order():
     assert ([fault.start for fault in alone.schedule], alone.nemeses) == ([At(2)], ("kill",))
 
 
-def showing(name):
-    return Verdict(status=Status.INVALID, anomalies=(Anomaly(name=name, explanation="seen"),))
+def test_earlier_damage_is_soon_tried_with_the_restart_that_shows_it():
+    damage = Scenario("disk fault", injected("disk-0"))
+    plan = replace(HUNTED, scenarios=(damage, *HUNTED.scenarios))
+    search, _ = searched(lambda plan: {"disk", "power"} <= {*plan.nemeses}, plan, limit_s=50)
+    assert ids(search.best.plan) == ["disk-0", "power-21"]
+
+
+def showing(name, signature=None):
+    anomaly = Anomaly(name=name, explanation="seen", signature=signature)
+    return Verdict(status=Status.INVALID, anomalies=(anomaly,))
+
+
+@pytest.mark.parametrize(("sought", "is_shown"), [("torn", True), ("nil", False), (None, True)])
+def test_crashes_are_told_apart_if_the_stored_one_has_a_signature(sought, is_shown):
+    run = run_of(HUNTED, logs=showing("crash-in-log", "torn"))
+    attempt = attempt_of(Symptom("logs", "crash-in-log", sought), run)
+    assert (attempt.shown is not None) == (attempt.why_not_counted is None) == is_shown
 
 
 def test_another_name_of_the_finding_counts_but_an_outage_does_not():
