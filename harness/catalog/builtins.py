@@ -26,6 +26,8 @@ CLUSTERS = _entries(
      "hosts made of Linux namespaces on this machine, with a root, a network and an sshd each"),
     ("vagrant", "vagrant.kind:KIND",
      "virtual machines by Vagrant, on libvirt or VirtualBox: real disks, clocks and power cuts"),
+    ("vagrantfile", "vagrant.kind:PROJECT_KIND",
+     "the machines of your own Vagrantfile: vagrant:DIR, or some as vagrant:DIR:NAME,NAME"),
     ("sim", "sim.kind:KIND",
      "the simulator: systems without I/O in virtual time, replayed exactly by their seed"),
     ("replay", "replay.kind:KIND",

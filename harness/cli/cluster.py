@@ -122,6 +122,27 @@ def destroy(*, box: bool) -> int:
     return VALID
 
 
+@cluster.command("add-box")
+def add_box() -> int:
+    """Add the built box to Vagrant as splitbrain-debian, for your own Vagrantfile."""
+    from splitbrain.cluster.vagrant import installation  # noqa: PLC0415 - slow to import
+
+    installation.add_box(click.echo)
+    return VALID
+
+
+@cluster.command(context_settings={"allow_interspersed_args": False})
+@click.argument("arguments", nargs=-1, required=True, type=click.UNPROCESSED)
+def vagrant(arguments: tuple[str, ...]) -> int:
+    """Run Vagrant for the Vagrantfile in this folder, also where libvirt is a private one."""
+    from splitbrain.cluster.vagrant.project import open_project  # noqa: PLC0415 - slow to import
+
+    project = open_project(".")
+    code = project.vagrant().interact(arguments)
+    project.end_idle_libvirt()
+    return code
+
+
 def _fleet(nodes: int) -> Fleet:
     from splitbrain.cluster.vagrant.fleet import Fleet  # noqa: PLC0415 - paramiko is slow to load
     from splitbrain.cluster.vagrant.settings import read_settings  # noqa: PLC0415

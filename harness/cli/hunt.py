@@ -228,7 +228,7 @@ def _runner(found: Hunt, plans: Sequence[Plan], workers: int | None, dask: str |
     if kind.is_simulated:
         names = sorted({name for plan in every for name in plan.names()})
         return ExecutorRunner(open_executor(workers=workers, dask=dask, names=names), found.trial)
-    if workers == 1 and not (dask or kind.keeps_hosts):
+    if workers == 1 and not (dask or kind.is_local):
         return in_this_process(found.trial)
     goals = found.coverage.goals
     call = partial(call_of, store=found.store, goals=goals, patience_s=found.patience_s)

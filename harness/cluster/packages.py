@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import os
+import platform
 import subprocess
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -19,7 +20,7 @@ from splitbrain.cluster.embedded import cached_packages
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.cluster.embedded.user_namespace import is_inside
 from splitbrain.cluster.parallel import on_nodes
-from splitbrain.cluster.programs import run_program, try_tool
+from splitbrain.cluster.programs import run_program, run_tool, try_tool
 from splitbrain.core.errors import InterruptedRunError, SetupError
 from splitbrain.core.host import Host
 
@@ -32,6 +33,8 @@ _REPAIR_LIMIT_S = 30.0
 INSTALLED = "installed"
 _FOLDER = "/var/cache/splitbrain-packages"
 _STATUS = "/var/lib/dpkg/status"
+_NO_SUCH_PROGRAM = 127
+_RELEASE = ("sh", "-c", '. /etc/os-release && echo "$ID $VERSION_ID on $(uname -m)"')
 QUERY = ("dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\\n")
 
 
@@ -84,12 +87,22 @@ def _script(name: str) -> Traversable:
 
 
 def missing_on(hosts: Mapping[str, Host], packages: Sequence[str]) -> Mapping[str, Sequence[str]]:
-    """Return the packages that each host lacks; hosts that lack none are left out."""
+    """Return the packages that each host lacks; hosts that lack none are left out.
+
+    So are hosts of other distributions, whose packages have other names.
+    """
     if not packages:
         return {}
 
     def missing(node: str) -> Sequence[str]:
         done = hosts[node].run((*QUERY, *packages), check=False)
+        if done.exit_status == _NO_SUCH_PROGRAM:
+            progress.warning(
+                "%s has no dpkg: make sure that it has what Debian calls %s",
+                node,
+                ", ".join(packages),
+            )
+            return ()
         return missing_of(packages, done.stdout.decode())
 
     return {node: names for node, names in on_nodes(hosts, missing).items() if names}
@@ -131,12 +144,24 @@ def install_on(hosts: Mapping[str, Host], packages: Sequence[str], *, download: 
         progress.info("%s: %s", node, line)
 
 
+def _require_same_release(host: Host, packages: Sequence[str]) -> None:
+    """Raises: SetupError if the packages of this machine are not made for a host."""
+    theirs = host.run(_RELEASE, check=False).stdout.decode(errors="replace").strip()
+    ours = run_tool(_RELEASE).stdout.strip() or platform.system()
+    if ours != theirs:
+        message = f"{host.node} lacks {', '.join(packages)}, and cannot get them from this "
+        message += f"computer: it runs {theirs}, and this one {ours}"
+        advice = "let a Vagrantfile of your own install them, and use --cluster vagrant:DIR"
+        raise SetupError(message, advice=advice)
+
+
 def _downloaded(host: Host, packages: Sequence[str]) -> Mapping[str, bytes]:
     """Download packages and their dependencies that a host lacks; return them by file name.
 
     apt resolves them against the host's list of installed packages. Raises: SetupError when it
     fails.
     """
+    _require_same_release(host, packages)
     with tempfile.TemporaryDirectory(prefix="splitbrain-packages-") as name:
         folder = Path(name)
         (folder / "archives" / "partial").mkdir(parents=True)

@@ -91,6 +91,8 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
     """The libraries that skew clocks."""
     _packages: Sequence[str] = ()
     """Debian packages that the system needs."""
+    _memory_mb = 0
+    """What the system needs on each host; 0 if that is not known."""
     _mounts: Sequence[str] = ()
     """Absolute paths on this machine that hosts need at the same paths."""
     _reboot_locks: Mapping[str, threading.RLock]
@@ -111,6 +113,9 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
     def require_packages(self, packages: Sequence[str]) -> None:
         """Record packages for `up`, which installs missing ones."""
         self._packages = packages
+
+    def require_memory(self, megabytes: int) -> None:
+        self._memory_mb = megabytes
 
     def mount(self, paths: Sequence[str]) -> None:
         """Choose what `up` copies to the hosts; `down` removes it."""

@@ -69,6 +69,7 @@ class Abilities:
     checkers: Sequence[str] = _value("a list of names", _are_texts, ())
     functions: Collection[str] | None = _value("a set of names", _are_texts)
     usual_nodes: int | None = _value("a number", _is(int))
+    needed_memory_mb: int = _value("a number", _is(int), 0)
     roles: Roles = _value("a mapping of names to Role", _are_roles, {})
     packages: Sequence[str] = _value("a list of names", _are_texts, ())
     packages_with_home: Sequence[str] = _value("a list of names", _are_texts, ())

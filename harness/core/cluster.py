@@ -83,6 +83,9 @@ class Cluster:
         says what the user has to do.
         """
 
+    def require_memory(self, megabytes: int) -> None:
+        """Let `up` refuse hosts that lack this much memory for the system, if it can tell."""
+
     def up(self) -> None:
         """Bring the hosts up.
 

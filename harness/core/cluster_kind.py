@@ -45,6 +45,8 @@ class ClusterKind:
     """Whether a run takes place as a whole in an emulated machine; for subclasses of `Replay`."""
     keeps_hosts: bool = False
     """Whether the runs of a hunt share their hosts; for subclasses of `Embedded`."""
+    is_virtual: bool = False
+    """Whether the nodes are virtual machines of this one, of which a run may use any number."""
     has_programs: bool = False
     """Whether the nodes bring the system's programs along, so that no release is fetched."""
     lacks: Mapping[str, str] = field(default_factory=dict)
@@ -53,6 +55,8 @@ class ClusterKind:
     """For the manual: what other kinds of fault need."""
     node_count: Callable[[str], int | None] = lambda _: None
     """Returns the number of nodes, if the source determines it."""
+    node_limit: int | None = None
+    """The most nodes that it can have, if the source does not determine them."""
     attached_faults: Callable[[str], tuple[str, ...]] | None = None
     """Returns the default kinds of fault with `--attach`."""
     rate_hz: float | None = None
@@ -79,6 +83,11 @@ class ClusterKind:
     @property
     def is_simulated(self) -> bool:
         return self.network == "simulated"
+
+    @property
+    def is_local(self) -> bool:
+        """Whether real hosts share this machine, so that a hunt chooses their number and load."""
+        return self.keeps_hosts or self.is_virtual
 
     @property
     def exists_once(self) -> bool:

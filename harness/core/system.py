@@ -128,6 +128,15 @@ class DeclaresNodes(Protocol):
 
 
 @runtime_checkable
+class DeclaresMemory(Protocol):
+    """Optional: declare how much memory it needs, so that hosts with less are refused."""
+
+    @property
+    def needed_memory_mb(self) -> int:
+        """What the daemons of one node take together."""
+
+
+@runtime_checkable
 class DeclaresPackages(Protocol):
     """Optional: name the Debian packages that its hosts need; missing ones are installed."""
 

@@ -87,7 +87,7 @@ class Planner:
         self._plans = {plan.workload: plan for plan in plans}
         self._cluster = catalog.cluster_kind(first.cluster)
         self._fixed = {*fixed, "drawing", "interval_s"}
-        self._fixed |= set() if self._cluster.keeps_hosts else {"node_count"}
+        self._fixed |= set() if self._cluster.is_local else {"node_count"}
         self._limit_s = limit_s or math.inf
         ready = {plan.workload: experiment_of(plan) for plan in plans}
         self._usual = ready[first.workload]

@@ -58,7 +58,7 @@ def plans_of(
         message = f"the system {options.system!r} supports none of the built-in workloads"
         raise UsageError(message, advice="name one of your own by --workload file.py:Name")
     plans = [make_plan(replace(options, workload=name)) for name in names]
-    if kind.keeps_hosts:
+    if kind.is_local:
         plans = [_for_this_machine(plan, given) for plan in plans]
     ready = [(plan, prepare(plan)) for plan in plans]  # reports errors before anything is started
     if not workloads:
@@ -77,10 +77,11 @@ def _for_this_machine(plan: Plan, options: PlanOptions) -> Plan:
     workload = catalog.workload(plan.workload)
     is_apart = abilities_of(system).driver_may_crash
     is_apart = is_apart and not share_memory(system, workload, workload.vocabulary)
+    usual_nodes = catalog.node_count_of(plan.cluster) or min(plan.node_count, HOSTS)
     return replace(
         plan,
         client_processes=options.client_processes or (2 if is_apart else 1),
-        node_count=options.node_count or nodes_of_roles(plan) or min(plan.node_count, HOSTS),
+        node_count=options.node_count or nodes_of_roles(plan) or usual_nodes,
         concurrency=CLIENTS,
     )
 

@@ -54,9 +54,7 @@ def plan_of_seed(
             drawn[name] = _near(usual, rng.child(name).log_uniform(low, high), name)
     if base.node_count >= _LEAST_NODES:
         sizes = (_LEAST_NODES, base.node_count, base.node_count, base.node_count + 2)
-        drawn["node_count"] = min(
-            rng.child("node_count").choice(sizes), int(LIMITS["node_count"][1])
-        )
+        drawn["node_count"] = min(rng.child("node_count").choice(sizes), _most_nodes(base))
     options = _some_of(_drawable_options(base), rng.child("options"), takes_all=all_options)
     drawn["options"] = {**options, **base.options}
     drawn["parameters"] = {**_drawn_parameters(base, rng.child("parameters")), **base.parameters}
@@ -68,6 +66,12 @@ def with_parameter(plan: Plan, name: str, value: Value) -> Plan:
     """Return a plan with this parameter, if its workload could draw it and it is not set."""
     values = getattr(catalog.workload(plan.workload), "drawable_parameters", {}).get(name, ())
     return replace(plan, parameters={name: value, **plan.parameters}) if value in values else plan
+
+
+def _most_nodes(plan: Plan) -> int:
+    kind = catalog.cluster_kind(plan.cluster)
+    machines = kind.node_count(plan.cluster) if kind.is_virtual else None
+    return machines or kind.node_limit or int(LIMITS["node_count"][1])
 
 
 def _near(usual: float, factor: float, name: str) -> float:

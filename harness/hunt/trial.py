@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -137,8 +137,20 @@ def prepare_for_hosts(plan: Plan) -> Prepared:
 def call_of(plan: Plan, store: Path, goals: Sequence[Goal], patience_s: float | None) -> Call:
     """Return a run of a hunt for a worker. patience_s: as in `Experiment`."""
     keeps_hosts = catalog.cluster_kind(plan.cluster).keeps_hosts
-    act = partial(_on_kept_hosts, patience_s=patience_s) if keeps_hosts else execute
+    act: Callable[..., RunResult] = execute
+    if keeps_hosts:
+        act = partial(_on_kept_hosts, patience_s=patience_s)
+    elif catalog.cluster_kind(plan.cluster).is_virtual:
+        act = partial(_on_machines, patience_s=patience_s)
     return Call(act, plan, store, partial(_hunted, plan, goals=goals), keeps_hosts)
+
+
+def _on_machines(
+    plan: Plan, *, store: Path, monitor: Monitor, patience_s: float | None
+) -> RunResult:
+    ready = prepare_for_hosts(plan)
+    ready = replace(ready, experiment=replace(ready.experiment, patience_s=patience_s))
+    return execute(plan, store=store, monitor=monitor, prepared=ready)
 
 
 def _on_kept_hosts(

@@ -110,6 +110,7 @@ def prepare(plan: Plan) -> Prepared:
         require_hosted(system)
     require_allowed(nemeses, optional, cluster)
     mount_files(plan, system, cluster, homes=with_upgrades(plan, system, cluster, nemeses))
+    cluster.require_memory(abilities_of(system).needed_memory_mb)
     cluster.precheck()
     vocabulary = workload.vocabulary if own_clients else vocabulary_of(workload, system, cluster)
     _require_spreadable(plan, system, cluster, vocabulary)

@@ -36,7 +36,7 @@ class Machine:
     def __init__(self, workers: int | None, is_private: bool, folder: Path | None = None) -> None:
         self._workers = workers
         self._working = partial(working, is_private=is_private, folder=folder)
-        self._capacity = Capacity(_free())
+        self._capacity = Capacity((0.0, 0.0) if workers else _free())  # only Linux can measure
         self._sampled_s = 0.0
         self._idle: list[tuple[LocalExecutor, Shared]] = []
         self._busy: dict[int, tuple[LocalExecutor, Shared]] = {}

@@ -30,4 +30,4 @@ def find_python(host: Host) -> str:
             if host.run([path, "-Ic", question], check=False).exit_status == 0:
                 return path
     message = f"{host.node} has no Python 3.11 or newer in /usr/bin or /usr/local/bin"
-    raise SetupError(message, advice="install the package python3 on it")
+    raise SetupError(message, advice="install the package python3 or python3.11 on it")

@@ -89,6 +89,17 @@ def test_the_first_run_has_failovers_and_every_kind_once_before_any_again(tmp_pa
 
 
 @pytest.mark.thorough
+def test_virtual_machines_get_the_loads_and_node_counts_of_embedded_hosts(tmp_path):
+    def loads(cluster):
+        plans = hunted(Planner(planned(cluster=cluster), tmp_path / cluster), 6)
+        return [(plan.node_count, plan.rate_hz, plan.concurrency) for plan in plans]
+
+    on_machines = loads("vagrant")
+    assert on_machines == loads("embedded")
+    assert {nodes for nodes, _, _ in on_machines} == {1, 3}
+
+
+@pytest.mark.thorough
 def test_three_runs_have_every_kind_and_sixty_nearly_every_situation(tmp_path):
     planner = Planner(planned(), tmp_path, ("node_count",))
     plans = hunted(planner, 60)

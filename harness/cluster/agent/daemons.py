@@ -201,7 +201,8 @@ def adopt(request: dict[str, Any]) -> dict[str, Any]:
     """Register daemons as those of the run; return their process ids.
 
     request: "daemons": the "name" of each, and its "port" or its "container", which may have
-        "data_dirs"; "start": the command that starts stopped ones, or null.
+        "data_dirs"; "start": the command that starts stopped ones, or null; "may_be_down": true
+        after a reboot.
 
     Raises: RefusedError for a port on which no process listens.
     """
@@ -210,7 +211,8 @@ def adopt(request: dict[str, Any]) -> dict[str, Any]:
     for item in request["daemons"]:
         name = item["name"]
         record = {"data_dirs": [], **item, "start": request["start"]}
-        if "port" in item and listener.find(item["port"]) is None:
+        must_listen = "port" in item and not request.get("may_be_down")
+        if must_listen and listener.find(item["port"]) is None:
             raise RefusedError(f"no process listens on port {item['port']} of {name}")
         paths.write_whole(paths.PIDS / f"{name}.json", json.dumps(record))
         found[name] = pids(name)

@@ -6,6 +6,7 @@ hosts of an inventory, and only those that the owner allows are injected.
 
 from __future__ import annotations
 
+import logging
 import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
@@ -16,6 +17,7 @@ from splitbrain.cluster.agent_client import AgentHost, ask
 from splitbrain.cluster.daemons import AgentDaemons
 from splitbrain.cluster.inventory.cluster import Inventory
 from splitbrain.cluster.inventory.hosts_file import HostList, read_hosts
+from splitbrain.cluster.inventory.systemd_units import start_command
 from splitbrain.cluster.layers import Hold
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.cluster import Cluster
@@ -24,6 +26,8 @@ from splitbrain.core.host import Topology
 from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
+
+logger = logging.getLogger(__name__)
 
 _CONNECT_LIMIT_S = 2.0
 _POLL_S = 0.1
@@ -44,11 +48,15 @@ class AttachedInventory(Inventory):
     """Hosts that faults may hit, with a system that was started by its owner."""
 
     is_attached = True
+    uses_systemd = False
+    """Whether daemons are started again by their units, without the owner's `start`."""
 
     def _create_facets(self, topology: Topology, *, real_clock: bool) -> None:
         super()._create_facets(topology, real_clock=real_clock)
         starts = {node: entry.start for node, entry in self._entries.items()}
-        self.daemons = AttachedDaemons(self.host, topology.addresses, starts)
+        self.daemons = AttachedDaemons(
+            self.host, topology.addresses, starts, uses_systemd=self.uses_systemd
+        )
         self.disks = None
         self.disks_reason = "the system had its disks before the harness came"
         if not real_clock:
@@ -60,7 +68,7 @@ class AttachedInventory(Inventory):
 
     def cannot_end_daemons(self) -> str | None:
         silent = [node for node, entry in self._entries.items() if entry.start is None]
-        if silent:
+        if silent and not self.uses_systemd:
             return (
                 f"{', '.join(silent)}: the inventory does not say how to start the system: "
                 'add `start = "systemctl start NAME"` to [defaults]'
@@ -87,6 +95,7 @@ class AttachedDaemons(AgentDaemons):
     """Daemons that run before and after the run, each identified by the port on which it listens.
 
     starts: by node, the owner's command that starts stopped daemons, or None.
+    uses_systemd: that command is found out from the units in which the daemons run.
     """
 
     marks_exits = False
@@ -96,9 +105,12 @@ class AttachedDaemons(AgentDaemons):
         host: Callable[[str], AgentHost],
         addresses: Mapping[str, str],
         starts: Mapping[str, str | None],
+        *,
+        uses_systemd: bool = False,
     ) -> None:
         super().__init__(host, addresses, {})
-        self._starts = starts
+        self._starts = dict(starts)
+        self._uses_systemd = uses_systemd
 
     def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> None:
         """Find the running daemons, and check their readiness by the system's own condition only.
@@ -112,10 +124,37 @@ class AttachedDaemons(AgentDaemons):
         }
         super().start(found)
 
-    def _adopt(self, node: str, specs: Sequence[DaemonSpec]) -> None:
-        listed: list[Value] = [{"name": spec.name, "port": port_of(spec)} for spec in specs]
+    def restart(self, node: str) -> None:
+        """Find the daemons of a node that has booted, and start those that do not run."""
+        self._register(node, [*self._specs.get(node, {}).values()], may_be_down=True)
         try:
-            ask(self._host(node), "adopt", {"daemons": listed, "start": self._starts[node]})
+            super().restart(node)
+        except SetupError as error:  # the node is back; the checkers judge the system
+            logger.warning("%s", error)
+
+    def _adopt(self, node: str, specs: Sequence[DaemonSpec]) -> None:
+        if not self._uses_systemd:
+            self._register(node, specs)
+            return
+        for spec in specs:  # the machine may have just booted
+            address = (self._addresses[node], port_of(spec))
+            wait_until(partial(_refusal, address), spec.ready_timeout_s, _POLL_S)
+        processes = self._register(node, specs)
+        self._starts[node] = start_command(self._host(node), processes.values())
+        self._register(node, specs)
+
+    def _register(
+        self, node: str, specs: Sequence[DaemonSpec], *, may_be_down: bool = False
+    ) -> Mapping[str, Sequence[int]]:
+        """Tell the agent the ports of daemons and how to start them; return their process ids."""
+        listed: list[Value] = [{"name": spec.name, "port": port_of(spec)} for spec in specs]
+        request: dict[str, Value] = {
+            "daemons": listed,
+            "start": self._starts[node],
+            "may_be_down": may_be_down,
+        }
+        try:
+            return ask(self._host(node), "adopt", request)
         except RemoteError as error:
             raise SetupError(str(error), advice=_ADVICE) from error
 
@@ -133,6 +172,8 @@ class AttachedDaemons(AgentDaemons):
         silent = [node for node in nodes if self._starts[node] is None]
         if hold is Hold.DOWN and silent:
             message = f"{', '.join(silent)}: the inventory does not say how to start the system"
+            if self._uses_systemd:
+                message = f"{', '.join(silent)}: no systemd service could start the system again"
             raise HarnessError(message)
         return super()._hold(layer, hold, command, nodes, daemon)
 

@@ -30,10 +30,11 @@ from splitbrain.cluster.agent_client import PRELOAD, ask, find_python, put_agent
 from splitbrain.cluster.clock_libraries import clock_libraries
 from splitbrain.cluster.clocks import ENVIRONMENT
 from splitbrain.cluster.copied_files import copy_to_hosts
-from splitbrain.cluster.inventory.hosts_file import NodeEntry, read_hosts
+from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry, read_hosts
 from splitbrain.cluster.inventory.kind import KIND
 from splitbrain.cluster.inventory.preflight import (
     Condition,
+    HostNeeds,
     Problem,
     check_hosts,
     require_logins,
@@ -80,7 +81,7 @@ class InventoryHost(SshHost):
 
 
 @dataclass(slots=True, kw_only=True)
-class _Running(Running):
+class InventoryRunning(Running):
     """What exists between `up` and `down`."""
 
     hosts: Mapping[str, InventoryHost]
@@ -90,7 +91,7 @@ class _Running(Running):
     """Hosts on which the agent is installed."""
 
 
-class Inventory(SshCluster[_Running]):
+class Inventory(SshCluster[InventoryRunning]):
     """The `Cluster` of hosts that are listed in a TOML file, or as `ssh:HOST,HOST`.
 
     clocks_reason, network_reason, hosts_reason: why this facet is missing, or None.
@@ -98,15 +99,20 @@ class Inventory(SshCluster[_Running]):
 
     name = "inventory"
 
-    def __init__(self, source: str = "", node_count: int | None = None) -> None:
-        if not KIND.matches(source):
+    _packages_advice = "or set `install_packages = true` in the inventory"
+
+    def __init__(self, source: str | HostList = "", node_count: int | None = None) -> None:
+        if isinstance(source, str) and not KIND.matches(source):
             message = "hosts of your own are listed in a file"
             raise UsageError(message, advice="name it as in --cluster HOSTS.toml, or ssh:HOST,HOST")
-        self._list = read_hosts(source, limit=node_count)
-        self._entries: Mapping[str, NodeEntry] = {entry.name: entry for entry in self._list.nodes}
-        self._real_clock = all(entry.real_clock for entry in self._list.nodes)
         self._connections = SshConnections()
         self._token = secrets.token_hex(8)
+        self._use_hosts(read_hosts(source, limit=node_count) if isinstance(source, str) else source)
+
+    def _use_hosts(self, hosts: HostList) -> None:
+        self._list = hosts
+        self._entries: Mapping[str, NodeEntry] = {entry.name: entry for entry in hosts.nodes}
+        self._real_clock = all(entry.real_clock for entry in hosts.nodes)
         self._reboot_locks = {node: threading.RLock() for node in self._entries}
         self.hosts_reason = None if self.hosts else "no host of the inventory has `reboot = true`"
         self._set_addresses({node: entry.peer_address for node, entry in self._entries.items()})
@@ -133,21 +139,33 @@ class Inventory(SshCluster[_Running]):
 
     def preflight(self) -> Mapping[str, Condition]:
         """Check all hosts, and whether other runs hold them; changes nothing."""
-        conditions = check_hosts(self._list, self._connections)
+        conditions = check_hosts(self._list, self._connections, self._needs())
         usable = [
             node
             for node, item in conditions.items()
             if not any(problem.essential for problem in item.problems)
         ]
-
-        def holder(node: str) -> Problem | None:
-            with contextlib.closing(self._open(node)) as host:
-                return _in_use(node, _claim(host, {"command": "look"}))
-
-        for node, problem in on_nodes(usable, holder).items():
+        for node, problem in on_nodes(usable, self._holder).items():
             if problem is not None:
                 conditions[node].problems.append(problem)
+                conditions[node].is_in_use = True
         return conditions
+
+    def examine(self) -> Iterator[Examined]:
+        """Yield the line of `doctor` for each host."""
+        for node, item in self.preflight().items():
+            status = (
+                "MISSING" if any(problem.essential for problem in item.problems) else "DEGRADED"
+            )
+            missing = [(problem.what, problem.advice) for problem in item.problems]
+            yield node, status if missing else "OK", missing
+
+    def _needs(self) -> HostNeeds:
+        return HostNeeds(memory_mb=0 if self.is_attached else self._memory_mb)
+
+    def _holder(self, node: str) -> Problem | None:
+        with contextlib.closing(self._open(node)) as host:
+            return _in_use(node, _claim(host, {"command": "look"}))
 
     def up(self) -> None:
         """Claim the hosts, and install what faults and daemons need.
@@ -164,7 +182,7 @@ class Inventory(SshCluster[_Running]):
         self._set_addresses({node: item.address for node, item in conditions.items()})
         self._drop_unsupported_facets(conditions)
         hosts = {node: self._open(node) for node in self._entries}
-        self._running = running = _Running(hosts=hosts)
+        self._running = running = InventoryRunning(hosts=hosts)
         on_nodes(self._entries, self._claim_host)
         logins = [(entry.login, entry.sudo) for entry in self._list.nodes]
         running.renew_leases(logins, _state_folder() / "lease.log")
@@ -188,9 +206,9 @@ class Inventory(SshCluster[_Running]):
                 )
                 for node, names in missing.items()
             ]
-            advice = "or set `install_packages = true` in the inventory"
-            raise SetupError(summary(problems), advice=advice)
-        install_on(hosts, self._packages, download=False)
+            raise SetupError(summary(problems), advice=self._packages_advice)
+        if missing:
+            install_on(hosts, self._packages, download=False)
 
     def down(self) -> None:
         """Undo every fault, and remove everything that was installed; idempotent.
@@ -314,7 +332,7 @@ class Inventory(SshCluster[_Running]):
             raise SetupError(summary([problem]))
         self._require_running().claimed.add(node)
 
-    def _withdraw(self, running: _Running, node: str) -> None:
+    def _withdraw(self, running: InventoryRunning, node: str) -> None:
         host = running.hosts[node]
         if node not in running.equipped:
             put_agent(host, {})
@@ -343,10 +361,7 @@ class Inventory(SshCluster[_Running]):
 
 def examine(source: str) -> Iterator[Examined]:
     """Check each host of an inventory. Raises: UsageError for one that cannot be used."""
-    for node, item in Inventory(source).preflight().items():
-        status = "MISSING" if any(problem.essential for problem in item.problems) else "DEGRADED"
-        missing = [(problem.what, problem.advice) for problem in item.problems]
-        yield node, status if missing else "OK", missing
+    return Inventory(source).examine()
 
 
 def _clocks_reason(conditions: Mapping[str, Condition]) -> str | None:

@@ -6,6 +6,7 @@ It changes nothing.
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import socket
 import time
@@ -27,7 +28,9 @@ from splitbrain.core.errors import RemoteError, SetupError, UsageError
 _LIMIT_S = 30.0
 _ROOM_KB = {"/run": 8 * 1024, "/usr/local/lib": 8 * 1024, "/var": 256 * 1024}
 _OFFSET_LIMIT_S = 1.0
-_PYTHON = (3, 11)
+_PYTHON = tuple(map(int, LEAST.split(".")))
+_BASE_MEMORY_MB = 60
+"""What sshd, systemd and the agent take."""
 _LINUX = "Linux"
 
 _LOGIN_SCRIPT = """echo "user $(id -un)"
@@ -46,6 +49,8 @@ ldd --version 2>&1 | grep -qi musl && echo "musl yes"
 echo "uid $(id -u)"
 echo "kernel $(uname -s)"
 echo "machine $(uname -m)"
+command -v dnf >/dev/null && echo "dnf yes"
+awk '/^(Mem|Swap)Total:/ { kb += $2 } END { print "memory", int(kb / 1024) }' /proc/meminfo
 command -v tar >/dev/null && echo "tar yes"
 if command -v nft >/dev/null; then
     error=$(nft -c add table inet splitbrain_preflight 2>&1) && echo "nft yes" || echo "nft $error"
@@ -80,6 +85,22 @@ class Problem:
     """Whether it makes a run impossible."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HostNeeds:
+    """What a run needs of each host, beyond what every run does."""
+
+    memory_mb: int = 0
+    """For the system's daemons."""
+    memory_advice: str = "give it more memory"
+    right_clock: bool = True
+    """False if the run sets the clocks itself."""
+
+
+def memory_to_give(needed_mb: int) -> int:
+    """Return a round size for a virtual machine, with 256 MB or more to spare for a stock box."""
+    return 256 * (math.ceil(needed_mb / 256) + 1)
+
+
 @dataclass(slots=True, kw_only=True)
 class Condition:
     """What was found on one host."""
@@ -94,16 +115,20 @@ class Condition:
     nft: bool = False
     musl: bool = False
     """Whether its libc is musl."""
+    is_in_use: bool = False
+    """Whether another run holds it."""
     problems: list[Problem] = field(default_factory=list)
 
     def add_problem(self, what: str, advice: str = "", *, essential: bool = True) -> None:
         self.problems.append(Problem(node=self.node, what=what, advice=advice, essential=essential))
 
 
-def check_hosts(hosts: HostList, connections: SshConnections) -> Mapping[str, Condition]:
+def check_hosts(
+    hosts: HostList, connections: SshConnections, needs: HostNeeds
+) -> Mapping[str, Condition]:
     """Check all hosts in parallel; problems of a host never raise, but are in its condition."""
     entries = {entry.name: entry for entry in hosts.nodes}
-    found = on_nodes(entries, lambda node: _condition(entries[node], connections))
+    found = on_nodes(entries, lambda node: _condition(entries[node], connections, needs))
     _find_clashes(found.values())
     return found
 
@@ -148,7 +173,7 @@ def summary(problems: Sequence[Problem]) -> str:
     )
 
 
-def _condition(entry: NodeEntry, connections: SshConnections) -> Condition:
+def _condition(entry: NodeEntry, connections: SshConnections, needs: HostNeeds) -> Condition:
     condition = Condition(node=entry.name, address=entry.peer_address)
     problem = _login_problem(entry)
     if problem is not None:
@@ -157,6 +182,8 @@ def _condition(entry: NodeEntry, connections: SshConnections) -> Condition:
     plain = connections.host(entry.login, kind=SshHost)
     try:
         _check_login(entry, plain, condition)
+        if needs.right_clock:
+            _check_clock(plain, condition)
     except RemoteError as error:
         condition.add_problem(*_connection_problem(entry.login, error))
         return condition
@@ -164,7 +191,7 @@ def _condition(entry: NodeEntry, connections: SshConnections) -> Condition:
         plain.close()
     _resolve_address(entry, condition)
     if not any(problem.essential for problem in condition.problems):
-        _check_as_root(entry, connections, condition)
+        _check_as_root(entry, connections, condition, needs)
     return condition
 
 
@@ -186,6 +213,9 @@ def _check_login(entry: NodeEntry, plain: SshHost, condition: Condition) -> None
     if entry.sudo is not None and "sudo" not in output:
         advice = f"as root: {_PACKAGES.removeprefix('on Debian: ')} sudo; or log in as root"
         condition.add_problem(f"sudo is missing, which {entry.login.user} needs", advice)
+
+
+def _check_clock(plain: SshHost, condition: Condition) -> None:
     began_ns = time.time_ns()
     shown = plain.run(("date", "+%s%N"), timeout_s=_LIMIT_S, check=False).stdout.strip()
     ended_ns = time.time_ns()
@@ -198,7 +228,9 @@ def _check_login(entry: NodeEntry, plain: SshHost, condition: Condition) -> None
             condition.add_problem(what, "let it synchronise its clock", essential=False)
 
 
-def _check_as_root(entry: NodeEntry, connections: SshConnections, condition: Condition) -> None:
+def _check_as_root(
+    entry: NodeEntry, connections: SshConnections, condition: Condition, needs: HostNeeds
+) -> None:
     host = connections.host(entry.login, kind=SshHost, sudo=entry.sudo)
     data = "/var" if entry.directory is None else entry.directory
     folders = [data if folder == "/var" else folder for folder in _ROOM_KB]
@@ -216,6 +248,11 @@ def _check_as_root(entry: NodeEntry, connections: SshConnections, condition: Con
         condition.add_problem(*_why_not_root(entry, complaint[-1] if complaint else ""))
         return
     _check_requirements(entry, output, condition)
+    memory = output.get("memory", "")
+    if memory.isdigit() and 0 < int(memory) < needs.memory_mb + _BASE_MEMORY_MB:
+        what = f"it has {memory} MB of memory, too little for Linux and "
+        what += f"the {needs.memory_mb} MB that the system needs"
+        condition.add_problem(what, needs.memory_advice)
     for folder, needed_kb in zip(folders, _ROOM_KB.values(), strict=True):
         free = output.get(f"room:{folder}", "")
         if free.isdigit() and int(free) < needed_kb:
@@ -229,22 +266,21 @@ def _check_requirements(entry: NodeEntry, output: Mapping[str, str], condition: 
     if output.get("kernel") != _LINUX:
         condition.add_problem(f"it runs {output.get('kernel') or 'something else'}, not Linux")
         return
+    install = "dnf install" if "dnf" in output else _PACKAGES
     path, _, version = output.get("python", "").partition(" ")
     if not version:
-        condition.add_problem(
-            f"{entry.python or PYTHON} is missing", f"{_PACKAGES} python3-minimal"
-        )
+        condition.add_problem(f"{entry.python or PYTHON} is missing", f"{install} python3")
     elif tuple(map(int, version.split("."))) < _PYTHON:
         what = f"{path} is {version}, and {LEAST} is needed"
         condition.add_problem(
             what, f"install Python {LEAST} or newer in addition, such as python3.12"
         )
     if "tar" not in output:
-        condition.add_problem("tar is missing", f"{_PACKAGES} tar")
+        condition.add_problem("tar is missing", f"{install} tar")
     nft = output.get("nft", "")
     condition.nft = nft == "yes"
     if not nft:
-        condition.add_problem("nft, for partitions", f"{_PACKAGES} nftables", essential=False)
+        condition.add_problem("nft, for partitions", f"{install} nftables", essential=False)
     elif not condition.nft:
         what = f"nftables in the kernel, for partitions: {nft}"
         condition.add_problem(what, "modprobe nf_tables", essential=False)

@@ -78,7 +78,7 @@ def install_key(
     """
     address, port = settings["hostname"], int(settings["port"])
     with libvirt_host.inside():
-        shown = _key_shown(node, address, port)
+        shown = _key_shown(node, address, port, "see `splitbrain cluster status`")
     endpoint = Endpoint(
         node=node,
         address=address,
@@ -94,6 +94,13 @@ def install_key(
     return Entrance(node=node, address=address, port=port, host_key=line)
 
 
+def host_key_of(login: Login, libvirt_host: LibvirtHost) -> str:
+    """Return the host key that a machine shows. Raises: SetupError when it does not answer."""
+    with libvirt_host.inside():
+        shown = _key_shown(login.name, login.address, login.port, "try `vagrant reload`")
+    return f"{shown.get_name()} {shown.get_base64()}"
+
+
 def connector(libvirt_host: LibvirtHost) -> Connect:
     """Return a function that connects from the machines' network, whichever thread calls it."""
 
@@ -104,7 +111,7 @@ def connector(libvirt_host: LibvirtHost) -> Connect:
     return connect
 
 
-def _key_shown(node: str, address: str, port: int) -> paramiko.PKey:
+def _key_shown(node: str, address: str, port: int, advice: str) -> paramiko.PKey:
     for _ in tries(_CONNECT_LIMIT_S, _PAUSE_S):
         try:
             with socket.create_connection((address, port), timeout=10.0) as sock:
@@ -117,7 +124,7 @@ def _key_shown(node: str, address: str, port: int) -> paramiko.PKey:
                     transport.end()
         except (OSError, EOFError, paramiko.SSHException) as error:
             message = f"{node} cannot be reached at {address}:{port}: {error}"
-    raise SetupError(message, advice="see `splitbrain cluster status`")
+    raise SetupError(message, advice=advice)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,60 +10,49 @@ import contextlib
 import logging
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass
 
 from splitbrain.cluster.agent_client import put_agent
-from splitbrain.cluster.clocks import RealClocks
 from splitbrain.cluster.copied_files import copy_to_hosts
+from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry
+from splitbrain.cluster.inventory.preflight import HostNeeds, check_hosts, memory_to_give, summary
 from splitbrain.cluster.packages import install_on
 from splitbrain.cluster.parallel import on_nodes
-from splitbrain.cluster.ssh.control import SshHost
-from splitbrain.cluster.ssh_cluster import OWN_FOLDERS, Running, SshCluster, clean
+from splitbrain.cluster.ssh.login import SshConnections
+from splitbrain.cluster.ssh_cluster import OWN_FOLDERS, Running, clean
 from splitbrain.cluster.vagrant.access import Roster
 from splitbrain.cluster.vagrant.fleet import Fleet
 from splitbrain.cluster.vagrant.machines import Machines
 from splitbrain.cluster.vagrant.preflight import Missing, find_missing
 from splitbrain.cluster.vagrant.settings import choose, read_settings
+from splitbrain.cluster.vagrant.virtual_cluster import VirtualCluster
 from splitbrain.core.errors import HarnessError, SetupError
 from splitbrain.core.host import Topology
-from splitbrain.core.system import DaemonSpec
-from splitbrain.core.value import Value
 
 logger = logging.getLogger(__name__)
 progress = logging.getLogger("splitbrain.progress")
 
 NODE_COUNT = 3
-_BOOT_LIMIT_S = 60.0
-_ANSWER_LIMIT_S = 10.0
-
-_MODULES = ("fuse", "nfnetlink_queue", "sch_netem", "tun")
-_SYNC = ("sync",)
-_SYNC_LIMIT_S = 60.0
-_BOOT_ID = "/proc/sys/kernel/random/boot_id"
-_REBOOT = """sync; setsid sh -c 'sleep 0.3; systemctl --force reboot || reboot -f' \
->/dev/null 2>&1 </dev/null &"""
+_GUEST_MEMORY_MB = 100
+"""What the kernel, the services of a small box and the agent take."""
 
 
 @dataclass(slots=True, kw_only=True)
 class _Running(Running):
     """What exists between `up` and `down`."""
 
-    power: Machines
     held: contextlib.ExitStack
     """The lock on the machines."""
-    off: set[str] = field(default_factory=set)
-    """The machines that are without power right now."""
 
 
-class Vagrant(SshCluster[_Running]):
+class Vagrant(VirtualCluster[_Running]):
     """The `Cluster` of one to nine virtual machines."""
-
-    name = "vagrant"
 
     def __init__(self, node_count: int = NODE_COUNT) -> None:
         self._fleet = Fleet(read_settings(node_count), progress.info)
         self._reboot_locks = {node: threading.RLock() for node in self._fleet.settings.nodes}
+        self._off = set()
         unknown = dict.fromkeys(self._fleet.settings.nodes, "")
         self._create_facets(Topology(addresses=unknown, loses_unsynced=True), real_clock=True)
 
@@ -81,16 +70,20 @@ class Vagrant(SshCluster[_Running]):
     def up(self) -> None:
         """Start the machines that are not up, clean all of them, and set their clocks."""
         self._require_down()
+        self._require_memory()
         with contextlib.ExitStack() as stack:
             stack.enter_context(self._fleet.held())
             roster = self._fleet.up()
+            if not self._fleet.choice.builds_box:
+                self._check_guests(roster)
             topology = Topology(addresses=roster.peers, pace=roster.pace, loses_unsynced=True)
             self._create_facets(topology, real_clock=True)
             self._running = running = self._begin(roster, stack.pop_all())
         began_s = time.monotonic()
         on_nodes(self._topology.nodes, self._install_agent)
         progress.info("machines prepared: %.1f s", time.monotonic() - began_s)
-        install_on(running.hosts, self._packages, download=True)
+        is_offline = self._fleet.choice.builds_box or self._fleet.choice.private
+        install_on(running.hosts, self._packages, download=is_offline)
         copy_to_hosts(running.hosts, self._mounts)
         logins = [item.login(self._fleet.key_file) for item in roster.entrances.values()]
         log = self._fleet.settings.folder / "lease.log"
@@ -125,42 +118,41 @@ class Vagrant(SshCluster[_Running]):
             advice = "start afresh: splitbrain cluster destroy"
             raise SetupError("; ".join(failed), advice=advice)
 
-    def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Mapping[str, float] | None:
-        """Start the daemons of all nodes, and wait until each is ready.
+    def _power(self) -> Machines:
+        return self._fleet.power()
 
-        What has been installed is synced first: only the system's own data may be lost in a power
-        cut.
-        """
-        on_nodes(specs, lambda node: self.host(node).run(_SYNC, timeout_s=_SYNC_LIMIT_S))
-        return super().start(specs)
+    def _require_memory(self) -> None:
+        has_mb = self._fleet.choice.memory_mb
+        if has_mb < self._memory_mb + _GUEST_MEMORY_MB and self._memory_mb:
+            message = f"the machines have {has_mb} MB of memory each, too little for Linux and "
+            message += f"the {self._memory_mb} MB that the system needs"
+            advice = f"export SPLITBRAIN_MEMORY_MB={memory_to_give(self._memory_mb)}"
+            raise SetupError(message, advice=advice)
 
-    def _reboot(self, node: str) -> Mapping[str, Value]:
-        host = self.host(node)
-        before = _boot_id(host)
-        host.run(("sh", "-c", _REBOOT))
-        return self._await_reboot(node, before)
-
-    def _cut_and_start(self, nodes: Sequence[str]) -> Mapping[str, Mapping[str, Value]]:
-        running = self._require_running()
-        before = on_nodes(nodes, lambda node: _boot_id(self.host(node)))
-        running.off |= set(nodes)
-        try:
-            running.power.cut_power(nodes)
-            running.power.start(nodes)
-        finally:
-            running.off -= set(nodes)
-        return on_nodes(nodes, lambda node: self._await_reboot(node, before[node]))
+    def _check_guests(self, roster: Roster) -> None:
+        """Check a box of others like the hosts of an inventory. Raises: SetupError."""
+        entries = tuple(
+            NodeEntry(
+                name=node, login=item.login(self._fleet.key_file), peer_address=roster.peers[node]
+            )
+            for node, item in roster.entrances.items()
+        )
+        hosts = HostList(source=self.name, nodes=entries, pace=roster.pace)
+        with self._fleet.libvirt_host.inside():
+            conditions = check_hosts(hosts, SshConnections(), HostNeeds(right_clock=False))
+        problems = [problem for item in conditions.values() for problem in item.problems]
+        if any(problem.essential for problem in problems):
+            advice = "`splitbrain cluster ssh n1` logs in there"
+            raise SetupError(summary(problems), advice=advice)
+        if problems:
+            logger.warning("%s", summary(problems))
 
     def _begin(self, roster: Roster, held: contextlib.ExitStack) -> _Running:
         hosts = {
             node: self._fleet.host(item, lambda node=node: self._obstacle(node))  # type: ignore[misc]
             for node, item in roster.entrances.items()
         }
-        return _Running(hosts=hosts, power=self._fleet.power(), held=held)
-
-    def _obstacle(self, node: str) -> str | None:
-        running = self._running
-        return "the machine is off" if running is not None and node in running.off else None
+        return _Running(hosts=hosts, held=held)
 
     def _install_agent(self, node: str) -> None:
         """Remove what an earlier run left, install the agent, and set the clock."""
@@ -170,27 +162,11 @@ class Vagrant(SshCluster[_Running]):
             clean(host)
         put_agent(host, {})
         self._prepare(node)
-        host.run(_SYNC, timeout_s=_SYNC_LIMIT_S)
+        self._sync(node)
 
     def _prepare(self, node: str) -> None:
-        # Debian loads these only on udev's request, which may be too late for faults.
-        self.host(node).run(("modprobe", "-aq", *_MODULES), check=False)
         self.host(node).run(("hostname", node), check=False)  # only libvirt's DHCP names machines
         super()._prepare(node)
-        assert isinstance(self.clocks, RealClocks)
-        offset_ns, uncertainty_ns = self.clocks.set_right(node)
-        logger.info("%s: clock at %+d ± %d us", node, offset_ns // 1000, uncertainty_ns // 1000)
-
-    def _await_reboot(self, node: str, before: str) -> Mapping[str, Value]:
-
-        def booted(host: SshHost) -> str | None:
-            after = _boot_id(host)
-            return None if after == before else after
-
-        return {
-            "boot_before": before,
-            "boot_after": self._await_boot(node, _BOOT_LIMIT_S, booted),
-        }
 
 
 def status(node_count: int = NODE_COUNT) -> tuple[str, list[Missing]]:
@@ -198,8 +174,3 @@ def status(node_count: int = NODE_COUNT) -> tuple[str, list[Missing]]:
     settings = read_settings(node_count)
     missing = find_missing(settings, choose(settings))
     return ("MISSING" if missing else "OK"), missing
-
-
-def _boot_id(host: SshHost) -> str:
-    done = host.run(("cat", _BOOT_ID), timeout_s=_ANSWER_LIMIT_S)
-    return done.stdout.decode().strip()

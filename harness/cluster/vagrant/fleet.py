@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from splitbrain.cluster.agent.paths import read_text
+from splitbrain.cluster.inventory.cluster import InventoryHost
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.vagrant import preflight
@@ -32,9 +33,10 @@ from splitbrain.cluster.vagrant.access import (
     write_roster,
 )
 from splitbrain.cluster.vagrant.box import box_seal, built_box, cached_box, copy_files, trial_image
+from splitbrain.cluster.vagrant.kind import NODE_LIMIT
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
 from splitbrain.cluster.vagrant.machines import FIRST_ADDRESS, Libvirt, Machines, VirtualBox
-from splitbrain.cluster.vagrant.settings import GIVEN_BOX, NODE_LIMIT, Choice, Settings, choose
+from splitbrain.cluster.vagrant.settings import GIVEN_BOX, LIBVIRT_URI, Choice, Settings, choose
 from splitbrain.cluster.vagrant.vagrant_command import Vagrant
 from splitbrain.core.errors import RemoteError, SetupError
 
@@ -187,7 +189,8 @@ class Fleet:
     def host(self, entrance: Entrance, obstacle: Callable[[], str | None]) -> SshHost:
         """Return control of a machine, without connecting yet."""
         endpoint = entrance.login(self.key_file).endpoint()
-        return SshHost(endpoint, connect=connector(self.libvirt_host), obstacle=obstacle)
+        kind = SshHost if self.choice.builds_box else InventoryHost  # which looks for a Python
+        return kind(endpoint, connect=connector(self.libvirt_host), obstacle=obstacle)
 
     def _remove(self, roster: Roster) -> None:
         """Remove all that was made for a roster's machines, with the settings of that time."""
@@ -325,6 +328,7 @@ class Fleet:
         choice = choice or self.choice
         assert choice.provider is not None
         environment = {
+            "LIBVIRT_DEFAULT_URI": LIBVIRT_URI,
             "SPLITBRAIN_NODES": str(NODE_LIMIT),
             "SPLITBRAIN_MEMORY_MB": str(choice.memory_mb),
             "SPLITBRAIN_BOX": choice.box_name,

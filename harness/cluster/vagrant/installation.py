@@ -9,9 +9,44 @@ from pathlib import Path
 
 from splitbrain.cluster.programs import has_program
 from splitbrain.cluster.vagrant.as_root import can_become_root, run_as_root
-from splitbrain.cluster.vagrant.box import build_variables, cached_box, copy_files, drop_old_boxes
-from splitbrain.cluster.vagrant.preflight import cannot_build, software_lacks, vagrant_is_unpackaged
+from splitbrain.cluster.vagrant.box import (
+    build_variables,
+    built_box,
+    cached_box,
+    copy_files,
+    drop_old_boxes,
+)
+from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
+from splitbrain.cluster.vagrant.preflight import (
+    box_lacks,
+    cannot_build,
+    software_lacks,
+    vagrant_is_unpackaged,
+)
 from splitbrain.cluster.vagrant.settings import choose, read_settings
+from splitbrain.cluster.vagrant.vagrant_command import Vagrant
+from splitbrain.core.errors import SetupError
+
+SHARED_BOX = "splitbrain-debian"
+"""Not the name that `cluster destroy` removes, with the image on which machines are based."""
+
+
+def add_box(report: Callable[[str], None]) -> None:
+    """Build the box unless it is cached, and add it to the user's Vagrant. Raises: SetupError."""
+    settings = replace(read_settings(1), box=None)
+    choice = choose(settings)
+    missing = box_lacks(settings, choice)
+    if missing:
+        what, advice = missing[0]
+        raise SetupError(f"this needs {what}", advice=advice)
+    provider = choice.provider or "libvirt"
+    files = copy_files(settings.cache / "vagrant")
+    built_box(settings.cache, files, settings.cache / "box.log", report, choice.suite)
+    box = cached_box(settings.cache, choice.suite, provider)
+    Vagrant(settings.cache, LibvirtHost(), {}, provider, settings.cache / "box.log").add_box(
+        SHARED_BOX, str(box)
+    )
+    report(f'added for {provider}; use it with: config.vm.box = "{SHARED_BOX}"')
 
 
 def set_up(report: Callable[[str], None]) -> None:

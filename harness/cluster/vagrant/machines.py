@@ -5,14 +5,15 @@ from __future__ import annotations
 import contextlib
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.programs import run_program
+from splitbrain.cluster.vagrant.kind import NODE_LIMIT
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
-from splitbrain.cluster.vagrant.settings import LIBVIRT_URI, NODE_LIMIT, VIRTUALBOX
+from splitbrain.cluster.vagrant.settings import LIBVIRT_URI, VIRTUALBOX
 from splitbrain.core.errors import SetupError
 from splitbrain.core.polling import tries
 
@@ -58,12 +59,20 @@ class Machines(ABC):
     started: tuple[str, ...]
     """Commands for one machine, whose name replaces NAME."""
 
+    def __init__(self, ids: Mapping[str, str] | None) -> None:
+        """ids: by node, what the provider calls a user's machine; None for the harness's own."""
+        self._ids = ids or {}
+
+    def is_emulated(self, node: str) -> bool:
+        """Return whether a machine's processor is emulated."""
+        return False
+
     def machines(self) -> dict[str, bool]:
         """Return the harness's machines, by node, and whether each runs."""
-        running = self._names(running=True)
+        running = self.names(running=True)
         return {
             name.removeprefix(PREFIX): name in running
-            for name in sorted(self._names(running=False))
+            for name in sorted(self.names(running=False))
             if name.startswith(PREFIX)
         }
 
@@ -78,14 +87,17 @@ class Machines(ABC):
     def start(self, nodes: Sequence[str]) -> None:
         self._each(nodes, self.started)
 
+    def _id_of(self, node: str) -> str:
+        return self._ids.get(node, f"{PREFIX}{node}")
+
     def _each(self, nodes: Sequence[str], command: Sequence[str]) -> None:
         def act(node: str) -> None:
-            self._run(*(f"{PREFIX}{node}" if word == "NAME" else word for word in command))
+            self._run(*(self._id_of(node) if word == "NAME" else word for word in command))
 
         on_nodes(nodes, act)
 
     @abstractmethod
-    def _names(self, *, running: bool) -> set[str]:
+    def names(self, *, running: bool) -> set[str]:
         """Return the names of all machines, or only of those that run."""
 
     @abstractmethod
@@ -98,9 +110,27 @@ class Libvirt(Machines):
 
     frozen, ended, started = ("suspend", "NAME"), ("destroy", "NAME"), ("start", "NAME")
 
-    def __init__(self, libvirt_host: LibvirtHost, folder: Path) -> None:
+    def __init__(
+        self,
+        libvirt_host: LibvirtHost,
+        folder: Path,
+        ids: Mapping[str, str] | None = None,
+        uri: str = LIBVIRT_URI,
+    ) -> None:
+        super().__init__(ids)
+        self._uri = uri
         self._libvirt_host = libvirt_host
         self._folder = folder
+
+    def has_all(self) -> bool:
+        """Return whether this libvirt answers, and knows the machines of all ids."""
+        try:
+            return set(self._ids.values()) <= set(self._run("list", "--all", "--uuid").split())
+        except SetupError:
+            return False
+
+    def is_emulated(self, node: str) -> bool:
+        return "<domain type='qemu'" in self._run("dumpxml", self._id_of(node))
 
     def ensure_network(self, subnet: str, *, leads_out: bool) -> None:
         """Define and start the network with these settings."""
@@ -137,12 +167,12 @@ class Libvirt(Machines):
             if name.startswith(image):
                 self._run("vol-delete", "--pool", "default", name)
 
-    def _names(self, *, running: bool) -> set[str]:
+    def names(self, *, running: bool) -> set[str]:
         return set(self._run("list", *(() if running else ("--all",)), "--name").split())
 
     def _run(self, *arguments: str) -> str:
         return run_program(
-            self._libvirt_host.command(("virsh", "--connect", LIBVIRT_URI, *arguments)),
+            self._libvirt_host.command(("virsh", "--connect", self._uri, *arguments)),
             limit_s=_LIMIT_S,
             log=self._folder / "virsh.log",
             environment={**os.environ, "LC_ALL": "C"},
@@ -156,10 +186,11 @@ class VirtualBox(Machines):
     frozen, ended = ("controlvm", "NAME", "pause"), ("controlvm", "NAME", "poweroff")
     started = ("startvm", "NAME", "--type", "headless")
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, ids: Mapping[str, str] | None = None) -> None:
+        super().__init__(ids)
         self._log = folder / "vboxmanage.log"
 
-    def _names(self, *, running: bool) -> set[str]:
+    def names(self, *, running: bool) -> set[str]:
         lines = self._run("list", "runningvms" if running else "vms").splitlines()
         return {line.split('"')[1] for line in lines if line.count('"') >= 2}
 

@@ -54,7 +54,7 @@ def find_missing(settings: Settings, choice: Choice) -> list[Missing]:
         if vagrant_is_unpackaged():
             advice = f"{_FROM_MAKERS}, since apt has none; then: {FIX}"
         return [(what, advice), *_of_windows()]
-    missing = [*software_lacks(choice), *_box_lacks(settings, choice)]
+    missing = [*software_lacks(choice), *box_lacks(settings, choice)]
     if choice.provider == "libvirt" and settings.driver == "kvm" and not KVM.exists():
         missing.append((f"{KVM}, since SPLITBRAIN_DRIVER is kvm", "unset SPLITBRAIN_DRIVER"))
     missing += _room_lacks(settings, choice)
@@ -172,7 +172,8 @@ def _must_build(settings: Settings, choice: Choice) -> bool:
     return choice.builds_box and not cached_box(settings.cache, choice.suite).is_file()
 
 
-def _box_lacks(settings: Settings, choice: Choice) -> list[Missing]:
+def box_lacks(settings: Settings, choice: Choice) -> list[Missing]:
+    """Return what is missing to read or to build the box."""
     if choice.box.startswith("/") and not (
         os.access(choice.box, os.R_OK) and Path(choice.box).is_file()
     ):

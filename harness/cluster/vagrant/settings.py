@@ -13,6 +13,7 @@ import platformdirs
 
 from splitbrain.cluster.programs import has_program, try_tool
 from splitbrain.cluster.vagrant.access import ROSTER, Roster, read_roster
+from splitbrain.cluster.vagrant.kind import NODE_LIMIT
 from splitbrain.cluster.vagrant.libvirt_host import (
     LibvirtHost,
     PrivateLibvirt,
@@ -22,7 +23,6 @@ from splitbrain.core.errors import UsageError
 
 LIBVIRT_URI = "qemu:///system"
 VIRTUALBOX = "VBoxManage"
-NODE_LIMIT = 9
 OWN_BOXES = "splitbrain/"
 """With a release of Debian appended, the name of a box that the harness builds."""
 GIVEN_BOX = "splitbrain-given"

@@ -1,56 +1,78 @@
-"""Runs the `vagrant` program in the state folder, with the settings in its environment."""
+"""Runs the `vagrant` program for a Vagrantfile, with the settings in its environment."""
 
 from __future__ import annotations
 
 import os
 import re
+import subprocess
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import paramiko
 
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.cluster.programs import output_tail, run_program
+from splitbrain.cluster.ssh.login import Login
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
 from splitbrain.core.errors import SetupError
 
 UP_LIMIT_S = 900.0
+PROVISION_LIMIT_S = 4 * 3600.0
+"""A provisioner may compile a database, on one machine after the other."""
 LIMIT_S = 300.0
-_MARKED = re.compile(r"^(?:==> )?\s*(n[1-9]): (.+)$")
-_WORTH_SAYING = ("Creating", "Booting", "Starting", "Importing", "Machine booted", "Downloading")
+RUNNING = "running"
+_MARKED = re.compile(r"^(?:==> )?\s*([\w.-]+): (.+)$")
+_WORTH_SAYING = (
+    "Creating",
+    "Booting",
+    "Starting",
+    "Importing",
+    "Machine booted",
+    "Downloading",
+    "Running provisioner",
+)
 _FRAME = re.compile(r"^\s*(?:from )?\S+:\d+:in [`'][^']*'(?:: |$)")
 _NOISE = re.compile(r"\[fog\]\[WARNING\]|: warning: ")
 _LIBVIRT_CALL = re.compile(r"Call to vir\w+ failed: ")
 
 
+class MachineStatus(NamedTuple):
+    """A machine's provider, and its state in that provider's words."""
+
+    provider: str
+    state: str
+
+
 class Vagrant:
-    """One Vagrantfile with its environment."""
+    """One Vagrantfile with its environment. provider: None leaves the choice to Vagrant."""
 
     def __init__(
-        self, folder: Path, libvirt_host: LibvirtHost, environment: Mapping[str, str], provider: str
+        self,
+        folder: Path,
+        libvirt_host: LibvirtHost,
+        environment: Mapping[str, str],
+        provider: str | None,
+        log: Path | None = None,
     ) -> None:
         self._folder = folder
         self._libvirt_host = libvirt_host
         self._provider = provider
-        self._log = folder.parent / "vagrant.log"
+        self._provider_flag = () if provider is None else ("--provider", provider)
+        self._log = log or folder.parent / "vagrant.log"
         self._environment = {
             **os.environ,
             **environment,
             "VAGRANT_CWD": str(folder),
             "VAGRANT_CHECKPOINT_DISABLE": "1",
             "VAGRANT_NO_COLOR": "1",
-            "LIBVIRT_DEFAULT_URI": "qemu:///system",
         }
 
     def up(self, nodes: Sequence[str], report: Callable[[str], None]) -> None:
         """Start machines in parallel; a failure is retried once, since boots fail at random."""
-
-        def on_line(line: str) -> None:
-            found = _MARKED.match(line)
-            if found is not None and found[2].startswith(_WORTH_SAYING):
-                report(f"{found[1]}: {found[2].rstrip('.')}")
-
-        command = ("up", "--provider", self._provider, *nodes)
+        on_line = partial(_report_step, report)
+        command = ("up", *self._provider_flag, *nodes)
         try:
             self._run(*command, limit_s=UP_LIMIT_S, on_line=on_line)
         except SetupError as error:
@@ -59,6 +81,49 @@ class Vagrant:
                 self._run(*command, limit_s=UP_LIMIT_S, on_line=on_line)
             except SetupError:  # often only about what the first attempt left
                 raise error from None
+
+    def up_once(self, nodes: Sequence[str], report: Callable[[str], None]) -> None:
+        """Start a user's machines. A second attempt would skip a provisioner that has failed."""
+        on_line = partial(_report_step, report)
+        try:
+            self._run(
+                "up", "--no-destroy-on-error", *nodes, limit_s=PROVISION_LIMIT_S, on_line=on_line
+            )
+        except SetupError as error:
+            advice = "after a repair, `vagrant up --provision` completes the machines"
+            if "could not be found or" in str(error) or "while downloading" in str(error):
+                advice = "add the box first: `vagrant box add`, or `splitbrain cluster add-box`"
+            raise SetupError(str(error), advice=advice) from error
+
+    def status(self) -> Mapping[str, MachineStatus]:
+        """Return all machines, in the order of the Vagrantfile."""
+        lines = self._run("status", "--machine-readable").splitlines()
+        providers, states = _records(lines, "provider-name"), _records(lines, "state")
+        if not states:
+            raise SetupError(f"vagrant status lists no machine in {self._folder}")
+        return {name: MachineStatus(providers[name], state) for name, state in states.items()}
+
+    def logins(self, nodes: Sequence[str]) -> Mapping[str, Login]:
+        """Return how Vagrant logs in to running machines; host keys are not known."""
+        lines = self._run("ssh-config", "--machine-readable", *nodes).splitlines()
+        logins = {}
+        for node, text in _records(lines, "ssh-config").items():
+            settings = paramiko.SSHConfig.from_text(text).lookup(node)
+            if "identityfile" not in settings:
+                message = f"{node}: Vagrant logs in with a password, and splitbrain needs a key"
+                raise SetupError(message, advice="set `config.ssh.insert_key = true`")
+            logins[node] = Login(
+                name=node,
+                address=settings["hostname"],
+                port=int(settings["port"]),
+                user=settings["user"],
+                key_files=tuple(file.strip('"') for file in settings["identityfile"]),
+            )
+        return logins
+
+    def interact(self, arguments: Sequence[str]) -> int:
+        """Run Vagrant on the user's terminal, and return its exit status."""
+        return subprocess.call(self._command(arguments), env=self._environment)
 
     def halt(self) -> None:
         self._run("halt")
@@ -75,14 +140,12 @@ class Vagrant:
         """Add a box from a file or a URL, or else by its name alone. Raises: SetupError."""
         words = (name,) if source is None else ("--name", name, source)
         with machine_network():
-            self._run(
-                "box", "add", "--force", "--provider", self._provider, *words, limit_s=UP_LIMIT_S
-            )
+            self._run("box", "add", "--force", *self._provider_flag, *words, limit_s=UP_LIMIT_S)
 
     def remove_box(self, name: str) -> None:
         """Remove a box from Vagrant, if it is there."""
         if name in self.boxes():
-            command = ("box", "remove", "--force", "--all", "--provider", self._provider, name)
+            command = ("box", "remove", "--force", "--all", *self._provider_flag, name)
             self._run(*command)
 
     def ssh_settings(self, nodes: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
@@ -92,17 +155,23 @@ class Vagrant:
         """
         return parse_ssh_config(self._run("ssh-config", *nodes), nodes)
 
+    def _command(self, arguments: Sequence[str]) -> Sequence[str]:
+        if arguments[0] == "box":  # a private libvirt could not download any
+            return ("vagrant", *arguments)
+        # A Vagrantfile may read files by relative paths.
+        in_folder = ("sh", "-c", 'cd "$VAGRANT_CWD" && exec vagrant "$@"', "vagrant")
+        return self._libvirt_host.command((*in_folder, *arguments))
+
     def _run(
         self,
         *arguments: str,
         limit_s: float = LIMIT_S,
         on_line: Callable[[str], None] = lambda _line: None,
     ) -> str:
-        is_about_boxes = arguments[0] == "box"  # a private libvirt could not download any
+        is_about_boxes = arguments[0] == "box"
         what = f"vagrant {' '.join(arguments[: 2 if is_about_boxes else 1])}"
-        argv = ("vagrant", *arguments)
         return run_program(
-            argv if is_about_boxes else self._libvirt_host.command(argv),
+            self._command(arguments),
             limit_s=limit_s,
             log=self._log,
             environment=self._environment,
@@ -112,8 +181,25 @@ class Vagrant:
         )
 
 
+def _report_step(report: Callable[[str], None], line: str) -> None:
+    step = _MARKED.match(line)
+    if step is not None and step[2].startswith(_WORTH_SAYING):
+        report(f"{step[1]}: {step[2].rstrip('.')}")
+
+
+def _records(lines: Sequence[str], kind: str) -> dict[str, str]:
+    """Return by machine the last field of machine-readable lines: TIME,MACHINE,KIND,FIELD..."""
+    records = {}
+    for line in lines:
+        fields = line.split(",")
+        if len(fields) >= 4 and fields[2] == kind:
+            records[fields[1]] = fields[-1].replace("%!(VAGRANT_COMMA)", ",").replace("\\n", "\n")
+    return records
+
+
 def cause_of_failure(lines: Sequence[str]) -> str:
     """Return what went wrong according to Vagrant's output, without Ruby's backtraces."""
+    lines = [*_records(lines, "error-exit").values()] or lines
     said = [_FRAME.sub("", line) for line in lines if not _NOISE.search(line)]
     said = list(dict.fromkeys(line for line in said if line.strip()))
     for line in said:

@@ -119,6 +119,7 @@ class Cassandra(Database):
     name = "cassandra"
     documentation = "https://cassandra.apache.org/doc/latest/cassandra/architecture/guarantees.html"
     clients = DATA_TYPES
+    needed_memory_mb = 400
     usual_nodes = 3
     packages_with_home = ("default-jre-headless",)
     releases = _Releases("org.apache.cassandra", "cassandra-all", "cassandra.xml")

@@ -61,6 +61,7 @@ class Galera(Database):
     name = "galera"
     documentation = "https://galeracluster.com/library/documentation/isolation-levels.html"
     clients = DATA_TYPES
+    needed_memory_mb = 120
     usual_nodes = 3
     packages = ("mariadb-server", "galera-4", "rsync")
     packages_with_home = ("galera-4", "rsync")

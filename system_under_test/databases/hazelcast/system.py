@@ -33,6 +33,7 @@ class Hazelcast(Database):
     name = "hazelcast"
     documentation = "https://docs.hazelcast.com/hazelcast/5.4/cp-subsystem/cp-subsystem"
     clients = DATA_TYPES
+    needed_memory_mb = 125
     usual_nodes = 3
     packages_with_home = ("default-jre-headless",)
     releases = MavenProject("com.hazelcast", "hazelcast", "hazelcast.xml")

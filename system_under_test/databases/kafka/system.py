@@ -104,6 +104,7 @@ class Kafka(Database):
     documentation = "https://kafka.apache.org/documentation/#replication"
     clients = DATA_TYPES
     default_workload = "log"
+    needed_memory_mb = 190
     usual_nodes = 3
     driver_may_crash = True  # librdkafka has failed an assertion about transactions
     packages_with_home = ("default-jre-headless",)

@@ -81,6 +81,7 @@ class MongoDb(Database):
     name = "mongodb"
     documentation = "https://www.mongodb.com/docs/manual/reference/read-concern-linearizable/"
     clients = DATA_TYPES
+    needed_memory_mb = 150
     usual_nodes = 3
     releases = CondaPackage("mongodb")
     default_release = "8.3.7"

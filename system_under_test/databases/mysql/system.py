@@ -62,6 +62,7 @@ class MySql(Database):
         "https://dev.mysql.com/doc/refman/9.6/en/innodb-transaction-isolation-levels.html"
     )
     clients = DATA_TYPES
+    needed_memory_mb = 390
     usual_nodes = 1
     releases = CondaPackage("mysql-server")
     default_release = "9.6.0"

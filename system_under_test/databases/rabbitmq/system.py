@@ -81,6 +81,7 @@ class RabbitMQ(Database):
     documentation = "https://www.rabbitmq.com/docs/reliability"
     clients = DATA_TYPES
     default_workload = "queue"
+    needed_memory_mb = 100
     usual_nodes = 3
     packages = ("rabbitmq-server",)
     releases = CondaPackage("rabbitmq-server")

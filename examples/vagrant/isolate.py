@@ -1,0 +1,17 @@
+"""The nemesis: cut a node off from its peers, while clients still reach it."""
+
+
+class Isolate:
+    kind = "isolate"
+
+    def unavailable(self, testbed):
+        return None if testbed.network else "the machines need nftables"
+
+    def inject(self, testbed, resolved):
+        victims = frozenset(resolved.nodes)
+        others = frozenset(testbed.nodes) - victims
+        drops = dict.fromkeys(victims, others) | dict.fromkeys(others, victims)
+        return testbed.network.cut(resolved.fault.id, drops)
+
+    def heal(self, testbed, injection):
+        testbed.network.heal(injection.layer)

@@ -1,0 +1,20 @@
+"""The suite. Run `pytest` in this folder: pytest.ini names the Vagrantfile as the cluster."""
+
+KV = {"system": "kv.py", "checkers": ["no_old_values.py"], "rate": 30}
+
+
+def test_falling_back_to_local_reads_returns_old_values(splitbrain):
+    run = splitbrain.run(
+        **KV, options={"fallback": True}, schedule="isolate_db3.json", time_limit=18
+    )
+    assert run.verdicts["no-old-values"].anomalies, run.explanation
+
+
+def test_majority_reads_survive_isolation(splitbrain):
+    run = splitbrain.run(**KV, schedule="isolate_db3.json", time_limit=18)
+    assert run.valid, run.explanation
+
+
+def test_the_provisioned_service_survives_crashes_and_power_cuts(splitbrain):
+    run = splitbrain.run(**KV, attach=True, options={"port": 7000}, nemeses=["kill", "power"])
+    assert run.valid, run.explanation

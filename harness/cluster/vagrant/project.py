@@ -1,0 +1,242 @@
+"""A folder with the user's own Vagrantfile: lists its machines, starts them, and finds the way in.
+
+Vagrant runs as it does by hand. It takes seconds to answer, so a process asks it again only when a
+machine no longer answers where it did.
+
+Where libvirt is installed but nothing manages it, as in containers, the project gets a private one.
+Vagrant forgets every machine that the libvirt it asks does not know, so the records of such
+machines are kept apart from the folder's `.vagrant`.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import functools
+import hashlib
+import logging
+import os
+import shutil
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import platformdirs
+
+from splitbrain.cluster.agent.paths import read_text
+from splitbrain.cluster.agent.tool import errors_as
+from splitbrain.cluster.parallel import on_nodes
+from splitbrain.cluster.programs import has_program
+from splitbrain.cluster.ssh.control import SshHost
+from splitbrain.cluster.ssh.login import Login
+from splitbrain.cluster.vagrant.acceleration import find_acceleration
+from splitbrain.cluster.vagrant.access import connector, host_key_of, locked
+from splitbrain.cluster.vagrant.box import cached_box, copy_files, trial_image
+from splitbrain.cluster.vagrant.kind import PREFIX
+from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost, PrivateLibvirt
+from splitbrain.cluster.vagrant.machines import Libvirt, Machines, VirtualBox
+from splitbrain.cluster.vagrant.preflight import FIX
+from splitbrain.cluster.vagrant.private_network import (
+    LIST_ADDRESSES,
+    Address,
+    parse_addresses,
+    peer_addresses,
+)
+from splitbrain.cluster.vagrant.settings import LIBVIRT_URI, choose, read_settings
+from splitbrain.cluster.vagrant.vagrant_command import RUNNING, MachineStatus, Vagrant
+from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
+
+progress = logging.getLogger("splitbrain.progress")
+
+_SESSION_URI = "qemu:///session"
+"""Where Fedora's Vagrant puts machines."""
+_LOGIN_LIMIT_S = 60.0
+
+
+class Project:
+    """The machines of one Vagrantfile. Methods raise SetupError when Vagrant fails."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._vagrantfile = _vagrantfile_in(folder)
+        if not has_program("vagrant"):
+            raise SetupError("the program vagrant is missing", advice=f"install it, or run: {FIX}")
+        digest = hashlib.sha256(os.fsencode(folder)).hexdigest()[:12]
+        self._state = platformdirs.user_state_path("splitbrain") / "vagrantfiles" / digest
+        self._files = self._state / "vagrant"
+        self._records = folder / os.environ.get("VAGRANT_DOTFILE_PATH", ".vagrant")
+        self._settings = read_settings(1)
+        self._provider = os.environ.get("SPLITBRAIN_PROVIDER") or None
+        self.libvirt_host = LibvirtHost()
+        if self._needs_private_libvirt():
+            self.libvirt_host = PrivateLibvirt(self._state / "place", self._files / "place.sh")
+            self._records = self._state / "records"
+        self._status: Mapping[str, MachineStatus] = {}
+        self.logins: dict[str, Login] = {}
+        """How to log in to the machines that `reach` has been asked for."""
+
+    @property
+    def is_private(self) -> bool:
+        """Whether the machines are in a libvirt that splitbrain has started."""
+        return isinstance(self.libvirt_host, PrivateLibvirt)
+
+    def status(self) -> Mapping[str, MachineStatus]:
+        """Return the machines in the order of the Vagrantfile, as Vagrant last reported them."""
+        if not self._status:
+            self._status = self.vagrant().status()
+        return self._status
+
+    def reach(self, names: Sequence[str]) -> Mapping[str, str]:
+        """Start those of the machines that are down; return their private addresses."""
+        addresses = None
+        if all(name in self.logins for name in names):
+            with contextlib.suppress(RemoteError, UsageError):  # halted, or created anew
+                addresses = on_nodes(names, self._addresses_of)
+        if addresses is None:
+            self._start(names)
+            addresses = on_nodes(names, self._addresses_of)
+        with self.libvirt_host.inside():
+            return peer_addresses(addresses)
+
+    def power(self, names: Sequence[str]) -> Machines | None:
+        """Return the provider's control of machines that exist; None for other providers."""
+        providers = {self.status()[name].provider for name in names}
+        ids = {}
+        for name in names:
+            record = self._records / "machines" / name / self.status()[name].provider / "id"
+            ids[name] = read_text(record).strip()
+        if providers == {"virtualbox"}:
+            return VirtualBox(self._state, ids)
+        if providers == {"libvirt"}:
+            for uri in (os.environ.get("LIBVIRT_DEFAULT_URI") or LIBVIRT_URI, _SESSION_URI):
+                libvirt = Libvirt(self.libvirt_host, self._state, ids, uri)
+                if libvirt.has_all():
+                    return libvirt
+        return None
+
+    def vagrant(self) -> Vagrant:
+        """Return Vagrant for this folder; a private libvirt is started if it is needed."""
+        with errors_as(SetupError, f"the directory {self._state} cannot be created"):
+            self._state.mkdir(parents=True, exist_ok=True)
+        environment = {}
+        if self._provider is not None:
+            environment["VAGRANT_DEFAULT_PROVIDER"] = self._provider
+        if self.is_private:
+            if not self.libvirt_host.running():
+                copy_files(self._files)
+                self.libvirt_host.ensure()
+                atexit.register(self.end_idle_libvirt)
+            environment = {
+                "LIBVIRT_DEFAULT_URI": LIBVIRT_URI,
+                "VAGRANT_DEFAULT_PROVIDER": "libvirt",
+                "VAGRANT_DOTFILE_PATH": str(self._records),
+                "VAGRANT_VAGRANTFILE": str(self._files / "private-libvirt.rb"),
+                "SPLITBRAIN_VAGRANTFILE": str(self._vagrantfile),
+                "SPLITBRAIN_DRIVER": self._driver,
+            }
+        log = self._state / "vagrant.log"
+        return Vagrant(self.folder, self.libvirt_host, environment, None, log)
+
+    def end_idle_libvirt(self) -> None:
+        """End a private libvirt in which no machine runs; remove its disks if none exists."""
+        if not self.is_private or not self.libvirt_host.running():
+            return
+        with contextlib.suppress(HarnessError), locked(self._state):
+            libvirt = Libvirt(self.libvirt_host, self._state)
+            if libvirt.names(running=True):
+                return
+            is_empty = not libvirt.names(running=False)
+            self.libvirt_host.end()
+            if is_empty:
+                shutil.rmtree(self._state / "place", ignore_errors=True)
+
+    def _needs_private_libvirt(self) -> bool:
+        if any(self._records.glob("machines/*/*/id")):
+            return False  # the user's own `vagrant up` has worked
+        provider = self._provider or os.environ.get("VAGRANT_DEFAULT_PROVIDER")
+        return choose(replace(self._settings, folder=self._state, provider=provider)).private
+
+    @functools.cached_property
+    def _driver(self) -> str:
+        """Whether guests boot under "kvm", or "qemu" has to emulate them."""
+        if self._settings.driver is not None:
+            return self._settings.driver
+        box = cached_box(self._settings.cache, choose(replace(self._settings, box=None)).suite)
+        kernel = trial_image(box, self._state / "kernel") if box.is_file() else None
+        return find_acceleration(self._state / "acceleration.json", kernel).driver
+
+    def _start(self, names: Sequence[str]) -> None:
+        """Start what is down, and learn how to log in. Running machines are not provisioned."""
+        vagrant = self.vagrant()
+        if self.logins:
+            self._status = {}  # an earlier run may have changed it
+        down = [name for name in names if self.status()[name].state != RUNNING]
+        if down:
+            progress.info("vagrant up %s", " ".join(down))
+            with locked(self._state):
+                vagrant.up_once(down, progress.info)
+        logins = vagrant.logins(names)
+
+        def pinned(name: str) -> Login:
+            # Vagrant checks no host keys. The first one that is seen holds for this process.
+            key = host_key_of(logins[name], self.libvirt_host)
+            return replace(logins[name], host_keys=(key,), pinned_in="the first connection")
+
+        self.logins |= on_nodes(names, pinned)
+
+    def _addresses_of(self, name: str) -> Sequence[Address]:
+        login = self.logins[name]
+        host = SshHost(login.endpoint(), connect=connector(self.libvirt_host))
+        with contextlib.closing(host):
+            done = host.run(("sh", "-c", LIST_ADDRESSES), timeout_s=_LOGIN_LIMIT_S, check=False)
+        if done.exit_status != 0:
+            advice = "let its provisioner install iproute2, which Red Hat calls iproute"
+            raise SetupError(f"{name}: the program ip is missing", advice=advice)
+        return parse_addresses(done.stdout.decode(errors="replace"), login.address)
+
+
+_project_in = functools.cache(Project)
+
+
+def open_project(path: str) -> Project:
+    """Return the project of a folder, or of its Vagrantfile. Raises: UsageError without one."""
+    folder = Path(os.path.realpath(os.path.expanduser(path)))  # noqa: PTH111 - never raises
+    if folder.name.lower() == "vagrantfile" and folder.is_file():
+        folder = folder.parent
+    return _project_in(folder)
+
+
+def selected_machines(source: str) -> tuple[Project, tuple[str, ...]]:
+    """Return the project and the machines that `vagrant:DIR` or `vagrant:DIR:NAME,NAME` means.
+
+    Raises: UsageError for a machine that the Vagrantfile does not define.
+    """
+    if not source.startswith(PREFIX):
+        raise UsageError("name the folder of your Vagrantfile, as in --cluster vagrant:.")
+    path, selection = source.removeprefix(PREFIX), ""
+    if ":" in path and not os.path.isdir(path):  # noqa: PTH112 - never raises
+        path, _, selection = path.rpartition(":")
+    project = open_project(path)
+    defined = tuple(project.status())
+    names = tuple(dict.fromkeys(name for name in selection.split(",") if name))
+    for name in names:
+        if name not in defined:
+            message = f"the Vagrantfile in {project.folder} has no machine {name!r}"
+            raise UsageError(message, advice=f"choose among {', '.join(defined)}")
+    return project, names or defined
+
+
+def node_count(source: str) -> int:
+    """Return how many machines a value of `--cluster` selects."""
+    _, names = selected_machines(source)
+    return len(names)
+
+
+def _vagrantfile_in(folder: Path) -> Path:
+    """Return a folder's own Vagrantfile; Vagrant would go on to the folders above it."""
+    chosen = os.environ.get("VAGRANT_VAGRANTFILE")
+    for name in (chosen,) if chosen else ("Vagrantfile", "vagrantfile"):
+        if os.path.isfile(folder / name):  # noqa: PTH113 - never raises
+            return folder / name
+    advice = "name its folder as in vagrant:DIR, or some machines as in vagrant:DIR:db1,db2"
+    raise UsageError(f"there is no Vagrantfile in {folder}", advice=advice)

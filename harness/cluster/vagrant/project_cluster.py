@@ -1,0 +1,217 @@
+"""The cluster `vagrant:DIR`: the machines of the user's own Vagrantfile.
+
+They are an inventory that Vagrant writes: each is checked, claimed and restored like any host of
+the user. As virtual machines they also have power cuts, reboots and clocks that may be changed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import logging
+import socket
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+
+from splitbrain.cluster.inventory.attached import AttachedInventory
+from splitbrain.cluster.inventory.cluster import Inventory, InventoryHost, InventoryRunning
+from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry
+from splitbrain.cluster.inventory.preflight import Condition, HostNeeds, memory_to_give
+from splitbrain.cluster.lease import LEASE_S
+from splitbrain.cluster.parallel import on_nodes
+from splitbrain.cluster.ssh.login import Login
+from splitbrain.cluster.ssh.passwords import Sudo
+from splitbrain.cluster.vagrant.acceleration import EMULATED_PACE
+from splitbrain.cluster.vagrant.access import connector
+from splitbrain.cluster.vagrant.machines import Machines
+from splitbrain.cluster.vagrant.project import Project, selected_machines
+from splitbrain.cluster.vagrant.vagrant_command import RUNNING
+from splitbrain.cluster.vagrant.virtual_cluster import VirtualCluster
+from splitbrain.core.cluster_kind import Examined
+from splitbrain.core.errors import SetupError, UsageError
+from splitbrain.core.host import Topology
+from splitbrain.core.polling import tries
+from splitbrain.core.system import DaemonSpec
+from splitbrain.core.value import Value
+
+progress = logging.getLogger("splitbrain.progress")
+
+_CONNECT_LIMIT_S = 5.0
+_POLL_S = 1.0
+
+
+class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
+    """The `Cluster` of some machines of a Vagrantfile, which stay up after the run."""
+
+    _packages_advice = "add that to the provisioner, and run `vagrant provision`"
+
+    def __init__(self, source: str, project: Project, names: Sequence[str]) -> None:
+        self._project = project
+        self._names = names
+        self._machines: Machines | None = None
+        self._off = set()
+        self._checked_ports: set[tuple[str, int]] = set()
+        # Until the machines are up, their addresses are unknown.
+        entries = (_entry(Login(name=name, address=""), None) for name in names)
+        super().__init__(HostList(source=source, nodes=tuple(entries)))
+
+    @contextlib.contextmanager
+    def entered(self) -> Iterator[None]:
+        """Enter the machines' network, if they are in a private libvirt."""
+        self._project.vagrant()
+        with self._project.libvirt_host.inside():
+            yield
+
+    def precheck(self) -> None:
+        """Check nothing: Vagrant creates the keys with the machines."""
+
+    def reach(self) -> None:
+        """Start the machines that are down, and complete the inventory. Raises: SetupError."""
+        peers = self._project.reach(self._names)
+        self._machines = self._project.power(self._names)
+        is_emulated = self._machines is not None and self._machines.is_emulated(self._names[0])
+        entries = tuple(_entry(self._project.logins[name], peers[name]) for name in self._names)
+        pace = EMULATED_PACE if is_emulated else 1.0
+        self._use_hosts(replace(self._list, nodes=entries, pace=pace))
+
+    def up(self) -> None:
+        """Start the machines that are down, check all, and claim them."""
+        self._require_down()
+        self.reach()
+        self._checked_ports.clear()
+        super().up()
+
+    def preflight(self) -> Mapping[str, Condition]:
+        """Check all machines. The lease of a run that was just killed is waited out."""
+        conditions = super().preflight()
+        if any(condition.is_in_use for condition in conditions.values()):
+            progress.info("another run holds the machines: waiting %d s for its lease", LEASE_S)
+            for _ in tries(LEASE_S, _POLL_S):
+                if not any(on_nodes(self._names, self._holder).values()):
+                    break
+            conditions = super().preflight()
+        return conditions
+
+    def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Mapping[str, float] | None:
+        """Start the daemons of all nodes, once it is clear that clients would reach them."""
+        on_nodes(specs, lambda node: self._check_ports(node, specs[node]))
+        return super().start(specs)
+
+    def cannot_cut_power(self) -> str | None:
+        if self._running is not None and self._machines is None:
+            return "power cuts need machines of VirtualBox, or of a libvirt on this computer"
+        return None
+
+    def _check_ports(self, node: str, specs: Sequence[DaemonSpec]) -> None:
+        """Raises: SetupError for a port behind a firewall, or one that a service has taken."""
+        for spec in specs:
+            port = spec.ready_port
+            if port is None or (node, port) in self._checked_ports:
+                continue
+            self._checked_ports.add((node, port))
+            address = (self.topology.addresses[node], port)
+            try:
+                with self._project.libvirt_host.inside():
+                    socket.create_connection(address, _CONNECT_LIMIT_S * self.topology.pace).close()
+            except OSError as error:
+                if error.errno == errno.ECONNREFUSED:
+                    continue
+                message = f"{node}: clients cannot reach {address[0]}:{port}: {error}"
+                advice = "let the provisioner open that port, or stop firewalld or ufw"
+                raise SetupError(message, advice=advice) from error
+            if not self.is_attached:
+                message = f"{node}: a service already listens on port {port} of {spec.name}"
+                raise SetupError(message, advice="test that service with --attach, or stop it")
+
+    def _needs(self) -> HostNeeds:
+        megabytes = memory_to_give(self._memory_mb)
+        return replace(
+            super()._needs(),
+            memory_advice=f"set the provider's `memory = {megabytes}`, and run `vagrant reload`",
+            right_clock=False,
+        )
+
+    def _create_facets(self, topology: Topology, *, real_clock: bool) -> None:
+        super()._create_facets(replace(topology, loses_unsynced=True), real_clock=real_clock)
+
+    def _open(self, node: str) -> InventoryHost:
+        entry = self._entries[node]
+        return InventoryHost(
+            entry.login.endpoint(),
+            connect=connector(self._project.libvirt_host),
+            obstacle=partial(self._obstacle, node),
+            sudo=entry.sudo,
+        )
+
+    def _power(self) -> Machines:
+        assert self._machines is not None
+        return self._machines
+
+    def _await_reboot(self, node: str, before: str) -> Mapping[str, Value]:
+        proof = super()._await_reboot(node, before)
+        self._claim_host(node, after_reboot=True)
+        return proof
+
+
+class AttachedProjectCluster(ProjectCluster, AttachedInventory):
+    """Machines whose provisioner has installed the system, as a service of systemd."""
+
+    uses_systemd = True
+
+
+def create(
+    source: str = "", node_count: int | None = None, *, attach: bool = False
+) -> ProjectCluster:
+    """Return the cluster of the first `node_count` machines that a source selects."""
+    project, names = selected_machines(source)
+    if node_count is not None and node_count > len(names):
+        message = f"{node_count} nodes are requested, and {source} has {len(names)}"
+        raise UsageError(message, advice=f"use --nodes {len(names)}, or define more machines")
+    kind = AttachedProjectCluster if attach else ProjectCluster
+    return kind(source, project, names[:node_count])
+
+
+def examine(source: str) -> Iterator[Examined]:
+    """Check each machine that runs; none is started."""
+    with _running_machines(source) as (cluster, down):
+        if cluster is not None:
+            yield from cluster.examine()
+    for name, state in down.items():
+        yield name, "DEGRADED", [(f"a running machine: it is {state}", "the next run starts it")]
+
+
+def cleanup(source: str) -> Iterator[str]:
+    """Restore the running machines after a controller has died; yield a line for each machine."""
+    with _running_machines(source) as (cluster, down):
+        for name, state in down.items():
+            yield f"{name}: it is {state}; the next run starts and cleans it"
+        if cluster is not None:
+            yield from cluster.cleanup()
+
+
+@contextlib.contextmanager
+def _running_machines(source: str) -> Iterator[tuple[ProjectCluster | None, Mapping[str, str]]]:
+    """Yield the cluster of the selected machines that run, and the states of the others."""
+    project, names = selected_machines(source)
+    states = {name: project.status()[name].state.replace("_", " ") for name in names}
+    running = [name for name in names if states[name] == RUNNING]
+    down = {name: states[name] for name in names if name not in running}
+    if not running:
+        yield None, down
+        return
+    cluster = ProjectCluster(source, project, running)
+    with cluster.entered():
+        cluster.reach()
+        yield cluster, down
+
+
+def _entry(login: Login, peer_address: str | None) -> NodeEntry:
+    return NodeEntry(
+        name=login.name,
+        login=login,
+        peer_address=peer_address,
+        sudo=None if login.user == "root" else Sudo(),
+        reboot=True,
+        real_clock=True,
+    )

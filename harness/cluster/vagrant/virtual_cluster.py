@@ -1,0 +1,92 @@
+"""What all clusters of virtual machines share: reboots, power cuts, and clocks of their own."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+
+from splitbrain.cluster.clocks import RealClocks
+from splitbrain.cluster.parallel import on_nodes
+from splitbrain.cluster.ssh.control import SshHost
+from splitbrain.cluster.ssh_cluster import R, SshCluster
+from splitbrain.cluster.vagrant.machines import Machines
+from splitbrain.core.system import DaemonSpec
+from splitbrain.core.value import Value
+
+logger = logging.getLogger(__name__)
+
+_BOOT_LIMIT_S = 180.0
+"""Stock boxes may wait two minutes for a network or for cloud-init."""
+_ANSWER_LIMIT_S = 10.0
+_SYNC_LIMIT_S = 60.0
+
+_MODULES = ("fuse", "nfnetlink_queue", "sch_netem", "tun")
+_REBOOT = """sync; setsid sh -c 'sleep 0.3; systemctl --force reboot || reboot -f' \
+>/dev/null 2>&1 </dev/null &"""
+# sshd may answer before the private network is configured, to which daemons bind.
+_BOOT_ID = """ip -o -4 address | grep -qF " $1/" || { echo "it lacks the address $1" >&2; exit 1; }
+cat /proc/sys/kernel/random/boot_id"""
+
+
+class VirtualCluster(SshCluster[R]):
+    """A cluster whose hosts are virtual machines."""
+
+    name = "vagrant"
+
+    _off: set[str]
+    """The machines that are without power right now."""
+
+    def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Mapping[str, float] | None:
+        """Start the daemons of all nodes, and wait until each is ready.
+
+        What has been provisioned and installed is synced first: only the system's own data may be
+        lost in a power cut.
+        """
+        on_nodes(specs, self._sync)
+        return super().start(specs)
+
+    def _power(self) -> Machines:
+        """Return the provider's control of the machines."""
+        raise NotImplementedError
+
+    def _sync(self, node: str) -> None:
+        self.host(node).run(("sync",), timeout_s=_SYNC_LIMIT_S)
+
+    def _reboot(self, node: str) -> Mapping[str, Value]:
+        host = self.host(node)
+        before = self._boot_id(host)
+        host.run(("sh", "-c", _REBOOT))
+        return self._await_reboot(node, before)
+
+    def _cut_and_start(self, nodes: Sequence[str]) -> Mapping[str, Mapping[str, Value]]:
+        power = self._power()
+        before = on_nodes(nodes, lambda node: self._boot_id(self.host(node)))
+        self._off.update(nodes)
+        try:
+            power.cut_power(nodes)
+            power.start(nodes)
+        finally:
+            self._off.difference_update(nodes)
+        return on_nodes(nodes, lambda node: self._await_reboot(node, before[node]))
+
+    def _obstacle(self, node: str) -> str | None:
+        return "the machine is off" if node in self._off else None
+
+    def _prepare(self, node: str) -> None:
+        # Debian loads these only on udev's request, which may be too late for faults.
+        self.host(node).run(("modprobe", "-aq", *_MODULES), check=False)
+        super()._prepare(node)
+        assert isinstance(self.clocks, RealClocks)
+        offset_ns, uncertainty_ns = self.clocks.set_right(node)
+        logger.info("%s: clock at %+d ± %d us", node, offset_ns // 1000, uncertainty_ns // 1000)
+
+    def _await_reboot(self, node: str, before: str) -> Mapping[str, Value]:
+        def booted(host: SshHost) -> str | None:
+            after = self._boot_id(host)
+            return None if after == before else after
+
+        return {"boot_before": before, "boot_after": self._await_boot(node, _BOOT_LIMIT_S, booted)}
+
+    def _boot_id(self, host: SshHost) -> str:
+        argv = ("sh", "-c", _BOOT_ID, "boot-id", self.topology.addresses[host.node])
+        return host.run(argv, timeout_s=_ANSWER_LIMIT_S).stdout.decode().strip()

@@ -1,0 +1,15 @@
+# Loads a user's Vagrantfile for a libvirt that splitbrain has started, in a container or in CI.
+# These are only defaults: what the Vagrantfile sets comes later, and wins.
+Vagrant.configure("2") do |config|
+  config.vm.box_check_update = false # this libvirt has no way to the internet
+  if ENV["SPLITBRAIN_DRIVER"] == "qemu"
+    config.vm.boot_timeout = 900
+    config.ssh.connect_timeout = 60
+    config.vm.provider :libvirt do |libvirt|
+      libvirt.driver = "qemu"
+      libvirt.emulator_path = File.join(__dir__, "qemu-tcg.sh")
+    end
+  end
+end
+
+load ENV.fetch("SPLITBRAIN_VAGRANTFILE")
