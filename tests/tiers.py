@@ -15,11 +15,13 @@ _BUGS = "gate/test_directed_schedules.py::"
 _ADMIN = "test_every_command_of_administration_is_carried_out"
 _COMPOSE = "cluster/containers/test_compose_runs.py::"
 _DEFAULTS = "system_under_test/databases/test_defaults_are_valid.py::"
+_EXAMPLE = "cluster/vagrant/test_vagrant_example.py::"
 _FAULTS = "runs/test_embedded_faults.py::"
 _KILLED = "system_under_test/databases/test_under_faults.py::test_kill_and_partition"
 _PODS = "cluster/kubernetes/test_kubernetes_runs.py::"
 _SEEDS = "runs/test_embedded_runs.py::test_ten_seeds_in_a_row_are_valid_and_see_every_fault"
 _SHRINKING = "shrinking/test_shrink_runs.py::"
+_SUITES = "cluster/vagrant/test_vagrant_suites.py::test_the_suites_pass"
 
 EVERY_RUN = {
     "smoke": (
@@ -36,7 +38,7 @@ EVERY_RUN = {
         f"{_DEFAULTS}{_ADMIN}[etcd]",
         "system_under_test/protocols/",
     ),
-    "vagrant-smoke": ("cluster/vagrant/test_vagrant_run.py",),
+    "vagrant-smoke": ("cluster/vagrant/test_vagrant_run.py", f"{_EXAMPLE}test_a_hunt_finds"),
     "replay-smoke": ("cluster/replay/test_replay_runs.py::test_equal_seeds_give_equal_runs",),
     "containers-smoke": (f"{_COMPOSE}test_a_database_without_rights_survives_faults",),
     "kubernetes-smoke": (f"{_PODS}test_every_fault_once",),
@@ -73,6 +75,9 @@ TURNS = {
     "sharded": tuple(f"{_KILLED}[{name}]" for name in ("cassandra", "hazelcast")),
     "admin": (f"{_DEFAULTS}{_ADMIN}",),
     "vagrant-cleanup": ("cluster/vagrant/test_vagrant_death.py",),
+    "vagrant-example": (f"{_EXAMPLE}test_the_suite",),
+    "vagrant-neighbour": (_EXAMPLE,),
+    **{f"vagrant-suites-{part}": (f"{_SUITES}[{part}]",) for part in range(4)},
     "vagrant": ("cluster/vagrant/",),
     "replay": ("cluster/replay/",),
     "containers": ("cluster/containers/",),

@@ -20,7 +20,7 @@ NOTES = """\
 - `membership` needs a system that can change its members, and `upgrade` one with releases.
 - `file-crash` and `file-power` need `ptrace`, and Linux 5.3 or later on x86-64 or arm64.
 - `admin`, `failpoint` and `wipe` need a system that declares them.
-- `clock` changes what daemons see. It changes the machine's own clock on `vagrant`, and on hosts \
+- `clock` changes what daemons see. It changes the machine's own clock on Vagrant, and on hosts \
 of an inventory with `real_clock = true`.
 - Faults between clients and nodes need embedded hosts, which `replay` has as well.
 - An [inventory](../clusters/own-hosts.md) may allow fewer faults, and with `--attach` it allows \

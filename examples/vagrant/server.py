@@ -35,6 +35,7 @@ class Replica:
     def __init__(self, folder):
         self.entries = {}
         self.lock = threading.Lock()
+        folder.mkdir(exist_ok=True)
         self.log = (folder / "entries").open("a+b", buffering=0)
         os.fsync(os.open(folder, os.O_RDONLY))
         os.fsync(self.log.fileno())  # a killed server may have left unsynced entries

@@ -240,7 +240,7 @@ def test_failure_shows_its_cause_and_no_backtrace(program, tmp_path, first, caus
     (tmp_path / "output").write_text("\n".join([noise, first, *frames, ""]))
     program("vagrant", f"cat {tmp_path}/output >&2; exit 1")
     with pytest.raises(SetupError) as caught:
-        Vagrant(tmp_path / "files", LibvirtHost(), {}, "libvirt").halt()
+        Vagrant(tmp_path, LibvirtHost(), {}, "libvirt", tmp_path / "log").halt()
     assert str(caught.value).startswith(f"vagrant halt failed: {cause}; its output is in")
 
 
