@@ -7,6 +7,9 @@ Vagrant.configure("2") do |config|
     config.ssh.connect_timeout = 60
     config.vm.provider :libvirt do |libvirt|
       libvirt.driver = "qemu"
+      # The oldest that Rocky 9 accepts: newer instructions are slow to emulate.
+      libvirt.cpu_mode = "custom"
+      libvirt.cpu_model = "Nehalem"
       libvirt.emulator_path = File.join(__dir__, "qemu-tcg.sh")
     end
   end
