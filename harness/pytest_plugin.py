@@ -23,13 +23,14 @@ import pytest
 
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.core.errors import HarnessError
-from splitbrain.core.exit_code import code_of
+from splitbrain.core.exit_code import BAD_USAGE, FAILED, VALID, code_of
 
 if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
     from splitbrain.core.findings import Symptom, Tally
     from splitbrain.core.run import Plan, RunResult
     from splitbrain.core.verdict import Status, Verdict
     from splitbrain.shrinking.recheck import Recheck
+    from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
 _EMBEDDED = "embedded"
 
@@ -115,6 +116,35 @@ class Checked:
 
 
 @dataclass(frozen=True, slots=True)
+class Hunted:
+    """The result of a hunt in a test."""
+
+    summary: HuntSummary
+    """Has the fields of `hunt --json`."""
+
+    @property
+    def valid(self) -> bool:
+        """Whether `splitbrain hunt` would exit with 0."""
+        return self.summary.exit_code == VALID
+
+    @property
+    def findings(self) -> tuple[HuntedFailure, ...]:
+        """The findings that are not accepted, the worst first."""
+        return tuple(finding for finding in self.summary.failures if finding.accepted is None)
+
+    @property
+    def explanation(self) -> str:
+        """The report as plain text."""
+        from rich.console import Console  # noqa: PLC0415 - only a failing test needs it
+
+        from splitbrain.report.many_runs import show_many_runs  # noqa: PLC0415
+
+        text = io.StringIO()
+        show_many_runs(Console(file=text, width=100, markup=False, emoji=False), self.summary)
+        return text.getvalue()
+
+
+@dataclass(frozen=True, slots=True)
 class Runner:
     """The fixture `splitbrain`, which runs tests on the cluster of the pytest session.
 
@@ -157,6 +187,27 @@ class Runner:
         if deciding is None:
             pytest.fail(f"the runs ended early with code {code}; see standard error", pytrace=False)
         return Checked(deciding, tuple(results))
+
+    def hunt(self, *, duration: float | str, **arguments: object) -> Hunted:
+        """Hunt for a time, such as "5m"; the other options of `splitbrain hunt` are as for `run`.
+
+        Raises: pytest's failure when the harness itself failed, or the system did not start.
+        """
+        from splitbrain.cli.hunt_from_python import hunt_with  # noqa: PLC0415 - keeps pytest quick
+
+        if self.is_attached:
+            pytest.fail("a hunt starts the system itself: drop --splitbrain-attach", pytrace=False)
+        given = {name: value for name, value in arguments.items() if value is not None}
+        session = {"for": duration, "store": self.store, "cluster": self.cluster, "seed": self.seed}
+        try:
+            hunted = Hunted(hunt_with(session | given))
+        except HarnessError as error:
+            pytest.fail(str(error), pytrace=False)
+        if hunted.summary.ended == "interrupted":
+            raise KeyboardInterrupt
+        if hunted.summary.exit_code in (BAD_USAGE, FAILED):
+            pytest.fail(hunted.explanation, pytrace=False)
+        return hunted
 
     def recheck(
         self,

@@ -24,11 +24,8 @@ def crash_time_text(evidence: Evidence, log: Log, line: int, ending: Exit | None
     if evidence.origin_ns is None:
         return ""
     lives = [life for life in fault_lives(evidence.faults) if life.begun_ns is not None]
-    time_ns: int | None
-    if ending is not None and ending.wall_ns is not None and evidence.epoch_ns is not None:
-        how = "at"
-        time_ns = ending.wall_ns - evidence.epoch_ns - _offset_ns(evidence, log.node, lives)
-    else:
+    how, time_ns = "at", exit_time_ns(evidence, log.node, ending)
+    if time_ns is None:
         how = "last timestamp at"
         lines = deque(islice(log_lines(log), line), maxlen=_DATED_LINES)
         excerpt = replace(log, text="\n".join(lines) + "\n", whole=log.pieces())
@@ -38,6 +35,14 @@ def crash_time_text(evidence: Evidence, log: Log, line: int, ending: Exit | None
     if time_ns < evidence.origin_ns:
         return f" ({how} start-up)"
     return f" ({how} {(time_ns - evidence.origin_ns) / 1e9:.2f} s, {_faults_text(lives, time_ns)})"
+
+
+def exit_time_ns(evidence: Evidence, node: str, ending: Exit | None) -> int | None:
+    """Return when a daemon exited, by the controller's clock; None if that was not recorded."""
+    if ending is None or ending.wall_ns is None or evidence.epoch_ns is None:
+        return None
+    offset_ns = _offset_ns(evidence, node, [*fault_lives(evidence.faults)])
+    return ending.wall_ns - evidence.epoch_ns - offset_ns
 
 
 def _offset_ns(evidence: Evidence, node: str, lives: list[FaultLife]) -> int:

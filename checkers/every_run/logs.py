@@ -19,7 +19,7 @@ from typing import Any
 import re2
 
 from splitbrain.checkers.every_run.crash_reports import Crash, read_crash
-from splitbrain.checkers.every_run.crash_times import crash_time_text
+from splitbrain.checkers.every_run.crash_times import crash_time_text, exit_time_ns
 from splitbrain.checkers.every_run.daemon_exits import Exit, find_exits
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, report_lines
 from splitbrain.checkers.every_run.stack_traces import (
@@ -475,9 +475,12 @@ def _compiled(text: str) -> Any:  # noqa: ANN401 - the library has no types
 def _anomaly(match: _Match, count: int, evidence: Evidence) -> Anomaly:
     log = match.log
     more = f" ({count} lines like it)" if count > 1 else ""
-    when = crash_time_text(evidence, log, match.line, match.next_exit if match.is_fatal else None)
+    ending = match.next_exit if match.is_fatal else None
+    when = crash_time_text(evidence, log, match.line, ending)
     line: dict[str, Value] = {"node": log.node, "daemon": log.daemon, "line": match.line}
     line |= {"text": match.text, "pattern": match.pattern}
+    if (time_ns := exit_time_ns(evidence, log.node, ending)) is not None:
+        line["time_ns"] = time_ns
     if match.is_final:
         line["stays_down"] = True
     return Anomaly(

@@ -99,10 +99,15 @@ def _failed_assertion(
     ]
     if seen.key is None and own:
         text += f", in {own[-1].argument}{_circumstances(own[-1], faults)}"
-        return Anomaly(name="failed-assertion", explanation=text, operations=(own[-1],))
+        return Anomaly(
+            name="failed-assertion",
+            explanation=text,
+            operations=(own[-1],),
+            signature=value["message"],
+        )
     active = _active(faults, seen.time_ns - round(value.get("age_s", 0) * 1e9), seen.time_ns)
     text += f", in a daemon on {seen.key}, during {active or 'no fault'}"
-    return Anomaly(name="failed-assertion", explanation=text)
+    return Anomaly(name="failed-assertion", explanation=text, signature=value["message"])
 
 
 def _circumstances(command: Operation, faults: Sequence[FaultLife]) -> str:

@@ -1,4 +1,4 @@
-"""Recognises failures that the findings on a database already explain."""
+"""Recognises failures that our known findings, or those that a user has accepted, explain."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 
 from splitbrain import catalog
+from splitbrain.checking.triggers import triggers_of
 from splitbrain.core.bug import Cause, KnownFinding
 from splitbrain.core.effects import KILL, REBOOT, Effect, declared_effects
 from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.fault_history import FaultLife, fault_lives, nodes_hit
-from splitbrain.core.run import MatchedFinding, Plan
+from splitbrain.core.findings import OUTAGES, Trigger
+from splitbrain.core.run import MatchedFinding, Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import (
     Anomaly,
@@ -33,12 +35,15 @@ def known_findings(
     plan: Plan | None, verdicts: Mapping[str, Verdict], evidence: Evidence
 ) -> tuple[MatchedFinding, ...]:
     """Return the known findings that explain anomalies of a run."""
-    if plan is None:
+    if plan is None or not catalog.is_builtin("system", plan.system):
         return ()
     failures: dict[Failure, list[Anomaly]] = {}
     for checker, anomaly in found_anomalies(verdicts):
         failures.setdefault(Failure(checker, anomaly.name), []).append(anomaly)
-    names = {one: _finding_of(one, failures[one], plan, evidence) for one in failures}
+    if not failures:  # loading the findings imports every database
+        return ()
+    own = [finding for finding in catalog.findings() if finding.system == plan.system]
+    names = {one: _finding_of(own, one, failures[one], plan, evidence) for one in failures}
     return tuple(
         MatchedFinding(
             name=finding.name,
@@ -48,9 +53,22 @@ def known_findings(
             avoided=how_to_avoid(finding),
             repaired_in=finding.repaired_in,
         )
-        for finding in (catalog.findings() if any(names.values()) else ())
+        for finding in own
         if finding.name in names.values()
     )
+
+
+def accepted_as(
+    accepted: Sequence[KnownFinding], failure: Failure, anomaly: Anomaly, run: RunResult
+) -> str | None:
+    """Return the name of the accepted finding that explains one anomaly of a run, or None."""
+    if not accepted or run.plan is None:
+        return None
+    if anomaly.name in OUTAGES and anomaly.signature is None:
+        # An accepted crash explains an outage only in a run with that crash.
+        crashes = {item.signature for _, item in found_anomalies(run.verdicts)}
+        accepted = [it for it in accepted if not it.signatures or crashes & {*it.signatures}]
+    return _finding_of(accepted, failure, [anomaly], run.plan, run.evidence)
 
 
 def how_to_avoid(finding: KnownFinding) -> str | None:
@@ -85,22 +103,24 @@ def _kinds(finding: KnownFinding) -> set[str]:
 
 
 def _finding_of(
-    failure: Failure, anomalies: Sequence[Anomaly], plan: Plan, evidence: Evidence
+    findings: Sequence[KnownFinding],
+    failure: Failure,
+    anomalies: Sequence[Anomaly],
+    plan: Plan,
+    evidence: Evidence,
 ) -> str | None:
-    """Return the name of the known finding that explains all anomalies of one kind, or None."""
-    if not catalog.is_builtin("system", plan.system):
-        return None
+    """Return the name of the finding that explains all these anomalies of one kind, or None."""
     until_ns = min(map(_seen_ns, anomalies))
     lives = [life for life in fault_lives(evidence.faults) if (life.begun_ns or 0) <= until_ns]
     found = [
         finding
-        for finding in catalog.findings()
-        if finding.system == plan.system
-        and _is_affected(finding, str(evidence.facts.get(VERSION, "")))
-        and not _is_prevented(finding, plan)
+        for finding in findings
+        if _is_affected(finding, str(evidence.facts.get(VERSION, "")))
+        and not _is_prevented(finding, findings, plan)
         and _has_options(plan.options, finding)
         and _can_lead_to(finding, failure, plan)
         and _is_caused(finding, plan, lives)
+        and all(_is_recognised(finding, anomaly, lives) for anomaly in anomalies)
         and _is_logged(finding, anomalies, plan, evidence)
     ]
     found.sort(key=lambda finding: (finding.logged is None, finding.workload != plan.workload))
@@ -129,11 +149,11 @@ def _is_at_least(version: str, release: str | None) -> bool | None:
     return [*map(int, tested[0].split("."))] >= [*map(int, number.split("."))]
 
 
-def _is_prevented(finding: KnownFinding, plan: Plan) -> bool:
+def _is_prevented(finding: KnownFinding, findings: Sequence[KnownFinding], plan: Plan) -> bool:
     """Return whether a plan has the options with which a control of the finding is valid."""
     return any(
         _has_options(plan.options, control) and not _has_options(finding.options, control)
-        for control in catalog.findings()
+        for control in findings
         if control.checker is None
         and (control.node_count == 1) == (finding.node_count == 1)
         and (control.system, control.workload) == (finding.system, finding.workload)
@@ -185,6 +205,17 @@ def _is_caused(finding: KnownFinding, plan: Plan, lives: Sequence[FaultLife]) ->
         if not any(len(nodes_hit(some, *cause.effects)) >= needed for some in together):
             return False
     return True
+
+
+def _is_recognised(finding: KnownFinding, anomaly: Anomaly, lives: Sequence[FaultLife]) -> bool:
+    """Return whether an anomaly has a signature and a trigger of a finding, if that names any."""
+    if finding.signatures is not None and anomaly.signature not in (None, *finding.signatures):
+        return False
+    if not finding.triggers or Trigger.ANY in finding.triggers:
+        return True
+    likeliest, *others = triggers_of(anomaly, lives)
+    # Most runs have a delay throughout, so that counts only where nothing else happened.
+    return not {likeliest, *({*others} - {Trigger.SLOWNESS})}.isdisjoint(finding.triggers)
 
 
 def _is_logged(

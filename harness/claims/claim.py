@@ -15,6 +15,7 @@ from splitbrain.claims.passwords import passwords_in
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault import Schedule
+from splitbrain.core.findings import Needs
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure, Status
 from splitbrain.runs.batch import Pending, started
@@ -54,6 +55,8 @@ class Claim:
     difference: str | None = None
     """What the control does differently; None if there is no control."""
     control: Attempt | None = None
+    needs: Needs | None = None
+    """The experiments of shrinking, if they stand for the repetitions and the control."""
 
     @property
     def anomaly(self) -> Anomaly:
@@ -77,9 +80,7 @@ class Claim:
         system = catalog.system(self.plan.system, self.plan.options, seed=self.seed)
         return abilities_of(system).documentation
 
-    @property
-    def missing(self) -> Iterator[str]:
-        """Yield what the evidence does not show."""
+    def _missing_runs(self) -> Iterator[str]:
         failed = sum(attempt.has_failed for attempt in self.again)
         if not self.again:
             yield "No time was left to repeat it with other seeds."
@@ -97,6 +98,12 @@ class Claim:
                 f"The control ({self.difference}) is not valid either, so it does not show that "
                 f"this difference is the cause: {self.control.result}."
             )
+
+    @property
+    def missing(self) -> Iterator[str]:
+        """Yield what the evidence does not show."""
+        if self.needs is None:
+            yield from self._missing_runs()
         files = [name for name in self.plan.names() if looks_like_file(name.partition(":")[0])]
         if own := ", ".join(dict.fromkeys(files)):
             yield f"This folder lacks the code of {own}. A replay needs it, and --trust."
@@ -109,11 +116,13 @@ class Claim:
         yield "The public issues of the database have not been searched for this failure."
 
 
-def examine(failure: Failure, runs: Sequence[Path], limit_s: float) -> Claim | None:
+def examine(
+    failure: Failure, runs: Sequence[Path], limit_s: float, needs: Needs | None = None
+) -> Claim | None:
     """Repeat a failure with other seeds, and run a control; None if no run has the failure.
 
     runs: stored runs that may have it, the smallest first. limit_s: after this time no repetition
-    is started.
+    is started. needs: what shrinking has measured; those runs are not made again.
     """
     deadline_s = time.monotonic() + limit_s
     stored = (show_path(path) for path in dict.fromkeys(runs))
@@ -122,6 +131,8 @@ def examine(failure: Failure, runs: Sequence[Path], limit_s: float) -> Claim | N
         return None
     plan = replace(run.plan, schedule=run.schedule, resolved=resolved_of(run.evidence))
     claim = Claim(failure=failure, run=run, seed=plan.seed)
+    if needs is not None and needs.faults and needs.without_faults.runs:
+        return replace(claim, needs=needs)
     again = [replace(plan, seed=plan.seed + number + 1) for number in range(REPETITIONS)]
     again *= time.monotonic() < deadline_s
     other = _control_of(plan)

@@ -16,6 +16,7 @@ from splitbrain.claims.claim import Claim, examine
 from splitbrain.claims.passwords import mask_passwords
 from splitbrain.core.evidence import MACHINE, VERSION, Evidence
 from splitbrain.core.fault_history import by_beginning, fault_lives
+from splitbrain.core.findings import Needs
 from splitbrain.core.guarantee import CheckedLevel, level_name
 from splitbrain.core.node_time import NodeTime, dated_lines
 from splitbrain.core.operation import Operation
@@ -67,12 +68,14 @@ _OF_EVERY_RUN = ("logs", "recovery")
 """Checkers whose guarantee is the same for every workload."""
 
 
-def document(failure: Failure, runs: Sequence[Path], folder: Path, limit_s: float) -> Path | None:
+def document(
+    failure: Failure, runs: Sequence[Path], folder: Path, limit_s: float, needs: Needs | None = None
+) -> Path | None:
     """Examine a failure, and write the folder about it; None if no run has it; see `examine`.
 
     Raises: HarnessError when the folder cannot be written.
     """
-    claim = examine(failure, runs, limit_s)
+    claim = examine(failure, runs, limit_s, needs)
     if claim is None:
         return None
     write_claim(claim, folder)
@@ -180,6 +183,8 @@ def _readme(claim: Claim) -> str:
     results += [("again", one.seed, one.result) for one in claim.again]
     if claim.control is not None:
         results.append((f"control: {claim.difference}", claim.control.seed, claim.control.result))
+    if claim.needs is not None:
+        results.append(("experiments", claim.seed, str(claim.needs)))
     missing = [f"- {_text(text)}" for text in claim.missing]
     faults = [f"- `{json.dumps(msgspec.to_builtins(fault))}`" for fault in plan.schedule or ()]
     return "\n".join(

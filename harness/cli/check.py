@@ -289,7 +289,7 @@ def show(
         from splitbrain.store.summary_file import read_summary  # noqa: PLC0415
 
         with ignoring_closed_pipe():
-            show_many_runs(console(), read_summary(summaries[0])[1])
+            show_many_runs(console(), read_summary(summaries[0])[1], shows_coverage=True)
         return VALID
     if is_history:
         result = check_path(Path(str(run)), CheckOptions(limits=limits))

@@ -43,7 +43,7 @@ def run_with(arguments: Mapping[str, object]) -> tuple[int, Sequence[RunResult]]
     Raises: UsageError for arguments that cannot be used, HarnessError when there is no result.
     """
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder:
-        words = [*_words(arguments, Path(folder))]
+        words = [*command_words(run, arguments, Path(folder))]
         if not needs_own_program(_cluster(arguments)):
             return _here(words)
         return _apart(words, Path(folder, "answer.json"))
@@ -69,10 +69,10 @@ def _cluster(arguments: Mapping[str, object]) -> str:
     return str(arguments.get("cluster") or "embedded")
 
 
-def options_by_name() -> dict[str, click.Option]:
-    """Return the options of `run` by each name of their argument: `rate` and `rate_hz`."""
+def options_by_name(command: click.Command = run) -> dict[str, click.Option]:
+    """Return the options of a command by each name of their argument: `rate` and `rate_hz`."""
     found: dict[str, click.Option] = {}
-    for option in run.params:
+    for option in command.params:
         assert isinstance(option, click.Option)
         name, flag = str(option.name), option.opts[0].removeprefix("--").replace("-", "_")
         if name != "as_json":
@@ -80,12 +80,15 @@ def options_by_name() -> dict[str, click.Option]:
     return found | {"nemeses": found["nemesis"]}
 
 
-def _words(arguments: Mapping[str, object], folder: Path) -> Iterator[str]:
+def command_words(
+    command: click.Command, arguments: Mapping[str, object], folder: Path
+) -> Iterator[str]:
     """Yield the command line. folder: for values that the command reads from files."""
-    options = options_by_name()
+    options = options_by_name(command)
     for name, value in arguments.items():
         if name not in options:
-            raise UsageError(f"run() has no argument {name!r}; {did_you_mean(name, options)}")
+            advice = did_you_mean(name, options)
+            raise UsageError(f"{command.name}() has no argument {name!r}; {advice}")
         flag = options[name].opts[0]
         match value:
             case None:
@@ -106,14 +109,20 @@ def _words(arguments: Mapping[str, object], folder: Path) -> Iterator[str]:
 
 
 def _here(words: Sequence[str]) -> tuple[int, Sequence[RunResult]]:
+    results = Collected()
+    return invoke(run, words, results), results
+
+
+def invoke(command: click.Command, words: Sequence[str], collector: object) -> int:
+    """Run a command with `--json` in this process. collector: takes what it would print."""
     # A test says what it runs: neither variables nor the settings file change that.
-    options = [copy.copy(option) for option in run.params]
+    options = [copy.copy(option) for option in command.params]
     for option in options:
         option.envvar = None
-    command, results = click.Command("run", params=options, callback=run.callback), Collected()
+    plain = click.Command(command.name, params=options, callback=command.callback)
     try:
-        with command.make_context("run", [*words, "--json"], obj=results) as context:
-            return command.invoke(context), results
+        with plain.make_context(command.name, [*words, "--json"], obj=collector) as context:
+            return int(plain.invoke(context))
     except click.ClickException as error:
         raise UsageError(usage_line(error)) from error
 

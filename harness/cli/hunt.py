@@ -21,6 +21,9 @@ from splitbrain.cli.machine import (
     usable_workers,
 )
 from splitbrain.cli.options import (
+    ACCEPTED,
+    ACCEPTED_FILE,
+    CI_FILES,
     COMMANDS,
     DISK,
     PROGRAMS,
@@ -34,15 +37,18 @@ from splitbrain.cli.options import (
     plan_options,
     values_option,
 )
-from splitbrain.cli.output import ignoring_closed_pipe, say
+from splitbrain.cli.output import CollectedSummaries, ignoring_closed_pipe, say
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import listed_names
 
 if TYPE_CHECKING:
+    from splitbrain.checking.accepted import AcceptedFinding
     from splitbrain.core.run import Plan
     from splitbrain.coverage.goals import Goal
+    from splitbrain.hunt.earlier_failures import KnownFailure
     from splitbrain.hunt.hunt import Hunt
     from splitbrain.hunt.runner import Runner
+    from splitbrain.runs.plan import PlanOptions
 
 _DRAWN = ("node_count", "time_limit_s", "rate_hz")
 """Options that vary from run to run unless they are given."""
@@ -115,9 +121,10 @@ _DRAWN = ("node_count", "time_limit_s", "rate_hz")
 @click.option(
     "--known",
     is_flag=True,
-    help="First repeat the failures that earlier hunts stored in STORE/known.",
+    help="First see whether the findings of earlier hunts, in STORE/known, are still there.",
 )
-@click.option("--fail-fast", is_flag=True, help="Stop at the first failure.")
+@ACCEPTED
+@click.option("--fail-fast", is_flag=True, help="Stop at the first finding that is not accepted.")
 @click.option("--no-shrink", is_flag=True, help="Spend all the time on new runs.")
 @click.option(
     "--seed",
@@ -135,6 +142,10 @@ _DRAWN = ("node_count", "time_limit_s", "rate_hz")
 )
 @parallel_options("as many clusters as fit; in the simulator one per core")
 @STORE
+@CI_FILES
+@click.option(
+    "--coverage", "shows_coverage", is_flag=True, help="Print the tables of what was tested."
+)
 @TRUST
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object at the end.")
 def hunt(
@@ -146,6 +157,10 @@ def hunt(
     goals: tuple[str, ...],
     branches: int,
     known: bool,
+    accepted: Path | None,
+    summary: Path | None,
+    junit: Path | None,
+    shows_coverage: bool,
     fail_fast: bool,
     no_shrink: bool,
     keep_valid: int,
@@ -159,7 +174,8 @@ def hunt(
     """Search for failures with many random runs, and shrink each one found.
 
     Workloads, faults, load, cluster size and options of the system vary from run to run. Exit
-    codes: 1 if a failure was found, 0 if not, 2 if no run reached a verdict or had a fault.
+    codes: 1 for a finding that is not accepted; 2 if no run reached a verdict or had a fault, or
+    `--known` is undecided; else 0.
     """
     from splitbrain.hunt.plans import plan_in_turn, plans_of, usual_cluster  # noqa: PLC0415
 
@@ -177,26 +193,29 @@ def hunt(
     from splitbrain.cli.trust import trust_plans  # noqa: PLC0415
     from splitbrain.coverage.coverage import Coverage  # noqa: PLC0415
     from splitbrain.hunt.branches import Branches  # noqa: PLC0415
-    from splitbrain.hunt.earlier_failures import (  # noqa: PLC0415
-        folder_of,
-        known_failures,
-    )
+    from splitbrain.hunt.earlier_failures import folder_of  # noqa: PLC0415
     from splitbrain.hunt.hunt import Hunt  # noqa: PLC0415
     from splitbrain.hunt.planner import Planner  # noqa: PLC0415
+    from splitbrain.report.hunt_ci_files import write_ci_files  # noqa: PLC0415
     from splitbrain.runs.plan import make_plan  # noqa: PLC0415
 
+    accepted_findings = _accepted_findings(accepted, system)
+    for file in filter(None, (summary, junit)):  # not only after hours of hunting
+        if not file.parent.is_dir():
+            raise UsageError(f"cannot write {file}", advice=f"create the directory {file.parent}")
     if options.seed is None:
         options = replace(options, seed=int.from_bytes(os.urandom(4), "big"))
     fetch_releases(make_plan(options))
     workloads = listed_names(workload, "--workload") if workload else ()
     plans = plans_of(options, workloads, lambda warning: say(f"warning: {warning}", 0))
-    earlier = known_failures(store, system) if known else ()
+    earlier = _to_recheck(store, plans[0], options, accepted_findings) if known else ()
     trust_plans(folder_of(store), [known.plan for known in earlier], plans, trust=trust)
     fixed = [name for name in _DRAWN if getattr(options, name) is not None]
     coverage = Coverage(_goals(plans[0], goals))
     in_turn = Branches(lambda seed: plan_in_turn(plans, seed, fixed), branches)
+    avoided = {effect for finding in accepted_findings for effect in finding.avoid}
     found = Hunt(
-        chooser=in_turn if kind.reproducible else Planner(plans, store, fixed, limit_s),
+        chooser=in_turn if kind.reproducible else Planner(plans, store, fixed, limit_s, avoided),
         seed=plans[0].seed,
         store=store,
         coverage=coverage,
@@ -205,14 +224,46 @@ def hunt(
         shrinks=not no_shrink,
         valid_mb=keep_valid,
         known=earlier,
+        accepted=[finding.as_known_finding() for finding in accepted_findings],
     )
     runner = _runner(found, plans, workers, dask)
     slow = "a new emulated machine takes minutes to make, and to set each system up"
-    show_search(found, runner, quiet=as_json, notice=slow if kind.emulated else None)
-    if as_json:
+    notice = slow if kind.emulated else None
+    show_search(found, runner, quiet=as_json, notice=notice, shows_coverage=shows_coverage)
+    caller = click.get_current_context().find_object(CollectedSummaries)
+    if caller is not None:
+        caller.append(found.to_value())
+    elif as_json:
         with ignoring_closed_pipe():
             click.echo(json.dumps(found.to_value()))
+    write_ci_files(found.summary(), system, markdown=summary, junit=junit)
     return found.exit_code
+
+
+def _accepted_findings(file: Path | None, system: str) -> Sequence[AcceptedFinding]:
+    """Return what the user has accepted of a system. Only a file that was named must exist."""
+    from splitbrain.checking.accepted import read_accepted  # noqa: PLC0415
+
+    if file is None and not ACCEPTED_FILE.exists():
+        return ()
+    return [finding for finding in read_accepted(file or ACCEPTED_FILE) if finding.is_about(system)]
+
+
+def _to_recheck(
+    store: Path, first: Plan, given: PlanOptions, accepted: Sequence[AcceptedFinding]
+) -> Sequence[KnownFailure]:
+    """Return the stored findings that are not accepted, for the build that is tested now."""
+    from splitbrain.hunt.earlier_failures import known_failures  # noqa: PLC0415
+
+    waiting = []
+    for known in known_failures(store, first.system):
+        if any(finding.covers(known.symptom, known.triggers) for finding in accepted):
+            continue
+        plan = replace(known.plan, options={**known.plan.options, **given.options})
+        if first.home or first.release:
+            plan = replace(plan, home=first.home, release=first.release)
+        waiting.append(replace(known, plan=plan))
+    return waiting
 
 
 def _runner(found: Hunt, plans: Sequence[Plan], workers: int | None, dask: str | None) -> Runner:
@@ -231,7 +282,13 @@ def _runner(found: Hunt, plans: Sequence[Plan], workers: int | None, dask: str |
     if workers == 1 and not (dask or kind.is_local):
         return in_this_process(found.trial)
     goals = found.coverage.goals
-    call = partial(call_of, store=found.store, goals=goals, patience_s=found.patience_s)
+    call = partial(
+        call_of,
+        store=found.store,
+        goals=goals,
+        patience_s=found.patience_s,
+        accepted=found.accepted,
+    )
     return PoolRunner(Pool(every, found.store, workers, dask), call)
 
 

@@ -13,7 +13,14 @@ from splitbrain.signals import collected_interrupts
 from splitbrain.workers.pool import Pool
 
 
-def show_search(found: Search, runner: Runner, *, quiet: bool, notice: str | None = None) -> None:
+def show_search(
+    found: Search,
+    runner: Runner,
+    *,
+    quiet: bool,
+    notice: str | None = None,
+    shows_coverage: bool = False,
+) -> None:
     """Perform the runs of a search. quiet: print nothing. notice: a line to print first."""
     with (
         ProgressLine(console(stderr=quiet), quiet=quiet) as line,
@@ -27,7 +34,9 @@ def show_search(found: Search, runner: Runner, *, quiet: bool, notice: str | Non
         search(found, runner, pressed=pressed, on_progress=lambda: line.update(found.progress))
     if not quiet:
         with ignoring_closed_pipe():
-            show_many_runs(console(), found.summary(), found.summary_path)
+            show_many_runs(
+                console(), found.summary(), found.summary_path, shows_coverage=shows_coverage
+            )
 
 
 def show_clusters(pool: Pool, line: ProgressLine, progress: Callable[[], str]) -> None:

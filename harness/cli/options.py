@@ -52,6 +52,10 @@ CI_FILES = adding(
     ),
     file_option("junit", "FILE.xml", "Write the results as a JUnit XML file."),
 )
+ACCEPTED_FILE = Path("accepted-findings.toml")
+ACCEPTED = file_option(
+    "accepted", "FILE.toml", f"The file of accepted findings.  [default: {ACCEPTED_FILE}]"
+)
 STORE = click.option(
     "--store",
     type=click.Path(path_type=Path),

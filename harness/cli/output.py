@@ -26,6 +26,10 @@ OWN_PROCESS = object()
 """The object of a command's context if the process runs nothing else, so that it may fork."""
 
 
+class CollectedSummaries(list[object]):
+    """As the object of the context of `hunt`, it takes the JSON value that `--json` would print."""
+
+
 class Collected(list["RunResult"]):
     """As the object of a command's context, it takes the results that `--json` would print."""
 

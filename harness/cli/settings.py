@@ -49,8 +49,8 @@ _HELP_GROUPS = {
     "checker goal stop-on-violation",
     "Faults": "interval drawing schedule resolved",
     "Many runs": "test-count require fail-fast no-shrink branches workers dask",
-    "Repeating": "replay known repetitions new-machine trust",
-    "Results": "store json summary junit messages keep keep-for keep-data",
+    "Repeating": "replay known accepted repetitions new-machine trust",
+    "Results": "store json summary junit coverage messages keep keep-for keep-data",
 }
 
 

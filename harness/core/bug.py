@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault import Schedule
+from splitbrain.core.findings import Trigger
 from splitbrain.core.value import Value
 
 _DEFECTS = frozenset({"bugs", "reads", "timestamps"})
@@ -79,6 +80,10 @@ class KnownFinding(_KnownFailure):
     """What the same cause leads to in any workload, each as "checker: anomaly"."""
     caused_by: tuple[Cause, ...] = ()
     """All must have occurred before an anomaly. By default, what its own faults do."""
+    triggers: tuple[Trigger, ...] = ()
+    """If there are any, each anomaly must have one of them."""
+    signatures: tuple[str, ...] | None = None
+    """If set, it explains no crash with another signature."""
     stops_node: bool = False
     """It keeps the nodes that log it from starting, and a majority would go on without them."""
     helping_options: tuple[str, ...] = ()

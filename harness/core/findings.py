@@ -8,6 +8,7 @@ The name of an anomaly therefore says little about its cause, and the faults tha
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from enum import StrEnum
 
 import msgspec
 
@@ -42,6 +43,27 @@ EFFECT_NAMES: Mapping[Effect, str] = {
 """What reports call a fault with each effect, the gravest effect first."""
 
 
+class Trigger(StrEnum):
+    """The circumstances of an anomaly. docs/guides/findings.md defines each."""
+
+    POWER_CUT = "power-cut"
+    DISK_ERROR = "disk-error"
+    CORRUPTION = "corruption"
+    WIPE = "wipe"
+    UPGRADE = "upgrade"
+    MEMBERSHIP = "membership"
+    CLOCK = "clock"
+    ADMIN = "admin"
+    ISOLATED_READ = "isolated-read"
+    INTERRUPTED_REQUEST = "interrupted-request"
+    LAGGING_NODE = "lagging-node"
+    OUTAGE = "outage"
+    SLOWNESS = "slowness"
+    OTHER_FAULT = "other-fault"
+    ANY = "any"
+    """It came before the first fault, and so may come under any circumstances."""
+
+
 class Symptom(msgspec.Struct, frozen=True):
     """One way in which a finding shows. The checker "" is the harness itself."""
 
@@ -53,6 +75,13 @@ class Symptom(msgspec.Struct, frozen=True):
     @property
     def failure(self) -> Failure:
         return Failure(self.checker, self.anomaly)
+
+    @property
+    def rank(self) -> tuple[object, ...]:
+        """Sort key, the worst first. A crash comes before the outage that it explains."""
+        is_of_system, severity, failure = self.failure.rank
+        is_unexplained_outage = self.is_outage and not self.signature
+        return is_of_system, is_unexplained_outage, severity, failure, self.signature or ""
 
     @property
     def is_outage(self) -> bool:

@@ -38,6 +38,8 @@ _OTHER_NODE_WEIGHT = 0.7
 """For a fault that hit no node of the proof. It is still likely, since it can cause a failover."""
 _FADING, _LASTING_FADING = 0.5, 0.6
 """What is left of a weight after each step back in time."""
+_LIKELY_SHARE, _LIKELY_COUNT = 0.45, 3
+"""Reports name a few suspects, and none that is more than one step behind the first."""
 _TARGET_NAMES = {"leader": "the leader", "primaries": "the leader", "one-follower": "a follower"}
 
 
@@ -73,6 +75,12 @@ def suspects_of(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Sequence[Suspe
         suspects.append(Suspect(fault, effect, distance, weight))
     # Of equals, the earliest is likeliest: a write is most often lost soon after it was made.
     return sorted(suspects, key=lambda suspect: (-suspect.weight, _begin_ns(suspect.fault)))
+
+
+def likeliest(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Sequence[FaultLife]:
+    """Return the suspects that are worth naming in a report."""
+    suspects = suspects_of(anomaly, faults)[:_LIKELY_COUNT]
+    return [item.fault for item in suspects if item.weight >= _LIKELY_SHARE * suspects[0].weight]
 
 
 def period_of(anomaly: Anomaly) -> tuple[float, float]:

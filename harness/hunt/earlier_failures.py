@@ -7,7 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import msgspec
+
 from splitbrain.core.errors import UsageError
+from splitbrain.core.findings import Needs, Symptom, Trigger
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Failure
@@ -23,34 +26,41 @@ class KnownFailure:
 
     file: Path
     """Where it is stored."""
-    failure: Failure
+    symptom: Symptom
     plan: Plan
+    triggers: tuple[Trigger, ...] = ()
+    needs: Needs | None = None
+    """None unless experiments were made."""
+
+
+class _Details(msgspec.Struct):
+    """The fields of a file that earlier releases did not write."""
+
+    signature: str | None = None
+    triggers: tuple[Trigger, ...] = ()
+    needs: Needs | None = None
 
 
 def folder_of(store: Path) -> Path:
-    """Return the directory of known failures: STORE/known/SYSTEM-WORKLOAD-CHECKER-ANOMALY.json."""
+    """Return the directory of known failures."""
     return store / "known"
 
 
-def remember(store: Path, failure: Failure, plan: Plan) -> Path:
-    """Store the plan of a failure, replacing an earlier one of the same failure.
-
-    Raises: StoreError when it cannot be written.
-    """
-    file = file_of(store, failure, plan)
+def remember(known: KnownFailure) -> None:
+    """Write the file of a failure, replacing an earlier one. Raises: StoreError."""
     value: dict[str, Value] = {
-        "checker": failure.checker,
-        "anomaly": failure.anomaly,
-        "plan": plan_to_value(plan),
+        "checker": known.symptom.checker,
+        "anomaly": known.symptom.anomaly,
+        **msgspec.to_builtins(_Details(known.symptom.signature, known.triggers, known.needs)),
+        "plan": plan_to_value(known.plan),
     }
-    RunDirectory(file.parent).write_json(file.name, value)
-    return file
+    RunDirectory(known.file.parent).write_json(known.file.name, value)
 
 
-def file_of(store: Path, failure: Failure, plan: Plan) -> Path:
-    """Return the file for a failure of this plan's system and workload."""
-    words = (Path(plan.system).stem, Path(plan.workload).stem, failure.checker, failure.anomaly)
-    name = "-".join(_STRANGE.sub("-", word).strip("-") for word in words)
+def file_of(store: Path, failure: Failure, plan: Plan, tag: str = "") -> Path:
+    """Return STORE/known/SYSTEM-WORKLOAD-CHECKER-ANOMALY-TAG.json. tag: as in `Finding`."""
+    words = (Path(plan.system).stem, Path(plan.workload).stem, *failure, tag)
+    name = "-".join(_STRANGE.sub("-", word).strip("-") for word in words if word)
     return folder_of(store) / f"{name[:200]}.json"
 
 
@@ -64,7 +74,19 @@ def known_failures(store: Path, system: str) -> Sequence[KnownFailure]:
             raise UsageError(message)
         with named(file):
             plan = plan_from_value(value["plan"])
+        try:
+            details = msgspec.convert(value, _Details)
+        except msgspec.ValidationError as error:
+            raise UsageError(f"{file} is damaged: {error}", advice="delete it") from error
         if plan.system == system:
-            failure = Failure(str(value["checker"]), str(value["anomaly"]))
-            found.append(KnownFailure(file=file, failure=failure, plan=plan))
+            symptom = Symptom(str(value["checker"]), str(value["anomaly"]), details.signature)
+            found.append(
+                KnownFailure(
+                    file=file,
+                    symptom=symptom,
+                    plan=plan,
+                    triggers=details.triggers,
+                    needs=details.needs,
+                )
+            )
     return found

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -204,3 +204,8 @@ def plainest(kinds: Sequence[FaultKind], *effects: str) -> list[FaultKind]:
     usable = [kind for kind in kinds if not kind.is_trap and kind.victims != [ANY]]
     found = (next((kind for kind in usable if kind.effect == one), None) for one in effects)
     return [kind for kind in found if kind is not None]
+
+
+def effect_names(effects: Iterable[Effect]) -> Sequence[str]:
+    """Return what the table of situations calls these effects."""
+    return [_NAMES[effect] for effect in effects if effect in _NAMES]

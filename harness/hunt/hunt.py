@@ -1,8 +1,9 @@
-"""The hunt: executes varying plans until time is over, and keeps each kind of failure once.
+"""The hunt: executes varying plans until time is over, and turns their failures into findings.
 
-The anomalies that one checker finds in a run are one failure, named by the worst of them, unless an
-earlier failure is among them. Those that a known finding explains count for that finding. On real
-nodes failures are shrunk after the runs, in time set aside for it.
+It has three phases. With `--known` it first looks whether the findings of earlier hunts are still
+there. Then it performs the runs that a `Chooser` plans, and groups what fails (`findings.py`).
+Last, in time set aside for it, experiments show which faults each finding needs. Simulated runs
+disturb no others, so their findings are shrunk at once.
 """
 
 from __future__ import annotations
@@ -17,24 +18,32 @@ from pathlib import Path
 from statistics import median
 from typing import Protocol
 
+from splitbrain import catalog
+from splitbrain.checking.check import show_path
 from splitbrain.claims.claim_page import document
+from splitbrain.core.bug import KnownFinding
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import Plan
-from splitbrain.core.verdict import Failure, Status
+from splitbrain.core.verdict import Status
 from splitbrain.coverage.coverage import Coverage
 from splitbrain.coverage.summary import Tested
 from splitbrain.hunt.earlier_failures import KnownFailure, file_of, remember
-from splitbrain.hunt.runner import Runner
+from splitbrain.hunt.findings import Finding, Findings, Occurrence
+from splitbrain.hunt.incidents import incidents_of
+from splitbrain.hunt.runner import PoolRunner, Runner
 from splitbrain.hunt.search import Search
 from splitbrain.hunt.trial import StoredFailure, TrialResult, record, shrink_stored, try_plan
 from splitbrain.report.durations import clock_text
 from splitbrain.report.headline import count_text
-from splitbrain.report.many_runs import shrunk_text
 from splitbrain.report.situations import observed_text
+from splitbrain.runs.deadline import stopping_runs_when
 from splitbrain.runs.failures import NOT_RUN, UnknownReason, by_reason
+from splitbrain.shrinking.recheck import Presence, recheck
+from splitbrain.shrinking.stored_run import plan_to_repeat
 from splitbrain.store.run_copy import keep_summary
-from splitbrain.store.summary_file import HuntedFailure, HuntSummary
+from splitbrain.store.summary_file import HuntSummary, Rechecked
+from splitbrain.workers.pool import Pool
 
 SHRINK_S = 50.0
 """Time limit for shrinking a failure in the simulator, in processor time."""
@@ -48,58 +57,15 @@ PATIENCE_SHARE = 0.1
 """The share of a hunt's time for which one run waits for a system that does not settle."""
 FAILED_RUNS_LIMIT = 3
 """The hunt ends if the harness failed in all of its runs, and there were at least this many."""
-
-
-@dataclass(slots=True)
-class FoundFailure:
-    """A kind of failure."""
-
-    failure: Failure
-    plan: Plan
-    """The first that failed."""
-    also: set[Failure] = field(default_factory=set)
-    """Other failures in such runs."""
-    seeds: list[int] = field(default_factory=list)
-    """Of all runs that failed like this."""
-    reasons: dict[int, str] = field(default_factory=dict)
-    """What proves the failure, by seed."""
-    path: Path | None = None
-    """Of the first run, if it was stored."""
-    kept: StoredFailure | None = None
-    """The smallest run; None until shrinking is done."""
-    known: bool = False
-    """Whether the plan was known before."""
-    finding: str | None = None
-    """The known finding that explains the failure."""
-    error: str | None = None
-    """Why there is no smallest run."""
-    claim: Path | None = None
-    """The folder about it for the maintainers of the database."""
-
-    def add(self, result: TrialResult) -> None:
-        """Add a run that failed like this."""
-        if result.plan.seed not in self.seeds:
-            self.seeds.append(result.plan.seed)
-        if self.failure in result.reasons:
-            self.reasons[result.plan.seed] = result.reasons[self.failure]
-
-    def summary(self) -> HuntedFailure:
-        kept = self.kept
-        path = kept.path if kept else self.path
-        return HuntedFailure(
-            checker=self.failure.checker,
-            anomaly=self.failure.anomaly,
-            also=[str(failure) for failure in sorted(self.also)],
-            seeds=sorted(self.seeds),
-            reasons=self.reasons,
-            known=self.known,
-            finding=self.finding,
-            claim=None if self.claim is None else str(self.claim),
-            workload=self.plan.workload,
-            stored={self.plan.seed: str(path)} if path else {},
-            shrunk=kept.counts if kept and kept.counts else None,
-            why_not_shrunk=self.error or (kept.why_not if kept else None),
-        )
+RECHECK_SHARE = 0.8
+"""The largest share of a hunt's time for `--known`, so that some is left for new runs."""
+LEAST_EXPERIMENTS_S = 30.0
+"""Less time for a finding would not do for one run with its faults and one without."""
+_STATUSES = {
+    Presence.STILL_THERE: Status.INVALID,
+    Presence.GONE: Status.VALID,
+    Presence.UNDECIDED: Status.UNKNOWN,
+}
 
 
 class Chooser(Protocol):
@@ -132,7 +98,8 @@ class Hunt(Search):
     valid_mb: float = float("inf")
     """The room that is left for valid runs; of further ones only summaries are kept."""
     known: Sequence[KnownFailure] = ()
-    failures: list[FoundFailure] = field(default_factory=list)
+    accepted: Sequence[KnownFinding] = ()
+    findings: Findings = field(default_factory=Findings)
     version: str | None = None
     """As the system reports it."""
     operations: int = 0
@@ -141,9 +108,10 @@ class Hunt(Search):
     """The number of faults that took effect in these runs, by kind."""
     unsettled: dict[UnknownReason, list[int]] = field(default_factory=dict)
     """The seeds of runs without a failure in which the system settled late or not at all."""
-    not_reproduced: list[KnownFailure] = field(default_factory=list)
+    rechecked: list[Rechecked] = field(default_factory=list)
     branched: int = 0
     """The number of runs that continued from a branch."""
+    _pool: Pool | None = None
     _wants_faults: bool = False
     _has_observed: bool = False
     _over: str | None = None
@@ -157,7 +125,9 @@ class Hunt(Search):
     @property
     def trial(self) -> Callable[[Plan], TrialResult]:
         """The function that performs a run on new hosts."""
-        return partial(try_plan, store=self.store, goals=self.coverage.goals)
+        return partial(
+            try_plan, store=self.store, goals=self.coverage.goals, accepted=self.accepted
+        )
 
     @property
     def ended(self) -> str | None:
@@ -165,17 +135,25 @@ class Hunt(Search):
         return self.error or ("interrupted" if self.interrupted else self._over)
 
     @property
+    def failures(self) -> Sequence[Finding]:
+        """The findings that the user has not accepted, the worst first."""
+        return [finding for finding in self.findings if not finding.is_accepted]
+
+    @property
     def exit_code(self) -> int:
-        """The exit code: 1 if something failed, 0 if a run was valid and none failed, else 2."""
-        errors = [found.failure.anomaly for found in self.failures if not found.failure.checker]
+        """The exit code: 1 if something failed, 2 if the hunt proves too little, else 0."""
+        errors = [item.symptoms[0].anomaly for item in self.findings if item.is_of_harness]
         if self.error or not all(error.startswith(NOT_RUN) for error in errors):
             return FAILED
         if errors:
             return BAD_USAGE
         if self.failures:
             return INVALID
-        is_tested = self.counts[Status.VALID] and not self.no_faults
-        return VALID if is_tested and not self.interrupted else UNKNOWN
+        has_verdict = self.runs > self.counts[Status.UNKNOWN]
+        is_undecided = any(item.status is Status.UNKNOWN for item in self.rechecked)
+        if not has_verdict or is_undecided or self.no_faults or self.interrupted:
+            return UNKNOWN
+        return VALID
 
     @property
     def no_faults(self) -> bool:
@@ -183,9 +161,10 @@ class Hunt(Search):
         return self._wants_faults and not self.faults.total() and not self.failures
 
     @property
-    def unshrunk(self) -> Sequence[FoundFailure]:
-        """The failures on real nodes that are to be shrunk once the runs are over."""
-        return [new for new in self.failures if new.path and not (new.kept or new.error)]
+    def unshrunk(self) -> Sequence[Finding]:
+        """The findings on real nodes that are to be shrunk once the runs are over."""
+        waiting = (item for item in self.findings if not (item.kept or item.why_not_shrunk))
+        return [finding for finding in waiting if finding.example.path]
 
     @property
     def shrink_next_s(self) -> float:
@@ -193,7 +172,8 @@ class Hunt(Search):
         if self.limit_s is None:
             return SHRINK_REAL_S
         left_s = self.limit_s - self.elapsed_s
-        return min(SHRINK_REAL_S, left_s / max(1, len(self.unshrunk)))
+        share_s = left_s / max(1, len(self.unshrunk))
+        return min(SHRINK_REAL_S, left_s, max(share_s, LEAST_EXPERIMENTS_S))
 
     @property
     def _set_aside_s(self) -> float:
@@ -223,8 +203,47 @@ class Hunt(Search):
     def stops_runs(self) -> bool:
         return self.is_late() or (self.fail_fast and bool(self.failures))
 
+    def begin(self, runner: Runner) -> None:
+        self._pool = runner.pool if isinstance(runner, PoolRunner) else None
+        for number, known in enumerate(self.known):
+            if self.interrupted or self.stops_runs():
+                return
+            self._recheck(known, waiting=len(self.known) - number)
+
+    def _recheck(self, known: KnownFailure, waiting: int) -> None:
+        """Find out whether an earlier finding is still there. waiting: how many share the time."""
+        limit_s = None
+        if self.limit_s is not None and not catalog.cluster_kind(known.plan.cluster).reproducible:
+            share_s = (RECHECK_SHARE * self.limit_s - self.elapsed_s) / waiting
+            limit_s = max(share_s, known.plan.time_limit_s + LEAST_EXPERIMENTS_S)
+        measured = known.needs.with_faults if known.needs else None
+        result = recheck(
+            known.plan,
+            known.symptom,
+            measured,
+            store=self.store,
+            time_limit_s=limit_s,
+            pool=self._pool,
+        )
+        self.say(f"{known.file.stem}: {result}")
+        self.interrupted |= result.interrupted
+        status, runs = _STATUSES[result.presence], result.tally.runs
+        self.rechecked.append(
+            Rechecked(file=str(known.file), status=status, runs=runs, text=str(result))
+        )
+        self.counts[Status.VALID] += max(0, runs - result.tally.failed - len(result.other_failures))
+        for path in filter(None, (result.path, *result.other_failures)):
+            self.counts[Status.INVALID] += 1
+            for incident in incidents_of(show_path(path), self.accepted):
+                finding = self.findings.add(Occurrence(incident, known.plan, path))
+                if path == result.path and result.shown in incident.symptoms:
+                    finding.was_known, finding.file = True, known.file
+                    if known.needs is not None:
+                        finding.kept = StoredFailure(plan=known.plan, path=path, needs=known.needs)
+                if finding.kept is None:
+                    finding.why_not_shrunk = self._why_not_to_shrink(finding)
+
     def plans(self) -> Iterator[Plan]:
-        yield from (known.plan for known in self.known)
         for seed in count(self.seed):
             self._over = self._why_over()
             if self.ended is not None:
@@ -238,7 +257,7 @@ class Hunt(Search):
             return "no new behaviours are expected"
         if self.fail_fast and self.failures:
             return "something failed"
-        failed = sum(len(found.seeds) for found in self.failures if not found.failure.checker)
+        failed = sum(len(found.seeds) for found in self.findings if found.is_of_harness)
         if self.runs == failed >= FAILED_RUNS_LIMIT:
             return "the harness fails in every run" if self.exit_code == FAILED else "no run starts"
         return None
@@ -258,8 +277,8 @@ class Hunt(Search):
             reason = UnknownReason("", result.unsettled)
             self.unsettled.setdefault(reason, []).append(result.plan.seed)
 
-    def take(self, result: TrialResult) -> Sequence[FoundFailure]:
-        """Count a run; return its failures that are of a new kind."""
+    def take(self, result: TrialResult) -> Sequence[Finding]:
+        """Count a run; return the findings that it is the first to show."""
         is_cut = result.interrupted and self.stops_runs() and not result.failures
         if is_cut or not self.chooser.counts(result):
             return ()
@@ -267,40 +286,14 @@ class Hunt(Search):
         if error and result.overloaded and self.operations:  # other runs show that it can work
             reason = UnknownReason("", f"on an overloaded machine: {error}")
             if result.status is Status.UNKNOWN:
-                result = replace(result, failures=(), unknown_reason=reason)
+                result = replace(result, failures=(), incidents=(), unknown_reason=reason)
         self.count(result)
-        known = next((known for known in self.known if known.plan == result.plan), None)
-        if known is not None and known.failure not in result.failures:
-            self.not_reproduced.append(known)
-        kinds: dict[tuple[str, str | None], list[Failure]] = {}
-        for failure in result.failures:
-            kinds.setdefault((failure.checker, result.findings.get(failure)), []).append(failure)
-        taken = (self._group(result, one, is_known=known is not None) for one in kinds.values())
-        return [new for new in taken if new is not None]
-
-    def _group(
-        self, result: TrialResult, failures: Sequence[Failure], *, is_known: bool
-    ) -> FoundFailure | None:
-        """Add a run to the earlier failure of a kind; if there is none, return the new one."""
-        finding = result.findings.get(failures[0])
-        for found in self.failures:
-            if found.finding == finding and (finding is not None or found.failure in failures):
-                found.add(result)
-                found.also.update({*result.failures} - {found.failure})
-                return None
-        worst = failures[0]
-        others = {*result.failures} - {worst}
-        new = FoundFailure(worst, result.plan, others, path=result.path, known=is_known)
-        new.finding = finding
-        if finding is not None:
-            new.error = f"the finding {finding} explains it"
-        elif new.known and new.path is not None:
-            new.error = "it was shrunk when it was found"
-        elif new.path is not None and not worst.checker:
-            new.error = "the harness itself failed"
-        new.add(result)
-        self.failures.append(new)
-        return new
+        findings = [
+            self.findings.add(Occurrence(incident, result.plan, result.path))
+            for incident in result.incidents
+        ]
+        current = dict.fromkeys(map(self.findings.current, findings))
+        return [finding for finding in current if finding.occurrences[0].plan is result.plan]
 
     def handle(self, result: TrialResult, runner: Runner) -> bool:
         kinds = self.take(result)
@@ -308,7 +301,7 @@ class Hunt(Search):
             self._has_observed = True
             self.say(f"observed: {observed_text(tested)}")
         for new in kinds:
-            self._report(new, result, runner)
+            self._report(new, runner)
         if result.status is Status.VALID and result.path is not None:
             with suppress(OSError):  # the user may have deleted it
                 self._limit_size(result.path)
@@ -322,74 +315,118 @@ class Hunt(Search):
             if had_room:
                 self.say("of further valid runs only plans and results are kept; see --keep-valid")
 
-    def _report(self, new: FoundFailure, result: TrialResult, runner: Runner) -> None:
-        known = f"; known: {new.finding}" if new.finding else ""
-        self.say(f"{new.failure} ({new.plan.workload}, seed {new.plan.seed}){known}")
-        _store_plan(self.store, new)
-        if self.interrupted:
-            new.error = "interrupted"
-        elif not self.shrinks:
-            new.error = new.error or "it was not asked for"
-        if new.path is None and new.error is None:  # a simulated run, which disturbs no other
-            again = partial(record, new.plan, new.failure, SHRINK_S)
+    def _report(self, new: Finding, runner: Runner) -> None:
+        example = new.example
+        line = f"{example.symptom} ({example.plan.workload}, seed {example.plan.seed})"
+        if new.known_as:
+            line += f"; {'accepted' if new.is_accepted else 'known'}: {new.known_as}"
+        self.say(line)
+        new.why_not_shrunk = self._why_not_to_shrink(new)
+        self._remember(new)  # at once, in case this program is killed
+        if example.path is None and new.why_not_shrunk is None:
+            again = partial(record, example.plan, example.symptom, SHRINK_S)
             runner.call(again, lambda job: self._keep(new, job.result))
 
-    def finish(self, pressed: Sequence[int]) -> None:
-        """Shrink the failures of real nodes one after the other, and write a folder about each."""
-        for new in sorted(self.unshrunk, key=lambda new: new.failure.rank):
-            if not (self.interrupted or self.error):
-                self._shrink_on_nodes(new)
-                self.interrupted |= bool(pressed)
-        for new in self.failures:
-            if not (new.kept or new.error):
-                new.error = "interrupted"
-
-    def _shrink_on_nodes(self, new: FoundFailure) -> None:
-        assert new.path is not None
-        limit_s = self.shrink_next_s
-        end_s = self.elapsed_s + limit_s
-        # Shrinking ends with the candidate under way, and then stores one more run.
-        shrink_s = min(limit_s / 3, limit_s - 2 * self._usual_run_s)
-        if shrink_s > self._usual_run_s:
-            self.say(f"{new.failure}: shrinking and repeating it takes about {limit_s:.0f} s")
-            self._keep(new, partial(shrink_stored, new.plan, new.failure, shrink_s, new.path))
-        else:
-            new.error = "too little time was left: use `splitbrain shrink`"
+    def _why_not_to_shrink(self, finding: Finding) -> str | None:
         if self.interrupted:
-            return
-        runs = [*([] if new.kept is None else [new.kept.path]), new.path]
-        folder = self.store / "claims" / file_of(self.store, new.failure, new.plan).stem
+            return "interrupted"
+        if finding.known_as is not None:
+            return f"the finding {finding.known_as} explains it"
+        if finding.is_of_harness and finding.example.path is not None:
+            return "the harness itself failed"
+        return None if self.shrinks else "it was not asked for"
+
+    def finish(self, pressed: Sequence[int]) -> None:
+        """Shrink the findings of real nodes, the worst first, and write a folder about each."""
+        while self.unshrunk and not (self.interrupted or self.error):
+            self._shrink_on_nodes(self.unshrunk[0])
+            self.interrupted |= bool(pressed)
+        for finding in self.findings:
+            if not (finding.kept or finding.why_not_shrunk):
+                finding.why_not_shrunk = "interrupted"
+        in_use = {finding.file for finding in self.findings}
+        for finding in self.findings.absorbed:
+            if finding.file is not None and finding.file not in in_use and not finding.was_known:
+                with suppress(OSError):
+                    finding.file.unlink()
+
+    def _shrink_on_nodes(self, finding: Finding) -> None:
+        example, limit_s = finding.example, self.shrink_next_s
+        assert example.path is not None
+        end_s = self.elapsed_s + limit_s
+        if limit_s > self._usual_run_s / 2:  # its runs are shorter than usual
+            self.say(
+                f"{finding.name}: finding out which faults it needs, for up to {limit_s:.0f} s"
+            )
+            shrink = partial(
+                shrink_stored, example.plan, example.symptom, limit_s, example.path, self._pool
+            )
+            self._keep(finding, shrink)
+        else:
+            finding.why_not_shrunk = "too little time was left: use `splitbrain shrink`"
+        finding = self.findings.current(finding)
+        if not (self.interrupted or finding.claim):
+            self._write_claim(finding, end_s)
+
+    def _write_claim(self, finding: Finding, end_s: float) -> None:
+        kept, example = finding.kept, finding.example
+        path = kept.path if kept else example.path
+        assert path is not None
+        folder = self.store / "claims" / self._file_of(finding).stem
+        failure, needs = finding.shrunk_symptom.failure, kept.needs if kept else None
+        left_s = end_s - self.elapsed_s - 2 * self._usual_run_s  # for the last, and the control
         try:
-            left_s = end_s - self.elapsed_s - 2 * self._usual_run_s  # for the last, and the control
-            new.claim = document(new.failure, runs, folder, left_s)
+            with stopping_runs_when(lambda: self.elapsed_s + self._usual_run_s / 2 > end_s):
+                finding.claim = document(failure, [path], folder, left_s, needs)
         except HarnessError as error:
-            self.say(f"{new.failure}: not described: {error}")
+            self.say(f"{finding.name}: not described: {error}")
         except KeyboardInterrupt:
             self.interrupted = True
-        if new.claim is not None:
-            self.say(f"{new.failure}: described in {new.claim / 'README.md'}")
 
-    def _keep(self, new: FoundFailure, shrunk: Callable[[], StoredFailure]) -> None:
-        """Store the shrunk run, if necessary, and report it."""
-        with _recording_errors(new):
-            kept = shrunk()
+    def _keep(self, finding: Finding, shrink: Callable[[], StoredFailure]) -> None:
+        """Store the shrunk run of a finding, and join the findings that it shows to be the same."""
+        example, finding = finding.example, self.findings.current(finding)
+        with _recording_errors(finding):
+            kept = shrink()
             for copy in kept.copies:
                 kept = replace(kept, path=copy.write_to(self.store), copies=())
-            new.kept = kept
             self.interrupted |= kept.interrupted and not self.is_late()
-            self.say(f"{new.failure}: {shrunk_text(kept.counts) if kept.counts else kept.why_not}")
-            if new.failure.checker:
-                remember(self.store, new.failure, kept.plan)
+            self.say(f"{finding.name}: {kept.needs or kept.why_not}")
+            finding.take_shrunk(example, kept)
+            self._remember(self.findings.regroup(finding))
+
+    def _file_of(self, finding: Finding) -> Path:
+        example = finding.example
+        return finding.file or file_of(
+            self.store, example.symptom.failure, example.plan, finding.tag
+        )
+
+    def _remember(self, finding: Finding) -> None:
+        """Store the plan of a finding for `--known`. Only a shrunk one replaces an earlier file."""
+        kept, example, file = finding.kept, finding.example, self._file_of(finding)
+        needs = kept.needs if kept else None
+        if finding.is_of_harness or finding.is_accepted or (needs is None and file.exists()):
+            return
+        plan = kept.plan if kept and needs else example.plan
+        if needs is None and example.path is not None:
+            with suppress(HarnessError):  # the whole plan does too
+                plan = plan_to_repeat(example.path, example.symptom)
+        with _recording_errors(finding):
+            symptom, triggers = finding.shrunk_symptom, finding.triggers
+            remember(
+                KnownFailure(file=file, symptom=symptom, plan=plan, triggers=triggers, needs=needs)
+            )
+            finding.file = file
 
     def progress(self) -> str:
         limit = "" if self.limit_s is None else f" of {clock_text(self.limit_s)}"
-        shrinking = sum(not new.kept and not new.error for new in self.failures)
+        shrinking = sum(not (new.kept or new.why_not_shrunk) for new in self.findings)
         goals = len(self.coverage.goal_names)
         parts = [
             clock_text(self.elapsed_s) + limit,
             count_text(self.runs, "run"),
-            count_text(len(self.failures), "failure")
-            + f" ({shrinking} being shrunk)" * bool(shrinking),
+            count_text(len(self.findings), "finding")
+            + f" ({shrinking} to shrink)" * bool(shrinking),
             count_text(self.faults.total(), "fault"),
             *[count_text(len(self.coverage), "behaviour")] * bool(self.runs and not self._real_s),
             *[f"{self.coverage.goals_reached} of {goals} goals"] * bool(goals),
@@ -406,8 +443,10 @@ class Hunt(Search):
             version=self.version,
             operations=self.operations,
             faults=dict(self.faults.most_common()),
-            failures=[found.summary() for found in self.failures],
-            known_and_gone=[str(known.file) for known in self.not_reproduced],
+            failures=self.findings.summaries(),
+            known_and_gone=[item.file for item in self.rechecked if item.status is Status.VALID],
+            rechecked=self.rechecked,
+            exit_code=self.exit_code,
             unknown_reasons=by_reason(self.unknown_reasons),
             unsettled=by_reason(self.unsettled),
             coverage=self.coverage.summary(),
@@ -416,20 +455,10 @@ class Hunt(Search):
         )
 
 
-def _store_plan(store: Path, new: FoundFailure) -> None:
-    """Store a failure's plan at once, so that it is kept if this program is killed.
-
-    An existing file for the same failure has a smaller plan, and stays until this one is shrunk.
-    """
-    if new.failure.checker and not file_of(store, new.failure, new.plan).exists():
-        with _recording_errors(new):
-            remember(store, new.failure, new.plan)
-
-
 @contextmanager
-def _recording_errors(new: FoundFailure) -> Iterator[None]:
+def _recording_errors(new: Finding) -> Iterator[None]:
     """Record why a failure could not be kept, and continue the hunt."""
     try:
         yield
     except HarnessError as error:
-        new.error = str(error)
+        new.why_not_shrunk = str(error)

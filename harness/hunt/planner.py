@@ -14,6 +14,7 @@ from statistics import fmean, median
 
 from splitbrain import catalog
 from splitbrain.checking.client_fit import unfit_reason
+from splitbrain.core.effects import Effect
 from splitbrain.core.episode import FAILOVER
 from splitbrain.core.errors import UsageError
 from splitbrain.core.randomness import Keyed
@@ -37,6 +38,7 @@ from splitbrain.hunt.fault_kinds import (
     SINGLE,
     STRESS,
     FaultKind,
+    effect_names,
     experiment_of,
     kinds_of,
 )
@@ -74,7 +76,10 @@ _MOST_SCENARIOS = 2000
 
 
 class Planner:
-    """The `Chooser` for real nodes. plans: one for each workload. fixed: as for `plan_of_seed`."""
+    """The `Chooser` for real nodes.
+
+    plans: one for each workload. fixed: as for `plan_of_seed`. avoided: effects for few runs only.
+    """
 
     def __init__(
         self,
@@ -82,6 +87,7 @@ class Planner:
         store: Path,
         fixed: Collection[str] = (),
         limit_s: float | None = None,
+        avoided: Collection[Effect] = (),
     ) -> None:
         first = plans[0]
         self._plans = {plan.workload: plan for plan in plans}
@@ -98,7 +104,7 @@ class Planner:
         functions = {name: one.vocabulary.functions for name, one in ready.items()}
         self._turns = WorkloadTurns(functions, self.experience.turns)
         self._earlier = sum(self.experience.situations.values())
-        self._repeats = Repeats()
+        self._repeats = Repeats(frozenset(effect_names(avoided)))
         self._judged: set[str] = set()
         """The workloads that have had a verdict."""
         self._misses: Counter[str] = Counter()

@@ -16,6 +16,8 @@ AVOIDED_SHARE = 0.8
 class Repeats:
     """Finds what the runs with a failure have in common: a workload, an effect, a single node."""
 
+    accepted: frozenset[str] = frozenset()
+    """The effects that accepted findings need, which are avoided from the first run on."""
     _runs: Counter[str] = field(default_factory=Counter)
     _common: dict[Hashable, set[str]] = field(default_factory=dict)
     _failed: Counter[Hashable] = field(default_factory=Counter)
@@ -34,4 +36,8 @@ class Repeats:
             for failure, traits in self._common.items()
             if traits and self._failed[failure] > 1
         }
-        return {trait for trait in rarest if rng.child(trait).uniform(0, 1) < AVOIDED_SHARE}
+        return {
+            trait
+            for trait in rarest | self.accepted
+            if rng.child(trait).uniform(0, 1) < AVOIDED_SHARE
+        }

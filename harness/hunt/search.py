@@ -65,6 +65,9 @@ class Search(ABC):
     def stored_as(self) -> Plan:
         """The plan beside whose runs the summary is stored."""
 
+    def begin(self, runner: Runner) -> None:  # noqa: B027 - most searches need nothing here
+        """Do what comes before the first of `plans`."""
+
     @abstractmethod
     def plans(self) -> Iterator[Plan]:
         """Yield plans until the search is over. Each is taken only when its run can start."""
@@ -123,6 +126,7 @@ def search(
         try:
             workers.enter_context(runner)
             with stopping_runs_when(lambda: bool(pressed) or found.stops_runs()):
+                found.begin(runner)
                 for ended in keep_busy(runner, runner.start, found.plans(), pressed, found.say):
                     kept = [found.handle(result, runner) for result in ended]
                     found.interrupted |= bool(pressed)

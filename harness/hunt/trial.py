@@ -15,10 +15,12 @@ import msgspec
 from splitbrain import catalog
 from splitbrain.checking.overload import WITHDRAWN
 from splitbrain.checking.warnings import settling_warning
+from splitbrain.core.bug import KnownFinding
 from splitbrain.core.controller_pause import starved_s
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.fault import BRANCH
+from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.journal import FaultState
 from splitbrain.core.observed import Observed, observed_in
@@ -28,6 +30,7 @@ from splitbrain.core.scenario import Played
 from splitbrain.core.verdict import Checker, Failure, Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import Goal, goals_in, reached
+from splitbrain.hunt.incidents import Incident, incidents_of
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.failures import UnknownReason, failures_of, reasons_of, unknown_reason_of
@@ -38,6 +41,7 @@ from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.run_directory import COVERAGE
 from splitbrain.workers.call import Call
 from splitbrain.workers.kept_hosts import KeptHosts
+from splitbrain.workers.pool import Pool
 
 SEARCH_S = 10.0
 """For how long a checker may search in a hunt; `splitbrain check` gives it its usual time."""
@@ -62,6 +66,7 @@ class TrialResult:
     # Only hunts need the rest, which takes time to compute.
     findings: Mapping[Failure, str] = field(default_factory=dict)
     """The known finding that explains a failure, for those that have one."""
+    incidents: tuple[Incident, ...] = ()
     unsettled: str | None = None
     """Why the system settled late or not at all."""
     coverage: RunCoverage = field(default_factory=RunCoverage)
@@ -103,12 +108,17 @@ class StoredFailure:
     """Runs that are still to be written to the store, the smallest last."""
     counts: dict[str, tuple[int, int]] = field(default_factory=dict)
     """For "faults", and for exact runs "operations" and "nodes", the numbers before and after."""
+    needs: Needs | None = None
+    incident: Incident | None = None
+    """How the finding shows in the shrunk run."""
     why_not: str | None = None
     """Why it was not shrunk."""
     interrupted: bool = False
 
 
-def try_plan(plan: Plan, store: Path, goals: Sequence[Goal]) -> TrialResult:
+def try_plan(
+    plan: Plan, store: Path, goals: Sequence[Goal], accepted: Sequence[KnownFinding] = ()
+) -> TrialResult:
     """Execute a plan. Simulated runs are not stored, since they can be reproduced."""
     try:
         if catalog.cluster_kind(plan.cluster).is_simulated:
@@ -118,7 +128,7 @@ def try_plan(plan: Plan, store: Path, goals: Sequence[Goal]) -> TrialResult:
             result = execute(plan, store=store, monitor=NullMonitor(), prepared=ready)
     except HarnessError as error:  # only this plan cannot be used
         return not_started(plan, error)
-    return _hunted(plan, result, goals)
+    return _hunted(plan, result, goals, accepted)
 
 
 def prepare_for_hosts(plan: Plan) -> Prepared:
@@ -134,7 +144,13 @@ def prepare_for_hosts(plan: Plan) -> Prepared:
     return replace(ready, checkers=tuple(map(hurried, ready.checkers)))
 
 
-def call_of(plan: Plan, store: Path, goals: Sequence[Goal], patience_s: float | None) -> Call:
+def call_of(
+    plan: Plan,
+    store: Path,
+    goals: Sequence[Goal],
+    patience_s: float | None,
+    accepted: Sequence[KnownFinding] = (),
+) -> Call:
     """Return a run of a hunt for a worker. patience_s: as in `Experiment`."""
     keeps_hosts = catalog.cluster_kind(plan.cluster).keeps_hosts
     act: Callable[..., RunResult] = execute
@@ -142,7 +158,8 @@ def call_of(plan: Plan, store: Path, goals: Sequence[Goal], patience_s: float | 
         act = partial(_on_kept_hosts, patience_s=patience_s)
     elif catalog.cluster_kind(plan.cluster).is_virtual:
         act = partial(_on_machines, patience_s=patience_s)
-    return Call(act, plan, store, partial(_hunted, plan, goals=goals), keeps_hosts)
+    summarize = partial(_hunted, plan, goals=goals, accepted=accepted)
+    return Call(act, plan, store, summarize, keeps_hosts)
 
 
 def _on_machines(
@@ -179,7 +196,7 @@ def died(plan: Plan, error: HarnessError) -> TrialResult:
         plan=plan,
         failure=str(error),
     )
-    return trial_result(plan, failed)
+    return replace(trial_result(plan, failed), incidents=incidents_of(failed))
 
 
 def trial_result(plan: Plan, result: RunResult) -> TrialResult:
@@ -194,7 +211,9 @@ def trial_result(plan: Plan, result: RunResult) -> TrialResult:
     )
 
 
-def _hunted(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> TrialResult:
+def _hunted(
+    plan: Plan, result: RunResult, goals: Sequence[Goal], accepted: Sequence[KnownFinding] = ()
+) -> TrialResult:
     trial = trial_result(plan, result)
     events = [event for _, event in result.evidence.faults or ()]
     active = {event.fault: event.kind for event in events if event.state == FaultState.ACTIVE}
@@ -213,6 +232,7 @@ def _hunted(plan: Plan, result: RunResult, goals: Sequence[Goal]) -> TrialResult
         played=Played.of(result.evidence.facts),
         observed=observed_in(result.evidence),
         findings={one: known[str(one)] for one in trial.failures if str(one) in known},
+        incidents=incidents_of(result, accepted),
         unsettled=settling_warning(result.evidence),
         coverage=replace(_coverage_of(result, goals), learned=goals_in(result.verdicts)),
         version=version or None,
@@ -254,29 +274,31 @@ def _endings(operations: Iterable[Operation]) -> frozenset[Ending]:
     return frozenset((str(outcome), name, value) for outcome, name, value in found if value)
 
 
-def record(plan: Plan, failure: Failure, limit_s: float) -> StoredFailure:
+def record(plan: Plan, symptom: Symptom, limit_s: float) -> StoredFailure:
     """Repeat a failing simulated run, and shrink it within a time limit.
 
     Both runs are returned as copies: the store may be on another machine.
     """
     with TemporaryDirectory(prefix="splitbrain-hunt-") as folder:
         first = execute(plan, store=Path(folder), monitor=NullMonitor())
-        kept = shrink_stored(plan, failure, limit_s, first.path)
+        kept = shrink_stored(plan, symptom, limit_s, first.path)
         paths = dict.fromkeys((first.path, kept.path))
         return replace(kept, copies=tuple(map(RunCopy.of, paths)))
 
 
-def shrink_stored(plan: Plan, failure: Failure, limit_s: float, path: Path) -> StoredFailure:
+def shrink_stored(
+    plan: Plan, symptom: Symptom, limit_s: float, path: Path, pool: Pool | None = None
+) -> StoredFailure:
     """Shrink a stored run that failed, within a time limit. plan: the plan of the run."""
-    if not failure.checker:
+    if not symptom.checker:
         return StoredFailure(plan=plan, path=path, why_not="the harness itself failed")
     try:
         shrunk = shrink(
             path,
             store=path.parents[1],
             monitor=NullMonitor(),
-            checker=failure.checker,
-            anomaly=failure.anomaly,
+            symptom=symptom,
+            pool=pool,
             time_limit_s=limit_s,
         )
     except UsageError as error:
@@ -287,7 +309,10 @@ def shrink_stored(plan: Plan, failure: Failure, limit_s: float, path: Path) -> S
     counts = {"faults": shrunk.faults}
     if shrunk.result.plan.operations is not None:  # clients on real nodes are not reproducible
         counts |= {"operations": shrunk.operations, "nodes": shrunk.nodes}
+    alike = (it for it in incidents_of(shrunk.result) if any(map(symptom.is_like, it.symptoms)))
     return StoredFailure(
+        needs=shrunk.needs,
+        incident=next(alike, None),
         plan=shrunk.result.plan,
         path=shrunk.result.path,
         counts=counts,

@@ -22,6 +22,7 @@ from splitbrain.report.indented import INDENT, Indented
 from splitbrain.report.operation_text import transaction_text
 from splitbrain.report.proof import ROWS_SHOWN, proof_table
 from splitbrain.report.reason import Reasons
+from splitbrain.report.suspects import SUSPECTS, suspects_text
 from splitbrain.report.timeline import draw, touches, window_ns
 from splitbrain.store.run_directory import OWN_MACHINE
 
@@ -31,7 +32,6 @@ OPERATIONS_SHOWN = 12
 OPERATIONS_SHOWN_VERBOSE = 60
 EXPLANATION_LIMIT = 1200
 OFFSET_SHOWN_NS = NS_PER_MS
-CONTEXT = "context, not proof"
 
 _CYCLE_UNICODE = ("╭▸", "│ ", "╰──", "↓")
 _CYCLE_ASCII = ("+>", "| ", "+--", "v")
@@ -54,6 +54,11 @@ class Scene:
     def reasons(self) -> Reasons:
         return Reasons(self.evidence, self.faults)
 
+    def suspects(self, anomaly: Anomaly) -> str:
+        """Return the faults that most likely led to an anomaly; empty if none came before it."""
+        text = suspects_text(anomaly, self.faults, self.evidence.origin_ns)
+        return self.glyphs.text(text, EXPLANATION_LIMIT)
+
     def context(self, anomaly: Anomaly) -> str:
         """Return the sequence of events around an anomaly; empty if the evidence shows none."""
         return self.glyphs.text(self.reasons.sentence(anomaly) or "", EXPLANATION_LIMIT)
@@ -74,10 +79,11 @@ def anomaly_card(anomaly: Anomaly, checker: str, scene: Scene) -> RenderableType
     head = _head(glyphs.text(anomaly.name, 60), "red", glyphs.text(checker, 40))
     prose = Text(glyphs.text(anomaly.explanation, EXPLANATION_LIMIT))
     parts: list[RenderableType] = [head, Indented(prose, most=PROSE_WIDTH)]
-    context = scene.context(anomaly)
-    if context:
-        text = Text(f"{CONTEXT}: ", style="dim").append(context, "not dim")
-        parts.append(Indented(text, most=PROSE_WIDTH))
+    events = scene.context(anomaly) if scene.verbose else ""
+    for label, remark in ((SUSPECTS, scene.suspects(anomaly)), ("events", events)):
+        if remark:
+            text = Text(f"{label}: ", style="dim").append(remark, "not dim")
+            parts.append(Indented(text, most=PROSE_WIDTH))
     if anomaly.cycle:
         width = min(scene.width, PROSE_WIDTH) - INDENT
         parts += ["", Indented(_cycle(anomaly, glyphs, width))]

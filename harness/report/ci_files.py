@@ -113,8 +113,13 @@ def _section(result: RunResult, command: str) -> Iterator[str]:
         yield f"- {escape_markdown(line)}"
     for line in about(result, UNICODE)[:2]:
         yield f"- {escape_markdown(line)}"
+    yield f"\n{as_code(command)}"
+
+
+def as_code(command: str) -> str:
+    """Return a command as inline code of Markdown, whatever it contains."""
     fence = "`" * (max(map(len, re.findall("`+", command)), default=0) + 1)
-    yield f"\n{fence}{command}{fence}"
+    return f"{fence}{command}{fence}"
 
 
 def _why(result: RunResult) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Self
@@ -14,9 +14,9 @@ from rich.text import Text
 
 from splitbrain.core.verdict import Status
 from splitbrain.report.checker_table import STATUS_STYLES
-from splitbrain.report.commands import command_to_repeat
 from splitbrain.report.coverage import coverage_report, goals_report
 from splitbrain.report.durations import clock_text
+from splitbrain.report.findings import coverage_lines, recheck_lines, show_findings
 from splitbrain.report.glyphs import glyphs_for
 from splitbrain.report.headline import count_text
 from splitbrain.report.indented import Indented, table_of
@@ -25,7 +25,6 @@ from splitbrain.report.situations import tested_report
 from splitbrain.store.summary_file import (
     CampaignSummary,
     FailureGroup,
-    HuntedFailure,
     HuntSummary,
     Summary,
     UnknownGroup,
@@ -37,7 +36,6 @@ TEXT_LIMIT = 400
 LINE_LIMIT = 4000
 SEEDS_SHOWN = 5
 REASONS_SHOWN = 20
-REASONS_SHOWN_HUNT = 3
 REASON_LIMIT = 1000
 UNKNOWN_SHOWN = 5
 UNKNOWN_SHOWN_HUNT = 3
@@ -102,21 +100,18 @@ def seeds_line(
     return f"{seeds}: {_counts_text(counts) or 'none yet'}; {per_minute:,.0f} a minute"
 
 
-def shrunk_text(counts: Mapping[str, tuple[int, int]]) -> str:
-    """Return what is left of a run. counts: the numbers of its parts before and after."""
-    left = (f"{after:,} of {before:,} {what}" for what, (before, after) in counts.items())
-    return f"shrunk to {', '.join(left)}"
-
-
-def show_many_runs(console: Console, summary: Summary, path: Path | None = None) -> None:
+def show_many_runs(
+    console: Console, summary: Summary, path: Path | None = None, *, shows_coverage: bool = False
+) -> None:
     """Print failures by kind and unknown runs by reason. path: where the summary is stored.
 
+    shows_coverage: print the tables of a hunt, and not only a few lines about them.
     Raises: BrokenPipeError if the reader has closed the pipe.
     """
     with buffered_output(console):
         console.print()
         if isinstance(summary, HuntSummary):
-            _show_hunt(console, summary)
+            _show_hunt(console, summary, path, shows_coverage=shows_coverage)
         elif isinstance(summary, CampaignSummary):
             _show_campaign(console, summary)
         if path is not None:
@@ -146,7 +141,10 @@ def _show_campaign(console: Console, summary: CampaignSummary) -> None:
         console.print(Indented(Text(f"no run reached: {names}")))
 
 
-def _show_hunt(console: Console, summary: HuntSummary) -> None:
+def _show_hunt(
+    console: Console, summary: HuntSummary, path: Path | None, *, shows_coverage: bool
+) -> None:
+    """Print what was tested, and then the findings, so that these stay on the screen."""
     glyphs, counts = glyphs_for(console), _counts_text(summary.counts)
     runs = f"{count_text(summary.runs, 'run')} in {clock_text(summary.elapsed_s)}"
     branched = f"{summary.branched} of them from branches; " * bool(summary.branched)
@@ -154,11 +152,12 @@ def _show_hunt(console: Console, summary: HuntSummary) -> None:
     console.print(Text(glyphs.text(line, LINE_LIMIT)), soft_wrap=True)
     if summary.operations:
         console.print(Indented(Text(glyphs.text(_tested(summary), TEXT_LIMIT))))
-    for failure in summary.failures:
-        _show_failure(console, failure, _failure_details(failure))
-        _show_seeds(console, failure, {}, most=REASONS_SHOWN_HUNT)
-    for file in summary.known_and_gone:
-        _show_heading(console, Status.VALID, f"known, and did not fail this time: {file}")
+    if shows_coverage:
+        _show_coverage(console, summary)
+    else:
+        for line in coverage_lines(summary):
+            console.print(Indented(Text(glyphs.text(line, TEXT_LIMIT))))
+        console.print(Indented(Text("tables and advice: --coverage, or `splitbrain serve`", "dim")))
     for group in summary.unknown_reasons[:UNKNOWN_SHOWN_HUNT]:
         _show_unknown(console, group)
     for group in summary.unsettled[:UNKNOWN_SHOWN_HUNT]:
@@ -166,6 +165,13 @@ def _show_hunt(console: Console, summary: HuntSummary) -> None:
         _show_lines(console, [group.reason, _seeds_text(group.seeds)])
     if summary.no_faults:
         _show_heading(console, Status.UNKNOWN, "unknown: faults were wanted, and none took hold")
+    for status, line in recheck_lines(summary):
+        _show_heading(console, status, line)
+    show_findings(console, summary, None if path is None else path.parents[1])
+
+
+def _show_coverage(console: Console, summary: HuntSummary) -> None:
+    glyphs = glyphs_for(console)
     sections = [coverage_report(summary.coverage, glyphs)]
     if summary.tested is not None:
         sections = [goals_report(summary.coverage, glyphs)] if summary.coverage.goals else []
@@ -207,21 +213,6 @@ def _show_seeds(
     more = len(failure.seeds) - most
     if more > 0:
         console.print(Indented(Text(f"and {count_text(more, 'seed')} more", "dim")))
-
-
-def _failure_details(failure: HuntedFailure) -> Iterator[str]:
-    known = ", known before" * failure.known
-    yield f"in {count_text(len(failure.seeds), 'run')}, first by {failure.workload}{known}"
-    if failure.also:
-        yield f"with it: {', '.join(failure.also)}"
-    if failure.shrunk is not None:
-        yield shrunk_text(failure.shrunk)
-    elif failure.why_not_shrunk:
-        yield f"not shrunk: {failure.why_not_shrunk}"
-    if failure.claim:
-        yield f"for the maintainers: {failure.claim}"
-    for path in failure.stored.values():
-        yield f"again: {command_to_repeat(Path(path))}"
 
 
 def _show_heading(console: Console, status: Status, text: str) -> None:

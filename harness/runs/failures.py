@@ -6,9 +6,10 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from splitbrain.core.fault_history import by_beginning, fault_lives
+from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Failure, Status, found_anomalies
+from splitbrain.report.suspects import SUSPECTS, suspects_text
 from splitbrain.store.summary_file import UnknownGroup
 
 _NUMBER = re.compile(r"[0-9]+(\.[0-9]+)?")
@@ -35,21 +36,18 @@ def failures_of(result: RunResult) -> tuple[Failure, ...]:
 
 
 def reasons_of(result: RunResult) -> Mapping[Failure, str]:
-    """Return the explanation of the first anomaly of each kind, and what happened around it."""
+    """Return the explanation of the first anomaly of each kind, with its suspects."""
     first: dict[Failure, Anomaly] = {}
     for name, verdict in result.verdicts.items():
         for anomaly in verdict.anomalies:
             first.setdefault(Failure(name, anomaly.name), anomaly)
     if not first:
         return {}
-    from splitbrain.report.anomaly_card import CONTEXT  # noqa: PLC0415 - slow to import
-    from splitbrain.report.reason import Reasons  # noqa: PLC0415
-
-    reasons = Reasons(result.evidence, by_beginning(fault_lives(result.evidence.faults)))
+    faults = fault_lives(result.evidence.faults)
     texts: dict[Failure, str] = {}
     for failure, anomaly in first.items():
-        sentence = reasons.sentence(anomaly)
-        texts[failure] = anomaly.explanation + (f"; {CONTEXT}: {sentence}" if sentence else "")
+        suspects = suspects_text(anomaly, faults, result.evidence.origin_ns)
+        texts[failure] = anomaly.explanation + (f"; {SUSPECTS}: {suspects}" if suspects else "")
     return texts
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.core.errors import StoreError, UsageError
+from splitbrain.core.findings import NeededFault, Needs, Trigger
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Failure, Status
@@ -50,8 +51,17 @@ class FailureGroup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HuntedFailure(FailureGroup, frozen=True, kw_only=True):
-    """A kind of failure that a hunt found; `hunt.FoundFailure` explains the fields."""
+    """A finding of a hunt; docs/guides/findings.md explains the fields."""
 
+    name: str = ""
+    explanation: str = ""
+    signatures: Sequence[str] = ()
+    runs: Mapping[int, str] = {}
+    run_count: int = 0
+    triggers: Sequence[Trigger] = ()
+    suspects: Sequence[NeededFault] = ()
+    needs: Needs | None = None
+    accepted: str | None = None
     workload: str = ""
     also: Sequence[str] = ()
     known: bool = False
@@ -59,6 +69,17 @@ class HuntedFailure(FailureGroup, frozen=True, kw_only=True):
     claim: str | None = None
     shrunk: Mapping[str, tuple[int, int]] | None = None
     why_not_shrunk: str | None = None
+
+
+class Rechecked(msgspec.Struct, frozen=True, kw_only=True):
+    """What `hunt --known` found out about the finding in a file of STORE/known."""
+
+    file: str
+    status: Status
+    """Invalid if it is still there, valid if it is gone, unknown if that is undecided."""
+    runs: int
+    """How many had a verdict, and faults that took hold."""
+    text: str
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,6 +122,8 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     operations: int = 0
     faults: Mapping[str, int] = {}
     known_and_gone: Sequence[str] = ()
+    rechecked: Sequence[Rechecked] = ()
+    exit_code: int | None = None
     unsettled: Sequence[UnknownGroup] = ()
     no_faults: bool = False
     tested: Tested | None = None

@@ -12,6 +12,7 @@ from splitbrain.coverage.summary import Tested
 from splitbrain.report.checker_table import FIGURE_TABLES, FigureTable, checker_lines
 from splitbrain.report.commands import command_to_repeat
 from splitbrain.report.coverage import pace_text, reached_text
+from splitbrain.report.findings import entry_of, recheck_lines
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import verdict_reasons
 from splitbrain.report.html import asset, html
@@ -19,7 +20,14 @@ from splitbrain.report.operation_text import OUTCOME_WORDS
 from splitbrain.report.page.document import page
 from splitbrain.report.situations import TEXT_LIMIT, full_grid, points_grid, situations_text
 from splitbrain.store.run_directory import plan_to_value
-from splitbrain.store.summary_file import CampaignSummary, FailureGroup, HuntSummary, read_summary
+from splitbrain.store.summary_file import (
+    CampaignSummary,
+    FailureGroup,
+    HuntedFailure,
+    HuntSummary,
+    Summary,
+    read_summary,
+)
 
 VALUE_LIMIT = 200
 REASON_LIMIT = 1000
@@ -78,9 +86,11 @@ def campaign_page(file: Path) -> str:
     ]
     shown = [
         {**_group(group, command, file.parents[1]), "is_failure": group in summary.failures}
+        | (_finding(group, summary) if isinstance(group, HuntedFailure) else {})
         for group in (*summary.failures, *unknown)
     ]
     label, coverage = f"{plan.get('system')} {plan.get('workload')}", summary.coverage
+    rechecked = recheck_lines(summary) if isinstance(summary, HuntSummary) else ()
     tested = summary.tested if isinstance(summary, HuntSummary) else None
     return html(
         asset(__package__, "assets/campaign.html"),
@@ -90,6 +100,7 @@ def campaign_page(file: Path) -> str:
         counts=summary.counts,
         pace=pace_text(coverage) if coverage.behaviours and not tested else "",
         no_faults=isinstance(summary, HuntSummary) and summary.no_faults,
+        rechecked=[(status, UNICODE.text(line, TEXT_LIMIT)) for status, line in rechecked],
         tables=_tested_tables(tested) if tested else (),
         goals=[
             (UNICODE.text(goal.goal, VALUE_LIMIT), reached_text(goal)) for goal in coverage.goals
@@ -111,18 +122,35 @@ def _tested_tables(tested: Tested) -> list[tuple[str, list[list[str]]]]:
     ]
 
 
+def _finding(finding: HuntedFailure, summary: Summary) -> Mapping[str, object]:
+    """Return what the page shows above the runs of a hunt's finding."""
+    entry = entry_of(finding, sum(summary.counts.values()))
+    return {
+        "name": UNICODE.text(entry.title, TEXT_LIMIT),
+        "is_failure": finding.accepted is None,
+        "lines": [UNICODE.text(line, REASON_LIMIT) for line in entry.lines],
+        "command": entry.command,
+    }
+
+
 def _group(group: FailureGroup, command: str | None, store: Path) -> Mapping[str, object]:
     """Return a kind of failure with its seeds, for the page.
 
     command: what repeats a run if its seed is added; hunts and earlier releases store none.
     """
     rows = []
+    stored = {**group.stored, **group.runs} if isinstance(group, HuntedFailure) else group.stored
     for seed in group.seeds:
-        run = "/".join(Path(group.stored[seed]).parts[-2:]) if seed in group.stored else None
+        run = "/".join(Path(stored[seed]).parts[-2:]) if seed in stored else None
         replay = command_to_repeat(store / run) if run else None
         reason = UNICODE.text(group.reasons.get(seed, ""), REASON_LIMIT)
         rows.append((seed, run, reason, f"{command} --seed {seed}" if command else replay))
-    return {"name": UNICODE.text(str(group.failure), VALUE_LIMIT), "seeds": rows}
+    return {
+        "name": UNICODE.text(str(group.failure), VALUE_LIMIT),
+        "seeds": rows,
+        "lines": (),
+        "command": None,
+    }
 
 
 def _rows(

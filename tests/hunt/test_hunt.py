@@ -15,18 +15,21 @@ from rich.console import Console
 from splitbrain.cli.main import run_command
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
+from splitbrain.core.findings import Symptom, Tally
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.coverage import Coverage
 from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.earlier_failures import KnownFailure, folder_of, known_failures, remember
 from splitbrain.hunt.hunt import SHRINK_SHARE, Hunt
+from splitbrain.hunt.incidents import Incident
 from splitbrain.hunt.runner import in_this_process
 from splitbrain.hunt.search import search
 from splitbrain.hunt.trial import StoredFailure, TrialResult, died, shrink_stored
 from splitbrain.report.many_runs import show_many_runs
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.failures import UnknownReason
+from splitbrain.shrinking.recheck import Presence, Recheck
 
 PLAN = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=3.0)
 STALE, LOST = Failure("linearizable", "stale-read"), Failure("linearizable", "lost-write")
@@ -49,22 +52,17 @@ def hunt(found: Hunt, **given) -> None:
 
 def tried(seed: int, *failures: Failure, **given) -> TrialResult:
     status = Status.INVALID if failures else Status.VALID
+    known = given.get("findings", {})
+    incidents = tuple(Incident(symptoms=(Symptom(*it),), known_as=known.get(it)) for it in failures)
     return TrialResult(
-        plan=replace(PLAN, seed=seed), **{"status": status, "failures": failures, **given}
+        plan=replace(PLAN, seed=seed),
+        incidents=incidents,
+        **{"status": status, "failures": failures, **given},
     )
 
 
-def test_the_failures_of_a_checker_are_grouped_by_their_worst_anomaly(tmp_path):
-    found = begun(tmp_path)
-    assert not found.take(tried(1))
-    [first] = found.take(tried(2, LOST, STALE))
-    assert first.failure == LOST
-    assert not found.take(tried(3, LOST))
-    [second] = found.take(tried(4, LOST, DIVERGED))  # another checker's is not hidden beneath it
-    [third] = found.take(tried(5, STALE))  # without the worse anomaly it is another failure
-    assert [item.failure for item in found.failures] == [LOST, DIVERGED, STALE]
-    assert (first.seeds, second.seeds, third.seeds) == ([2, 3, 4], [4], [5])
-    assert first.also == {STALE, DIVERGED}
+def known_failure(store: Path, name: str, plan: Plan = PLAN) -> KnownFailure:
+    return KnownFailure(file=folder_of(store) / f"{name}.json", symptom=Symptom(*STALE), plan=plan)
 
 
 def test_beyond_a_size_only_summaries_of_valid_runs_are_kept(tmp_path):
@@ -119,7 +117,7 @@ def test_a_run_that_outlasts_the_hunt_is_stopped_and_not_counted(tmp_path, monke
         return tried(seed, real_s=10.0, status=status, interrupted=stopped[-1])
 
     monkeypatch.setattr("splitbrain.hunt.trial.simulate", lambda plan: plan.seed)
-    monkeypatch.setattr("splitbrain.hunt.trial._hunted", lambda _, seed, __: timed(seed))
+    monkeypatch.setattr("splitbrain.hunt.trial._hunted", lambda _, seed, *__: timed(seed))
     found = begun(tmp_path, limit_s=100.0, clock=lambda: now_s[0])
     hunt(found)
     assert stopped == [False, True]
@@ -150,11 +148,11 @@ def test_fail_fast_keeps_failures_of_running_runs(tmp_path):
     found = begun(tmp_path, fail_fast=True)
     found.take(tried(1, STALE))
     assert not [*found.plans()]
-    assert found.take(tried(2, LOST))[0].failure == LOST
-    assert [item.failure for item in found.failures] == [STALE, LOST]
+    assert found.take(tried(2, LOST))[0].example.symptom.failure == LOST
+    assert [item.name for item in found.failures] == ["lost-write", "stale-read"]
 
 
-def interrupted_run(plan: Plan, store: Path, goals: object) -> TrialResult:
+def interrupted_run(plan: Plan, store: Path, **_: object) -> TrialResult:
     return tried(plan.seed, STALE, path=store / "run", interrupted=True)
 
 
@@ -168,7 +166,7 @@ def test_ctrl_c_on_real_nodes_starts_nothing_and_reports_the_failure(tmp_path, m
     assert failure["why_not_shrunk"] == "interrupted"
 
 
-def run_without_daemon(plan: Plan, store: Path, goals: object) -> TrialResult:
+def run_without_daemon(plan: Plan, store: Path, **_: object) -> TrialResult:
     return tried(plan.seed, Failure("", "the daemon ended at once"), path=store / "run")
 
 
@@ -184,7 +182,7 @@ def test_ctrl_c_while_shrinking_ends_the_hunt(tmp_path, monkeypatch):
         raise KeyboardInterrupt
 
     monkeypatch.setattr("splitbrain.hunt.trial.shrink", pressed)
-    kept = shrink_stored(PLAN, STALE, 1.0, tmp_path / "raft-register" / "run")
+    kept = shrink_stored(PLAN, Symptom(*STALE), 1.0, tmp_path / "raft-register" / "run")
     assert (kept.interrupted, kept.why_not) == (True, "interrupted")
 
 
@@ -196,8 +194,7 @@ def test_shrinking_on_real_nodes_is_limited_by_the_hunt(tmp_path):
 @pytest.mark.thorough
 def test_results_are_reported_if_the_summary_cannot_be_written(tmp_path):
     store = tmp_path / "store"
-    found = begun(store, limit_s=0.001)
-    found.known = [KnownFailure(file=tmp_path / "known", failure=STALE, plan=replace(PLAN, seed=7))]
+    found = begun(store, limit_s=1.0, clock=lambda: 2.0 if store.is_file() else 0.0)
 
     def lose_store() -> None:
         shutil.rmtree(store, ignore_errors=True)
@@ -249,23 +246,30 @@ def test_runs_that_were_slow_to_settle_are_listed_unless_they_failed(tmp_path):
     )
 
 
-def test_known_failures_run_first_and_fixed_ones_are_listed(tmp_path):
-    for failure, seed in ((STALE, 7), (LOST, 8)):
-        remember(tmp_path, failure, replace(PLAN, seed=seed))
-    remember(tmp_path, STALE, replace(PLAN, system="store"))
-    known = known_failures(tmp_path, "raft")
-    assert {item.failure: item.plan.seed for item in known} == {STALE: 7, LOST: 8}
-    found = begun(tmp_path, known=known, limit_s=0.0)
-    plans = [*found.plans()]
-    assert {plan.seed for plan in plans} == {7, 8}
-    for plan in plans:
-        found.take(replace(tried(plan.seed, *([STALE] * (plan.seed == 7))), plan=plan))
-    assert [item.failure for item in found.not_reproduced] == [LOST]
-    assert [item.known for item in found.failures] == [True]
+@pytest.mark.parametrize(
+    ("presence", "code", "said"),
+    [
+        (Presence.GONE, VALID, "stale: gone: not seen in 4 runs"),
+        (Presence.UNDECIDED, UNKNOWN, "stale: undecided after 4 of 9 runs: time is up"),
+    ],
+)
+def test_only_enough_passing_runs_make_a_known_finding_gone(
+    tmp_path, monkeypatch, presence, code, said
+):
+    remember(known_failure(tmp_path, "stale"))
+    remember(known_failure(tmp_path, "other", replace(PLAN, system="store")))
+    result = Recheck(presence=presence, tally=Tally(0, 4), required=9, why="time is up")
+    monkeypatch.setattr("splitbrain.hunt.hunt.recheck", lambda *_, **__: result)
+    printed: list[str] = []
+    found = begun(tmp_path, known=known_failures(tmp_path, "raft"), limit_s=0.0, say=printed.append)
+    hunt(found)
+    assert (printed, found.exit_code) == ([said], code)
+    assert bool(found.summary().known_and_gone) == (presence is Presence.GONE)
 
 
 def test_unreadable_known_failure_is_reported(tmp_path):
-    file = remember(tmp_path, STALE, PLAN)
+    remember(known := known_failure(tmp_path, "raft-register-stale"))
+    file = known.file
     file.write_text('{"checker": "linearizable"}')
     with pytest.raises(UsageError, match=f"{folder_of(tmp_path).name}/raft-register-.*is missing"):
         known_failures(tmp_path, "raft")
@@ -276,27 +280,29 @@ def test_failures_that_a_finding_explains_count_for_it(tmp_path):
     known = {LOST: "redis-lost-writes", STALE: "redis-lost-writes"}
     [first] = found.take(tried(1, LOST, findings=known))
     assert not found.take(tried(2, STALE, findings=known))
-    assert (first.finding, first.seeds) == ("redis-lost-writes", [1, 2])
+    assert (first.known_as, first.seeds) == ("redis-lost-writes", [1, 2])
     [second] = found.take(tried(3, LOST, DIVERGED, findings=known))  # it does not explain both
-    assert (second.failure, second.finding) == (DIVERGED, None)
+    assert (second.example.symptom.failure, second.known_as) == (DIVERGED, None)
     assert [item["finding"] for item in found.to_value()["failures"]] == ["redis-lost-writes", None]
 
 
-def failing_run(plan: Plan, store: Path, goals: object) -> TrialResult:
+def failing_run(plan: Plan, store: Path, **_: object) -> TrialResult:
     assert not (store / "shrunk").exists()
     failure = (STALE, LOST, DIVERGED)[plan.seed % 3]
     findings = {LOST: "a-finding"}
     return tried(plan.seed, failure, path=store / str(failure), findings=findings)
 
 
-def shrunk_run(plan: Plan, failure: Failure, limit_s: float, path: Path) -> StoredFailure:
+def shrunk_run(
+    plan: Plan, failure: Symptom, limit_s: float, path: Path, _: object
+) -> StoredFailure:
     assert 0 < limit_s <= SHRINK_SHARE * 3
     with (path.parent / "shrunk").open("a") as file:
         file.write(f"{failure}\n")
     return StoredFailure(plan=plan, path=path, why_not="it is minimal")
 
 
-def described_run(_: Failure, runs: list[Path], folder: Path, __: float) -> Path:
+def described_run(_: Failure, runs: list[Path], folder: Path, *__: object) -> Path:
     assert runs
     return folder
 
@@ -317,11 +323,13 @@ def test_each_kind_of_failure_on_real_nodes_is_shrunk_once_after_the_runs(tmp_pa
 def test_hunt_shrinks_the_anomaly_that_it_reports(tmp_path, monkeypatch):
     """The run may have a worse one as well, which a finding explains."""
 
-    def refuse(*_: object, checker: str, anomaly: str, **__: object) -> None:
-        raise UsageError(str(Failure(checker, anomaly)))
+    def refuse(*_: object, symptom: Symptom, **__: object) -> None:
+        raise UsageError(str(symptom))
 
     monkeypatch.setattr("splitbrain.hunt.trial.shrink", refuse)
-    assert shrink_stored(PLAN, STALE, 1.0, tmp_path / "raft-register" / "run").why_not == str(STALE)
+    assert shrink_stored(
+        PLAN, Symptom(*STALE), 1.0, tmp_path / "raft-register" / "run"
+    ).why_not == str(STALE)
 
 
 def test_hunt_counts_operations_and_faults_of_runs_with_a_verdict(tmp_path):
@@ -340,7 +348,7 @@ def test_the_summary_of_a_hunt_opens_without_the_fields_of_later_releases(tmp_pa
     file = tmp_path / "seeds-20260101T000000-0000.json"
     file.write_text(json.dumps({"plan": {}, "summary": summary}))
     assert run_command(["show", str(file)]) == 0
-    assert "raft: two-leaders\n  in 1 run, first by set\n" in capsys.readouterr().out
+    assert "raft: two-leaders: in 1 of 1 run\n" in capsys.readouterr().out
     file.write_text(json.dumps({"plan": {}, "summary": {"ended": "never"}}))
     assert run_command(["show", str(file)]) == 254
 

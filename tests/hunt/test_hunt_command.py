@@ -10,9 +10,9 @@ import pytest
 
 from splitbrain.cli.main import run_command
 from splitbrain.core.exit_code import BAD_USAGE, INVALID, VALID
+from splitbrain.core.findings import Symptom
 from splitbrain.core.run import DRAWINGS, Plan
-from splitbrain.core.verdict import Failure
-from splitbrain.hunt.earlier_failures import folder_of, remember
+from splitbrain.hunt.earlier_failures import KnownFailure, folder_of, remember
 from splitbrain.hunt.plans import plan_in_turn, plans_of
 from splitbrain.hunt.supported_workloads import supported_workloads
 from splitbrain.runs.plan import PlanOptions
@@ -70,6 +70,10 @@ def test_hunt_finds_a_planted_bug_and_its_run_can_be_replayed(carry_out):
     repeated = json.loads(reported)["failures"]
     assert repeated
     assert all(one["known"] for one in repeated)
+    repaired = ("--option", "bugs=[]", "--known", "--for", "0.001")
+    code, reported, _ = carry_out("hunt", *SMALL, *requested, *repaired)
+    assert code == VALID, reported
+    assert "gone: not seen in 3 runs" in " ".join(reported.split())
 
 
 @pytest.mark.thorough
@@ -86,7 +90,8 @@ def test_workloads_that_check_what_is_not_promised_are_left_out_unless_named():
 @pytest.mark.thorough
 def test_known_failure_with_programs_of_its_own_needs_trust(carry_out, tmp_path):
     plan = Plan(system="raft", workload="register", cluster="sim", home="/opt/other")
-    remember(tmp_path, Failure("linearizable", "stale-read"), plan)
+    symptom = Symptom("linearizable", "stale-read")
+    remember(KnownFailure(file=folder_of(tmp_path) / "stale.json", symptom=symptom, plan=plan))
     code, _, printed = carry_out("hunt", *SMALL, "--known", "--for", "1s")
     assert code == BAD_USAGE
     assert str(folder_of(tmp_path)) in printed

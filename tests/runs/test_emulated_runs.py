@@ -25,10 +25,10 @@ from splitbrain.cli.main import run_command
 from splitbrain.cluster.replay.guest_files import NOT_NEEDED
 from splitbrain.core.evidence import MACHINE
 from splitbrain.core.fault import BRANCH, At, Fault, Schedule
+from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Failure
 from splitbrain.hunt.trial import shrink_stored
 from splitbrain.runs.emulated import as_stored, set_up_plan
 from splitbrain.runs.prepare import prepare
@@ -209,7 +209,7 @@ def test_a_run_is_shrunk_without_its_branch(
     (tmp_path / "rare.json").write_text(json.dumps(Schedule((branch, *schedule)).to_value()))
     report("run", *BUG, "--schedule", str(tmp_path / "rare.json"), "--repetitions", "0")
     [plan] = machine.plans
-    kept = shrink_stored(plan, Failure("linearizable", "stale-read"), 60.0, latest(tmp_path))
+    kept = shrink_stored(plan, Symptom("linearizable", "stale-read"), 60.0, latest(tmp_path))
     assert not any(BRANCH in plan.kinds() for plan in machine.plans[1:])
     before, after = kept.counts["operations"]
     assert after < before / 10

@@ -127,7 +127,7 @@ def hunt(plan: Plan, seed: int, limit_s: float) -> Outcome:
         search(found, in_this_process(found.trial))
     if found.interrupted:
         raise KeyboardInterrupt
-    failures = [one for first in found.failures for one in (first.failure, *first.also)]
+    failures = {symptom.failure for finding in found.findings for symptom in finding.symptoms}
     statuses = {INVALID: Status.INVALID, FAILED: Status.UNKNOWN}
     return Outcome(
         status=statuses.get(found.exit_code, Status.VALID),

@@ -8,7 +8,6 @@ from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.anomaly_card import (
-    CONTEXT,
     EXPLANATION_LIMIT,
     OPERATIONS_SHOWN,
     Scene,
@@ -19,6 +18,7 @@ from splitbrain.report.operation_text import operation_text, transaction_text
 from splitbrain.report.page.cycle_graph import cycle_graph
 from splitbrain.report.page.drawing import Drawing
 from splitbrain.report.proof import ROWS_SHOWN, record_text
+from splitbrain.report.suspects import SUSPECTS
 
 TEXT_CELLS = 60
 TRANSACTION_CELLS = 160
@@ -51,7 +51,7 @@ def card(group: Sequence[Found], scene: Scene) -> Mapping[str, object]:
         "name": glyphs.text(anomaly.name, 60),
         "count": len(group),
         "checker": glyphs.text(checker, 40),
-        "context_label": CONTEXT,
+        "context_label": SUSPECTS,
         "cycle": [
             {
                 "name": f"T{index + 1}",
@@ -75,7 +75,7 @@ def card(group: Sequence[Found], scene: Scene) -> Mapping[str, object]:
 def _words(anomaly: Anomaly, scene: Scene) -> Mapping[str, object]:
     return {
         "explanation": scene.glyphs.text(anomaly.explanation, EXPLANATION_LIMIT),
-        "context": scene.context(anomaly),
+        "context": scene.suspects(anomaly),
         "command": scene.look_inside(anomaly),
     }
 

@@ -1,0 +1,141 @@
+"""The file in which a user accepts findings. Its entries become known findings like our own."""
+
+from __future__ import annotations
+
+import json
+import tomllib
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.core.bug import KnownFinding
+from splitbrain.core.effects import Effect
+from splitbrain.core.errors import UsageError
+from splitbrain.core.findings import Symptom, Trigger
+from splitbrain.core.text_files import decoded, read_settings
+from splitbrain.core.verdict import Severity, severity_of
+from splitbrain.report.output import write_text
+from splitbrain.system_under_test.databases.shared.known_finding import LOST_OR_STALE, UNSYNCED
+
+_HEADING = (
+    "# Findings that `splitbrain hunt` counts without failing. Delete one once it is repaired.\n"
+)
+
+
+class AcceptedFinding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """One table of the file; docs/guides/findings.md explains the fields."""
+
+    name: str
+    reason: str
+    system: str
+    anomalies: tuple[str, ...]
+    triggers: tuple[Trigger, ...]
+    signatures: tuple[str, ...] = ()
+    avoid: tuple[Effect, ...] = ()
+
+    def __post_init__(self) -> None:
+        if not self.reason.strip():
+            raise ValueError("a finding needs a reason")
+        if not (self.anomalies and self.triggers):
+            raise ValueError("a finding needs at least one anomaly and one trigger")
+        if not all(": " in name for name in self.anomalies):
+            raise ValueError('write each anomaly with its checker, as "linearizable: stale-read"')
+
+    def is_about(self, system: str) -> bool:
+        """Return whether it is about a system. Checkouts differ, so only a file's name counts."""
+        own_file, _, own_class = Path(self.system).name.partition(":")
+        file, _, name = Path(system).name.partition(":")
+        return own_file == file and (own_class == name or not (own_class and name))
+
+    def covers(self, symptom: Symptom, triggers: Sequence[Trigger]) -> bool:
+        """Return whether it is the finding that a hunt stored with this symptom and triggers."""
+        return (
+            str(symptom.failure) in (*self.anomalies, *self._other_names())
+            and symptom.signature in (None, *self.signatures)
+            and not {Trigger.ANY, *triggers}.isdisjoint(self.triggers)
+        )
+
+    def as_known_finding(self) -> KnownFinding:
+        return KnownFinding(
+            name=self.name,
+            system=self.system,
+            workload="",
+            claim=self.reason,
+            source="",
+            node_count=1,  # it may occur with any number of nodes
+            consequences=(*self.anomalies, *self._other_names()),
+            triggers=self.triggers,
+            signatures=self.signatures,
+        )
+
+    def _other_names(self) -> Sequence[str]:
+        """Return what lost or stale data is called in other workloads.
+
+        Accepting stale data never accepts a loss. Without a trigger nothing would tell the other
+        names from other bugs, so they are left out.
+        """
+        severities = {_severity(name) for name in self.anomalies if name in UNSYNCED}
+        if Trigger.ANY in self.triggers:
+            return ()
+        if Severity.LOST in severities:
+            return LOST_OR_STALE
+        if Severity.STALE in severities:
+            return [name for name in LOST_OR_STALE if _severity(name) >= Severity.STALE]
+        return ()
+
+
+class _File(msgspec.Struct, forbid_unknown_fields=True):
+    finding: tuple[AcceptedFinding, ...] = ()
+
+
+def read_accepted(file: Path) -> Sequence[AcceptedFinding]:
+    """Return the findings in a file. Raises: UsageError if it cannot be read, or has a mistake."""
+    return _parsed(_text_of(file), file)
+
+
+def add_accepted(file: Path, finding: AcceptedFinding) -> bool:
+    """Append a finding to a file, whose comments stay. Return False if it is there already.
+
+    Raises: UsageError for a file with a mistake, StoreError if it cannot be written.
+    """
+    text = _text_of(file) if file.exists() else _HEADING
+    earlier = (msgspec.structs.replace(item, reason=finding.reason) for item in _parsed(text, file))
+    if finding in earlier:
+        return False
+    text = f"{text.rstrip()}\n\n{as_toml(finding)}"
+    _parsed(text, file)  # a file with `finding = []` cannot take further tables
+    write_text(file, text)
+    return True
+
+
+def as_toml(finding: AcceptedFinding) -> str:
+    """Return the table of a finding. JSON's strings and lists are TOML too, except for DEL."""
+    lines = [
+        f"{name} = {json.dumps(value, ensure_ascii=False)}\n".replace("\x7f", r"\u007f")
+        for name, value in msgspec.structs.asdict(finding).items()
+        if value
+    ]
+    return "".join(["[[finding]]\n", *lines]).encode(errors="replace").decode()
+
+
+def _severity(failure: str) -> Severity:
+    return severity_of(failure.partition(": ")[2])[0]
+
+
+def _text_of(file: Path) -> str:
+    try:
+        return decoded(read_settings(file))
+    except OSError as error:
+        message = f"{file} cannot be read: {error.strerror}"
+        raise UsageError(message, advice="`splitbrain accept` writes such a file") from error
+    except UnicodeDecodeError as error:
+        raise UsageError(f"{file} is not text", advice="save it as UTF-8") from error
+
+
+def _parsed(text: str, file: Path) -> Sequence[AcceptedFinding]:
+    try:
+        return msgspec.convert(tomllib.loads(text), _File).finding
+    except (msgspec.ValidationError, ValueError, RecursionError) as error:
+        advice = "correct it, or delete the finding and use `splitbrain accept` again"
+        raise UsageError(f"{file}: {error}", advice=advice) from error

@@ -1,0 +1,48 @@
+"""Calls the command `hunt` from Python, as `from_python.py` calls `run`."""
+
+from __future__ import annotations
+
+import json
+import sys
+import tempfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.cli.from_python import call_main, command_words, invoke, needs_own_program
+from splitbrain.cli.hunt import hunt
+from splitbrain.cli.output import CollectedSummaries
+from splitbrain.core.errors import HarnessError
+from splitbrain.signals import note_interruptions
+from splitbrain.store.summary_file import HuntSummary
+
+
+def hunt_with(arguments: Mapping[str, object]) -> HuntSummary:
+    """Execute `splitbrain hunt`. The arguments must name the cluster. Raises: HarnessError."""
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder:
+        words = [*command_words(hunt, arguments, Path(folder))]
+        if needs_own_program(str(arguments["cluster"])):
+            file = Path(folder, "answer.json")
+            call_main(__name__, file, words)
+            answer = json.loads(file.read_text())
+        else:
+            answer = _answer(words)
+    if "error" in answer:
+        raise HarnessError(answer["error"])
+    return msgspec.convert(answer["summary"], HuntSummary, str_keys=True)
+
+
+def _answer(words: Sequence[str]) -> Mapping[str, object]:
+    summaries = CollectedSummaries()
+    try:
+        invoke(hunt, words, summaries)
+    except HarnessError as error:
+        return {"error": str(error)}
+    return {"summary": summaries[0]}
+
+
+def main() -> None:
+    """Be the separate program; its arguments are the file for the answer, and those of `hunt`."""
+    note_interruptions()
+    Path(sys.argv[1]).write_text(json.dumps(_answer(sys.argv[2:])))

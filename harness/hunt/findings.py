@@ -1,0 +1,278 @@
+"""Groups the incidents of a hunt into findings: one for each cause, as far as evidence shows.
+
+Grouping by the name of the anomaly fails in both directions. One missing sync has seven names, and
+three different bugs are all `stale-read`. So two incidents are one finding if
+
+- the same known or accepted finding explains them,
+- they have a telling symptom in common: a crash signature, or a name such as `double-vote`, or
+- both are wrong answers, or both are outages, and they have a trigger in common.
+
+Different crash signatures are never joined. A finding keeps only the triggers that its incidents
+share, so it gets more exact with each run. Shrinking replaces them with those of the smallest run,
+after which two findings may turn out to be one. Joining never drops a run or a symptom.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from splitbrain.core.findings import NeededFault, Symptom, Trigger
+from splitbrain.core.run import Plan
+from splitbrain.hunt.incidents import Incident, shared_triggers
+from splitbrain.hunt.trial import StoredFailure
+from splitbrain.store.summary_file import HuntedFailure
+from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
+
+SUSPECTS_SHOWN = 3
+"""More would not fit a line, and say little."""
+
+
+@dataclass(frozen=True, slots=True)
+class Occurrence:
+    """An incident, and the run that had it. path: None for a simulated run, which is not stored."""
+
+    incident: Incident
+    plan: Plan
+    path: Path | None = None
+
+    @property
+    def symptom(self) -> Symptom:
+        return self.incident.symptoms[0]
+
+
+@dataclass(slots=True, eq=False)
+class Finding:
+    """One cause of failures."""
+
+    occurrences: list[Occurrence]
+    symptoms: list[Symptom]
+    """The symptoms of all occurrences, the worst first."""
+    triggers: tuple[Trigger, ...]
+    example: Occurrence
+    """The occurrence that is shrunk: the one with the worst symptom and the fewest suspects."""
+    kept: StoredFailure | None = None
+    """The smallest run; None until shrinking is done."""
+    why_not_shrunk: str | None = None
+    file: Path | None = None
+    """Its plan in STORE/known."""
+    was_known: bool = False
+    """Whether an earlier hunt had stored it there."""
+    claim: Path | None = None
+    """The folder about it for the maintainers of the system."""
+
+    @property
+    def known_as(self) -> str | None:
+        return self.example.incident.known_as
+
+    @property
+    def is_accepted(self) -> bool:
+        return self.example.incident.accepted is not None
+
+    @property
+    def is_of_harness(self) -> bool:
+        return not self.example.symptom.checker
+
+    @property
+    def signature(self) -> str | None:
+        return next((symptom.signature for symptom in self.symptoms if symptom.signature), None)
+
+    @property
+    def tag(self) -> str:
+        """What tells it from other findings with its anomaly, fit for the name of a file."""
+        if signature := self.symptoms[0].signature:
+            return hashlib.sha256(signature.encode(errors="replace")).hexdigest()[:6]
+        return "" if self.triggers[0] is Trigger.ANY else self.triggers[0].value
+
+    @property
+    def name(self) -> str:
+        """What `splitbrain accept` calls it."""
+        words = re.findall(r"\w+", f"{self.symptoms[0].anomaly} {self.tag}")
+        return self.known_as or "-".join(words)
+
+    @property
+    def seeds(self) -> Sequence[int]:
+        return sorted({occurrence.plan.seed for occurrence in self.occurrences})
+
+    @property
+    def shrunk_symptom(self) -> Symptom:
+        """The example's symptom under the name that it has in the smallest run."""
+        symptom = self.example.symptom
+        if (
+            self.kept is None
+            or self.kept.incident is None
+            or symptom in self.kept.incident.symptoms
+        ):
+            return symptom
+        return next(filter(symptom.is_like, self.kept.incident.symptoms))
+
+    def take_shrunk(self, example: Occurrence, kept: StoredFailure) -> None:
+        """Record the result of shrinking an occurrence. Fewer faults give surer triggers."""
+        self.example, self.kept = example, kept
+        if kept.incident is not None:
+            exact = kept.incident.triggers
+            self.triggers = shared_triggers(self.triggers, exact) or exact
+
+    def absorb(self, other: Finding) -> None:
+        """Take over the runs of a finding that has turned out to have the same cause."""
+        self.occurrences += other.occurrences
+        symptoms = dict.fromkeys((*self.symptoms, *other.symptoms))
+        self.symptoms = sorted(symptoms, key=lambda symptom: symptom.rank)
+        self.was_known |= other.was_known
+        if _shrunk_size(other) < _shrunk_size(self):
+            self.example, self.triggers = other.example, other.triggers
+            self.kept, self.why_not_shrunk, self.claim = other.kept, None, other.claim
+        elif self.kept is None and self.example.path is not None:
+            self.example = min(self.example, other.example, key=_obscurity)
+        if Trigger.ANY in other.triggers:
+            self.triggers = other.triggers
+        self.triggers = shared_triggers(self.triggers, other.triggers) or self.triggers
+
+    def suspects(self) -> Sequence[NeededFault]:
+        """Return the suspects of the example, first those whose effect most runs have."""
+        runs_by_effect = Counter(
+            effect
+            for occurrence in self.occurrences
+            for effect in {fault.effect for fault in occurrence.incident.suspects}
+        )
+        suspects = dict.fromkeys(self.example.incident.suspects)
+        return sorted(suspects, key=lambda fault: -runs_by_effect[fault.effect])[:SUSPECTS_SHOWN]
+
+    def triggers_seen(self) -> Sequence[Trigger]:
+        """Return few triggers, of which every occurrence has one."""
+        triggers = [self.triggers[0]]
+        for occurrence in self.occurrences:
+            if not {Trigger.ANY, *occurrence.incident.triggers}.intersection(triggers):
+                triggers.append(occurrence.incident.triggers[0])
+        return triggers
+
+    def summary(self, name: str) -> HuntedFailure:
+        kept, example, worst = self.kept, self.example, self.symptoms[0]
+        path = kept.path if kept else example.path
+        failures = {symptom.failure for symptom in self.symptoms} - {worst.failure}
+        shown = next(item for item in (example, *self.occurrences) if item.symptom == worst)
+        return HuntedFailure(
+            name=name,
+            checker=worst.checker,
+            anomaly=worst.anomaly,
+            explanation=shown.incident.explanation,
+            signatures=sorted(
+                {symptom.signature for symptom in self.symptoms if symptom.signature}
+            ),
+            also=[str(failure) for failure in sorted(failures)],
+            seeds=self.seeds,
+            run_count=len({item.path or item.plan.seed for item in self.occurrences}),
+            reasons={item.plan.seed: item.incident.explanation for item in self.occurrences},
+            runs={item.plan.seed: str(item.path) for item in self.occurrences if item.path},
+            triggers=self.triggers_seen(),
+            suspects=self.suspects(),
+            needs=kept.needs if kept else None,
+            known=self.was_known,
+            finding=self.known_as,
+            accepted=example.incident.accepted,
+            claim=None if self.claim is None else str(self.claim),
+            workload=example.plan.workload,
+            stored={example.plan.seed: str(path)} if path else {},
+            shrunk=kept.counts if kept and kept.counts else None,
+            why_not_shrunk=self.why_not_shrunk or (kept.why_not if kept else None),
+        )
+
+
+class Findings:
+    """The findings of a hunt. Iterating yields the worst first, and accepted ones last."""
+
+    def __init__(self) -> None:
+        self._findings: list[Finding] = []
+        self._absorbed_by: dict[Finding, Finding] = {}
+
+    def __iter__(self) -> Iterator[Finding]:
+        return iter(sorted(self._findings, key=lambda it: (it.is_accepted, it.symptoms[0].rank)))
+
+    def __len__(self) -> int:
+        return len(self._findings)
+
+    def add(self, occurrence: Occurrence) -> Finding:
+        """Add an occurrence to the finding that fits it best, or to a new one, and return that."""
+        incident = occurrence.incident
+        new = Finding([occurrence], [*incident.symptoms], incident.triggers, occurrence)
+        match = self._best_match(new)
+        if match is None:
+            self._findings.append(new)
+            return new
+        match.absorb(new)
+        return self.regroup(match)
+
+    def regroup(self, changed: Finding) -> Finding:
+        """Join a changed finding with those that it now matches, and return the oldest."""
+        while (match := self._best_match(changed)) is not None:
+            changed, younger = sorted((changed, match), key=self._findings.index)
+            changed.absorb(younger)
+            self._findings.remove(younger)
+            self._absorbed_by[younger] = changed
+        return changed
+
+    def current(self, finding: Finding) -> Finding:
+        """Return a finding, or the one that it has become part of."""
+        while finding in self._absorbed_by:
+            finding = self._absorbed_by[finding]
+        return finding
+
+    @property
+    def absorbed(self) -> Sequence[Finding]:
+        """The findings that have become part of others."""
+        return [*self._absorbed_by]
+
+    def summaries(self) -> Sequence[HuntedFailure]:
+        """Return the entries of the report, each with a name of its own."""
+        times_used: Counter[str] = Counter()
+        summaries = []
+        for finding in self:
+            times_used[finding.name] += 1
+            number = times_used[finding.name]
+            summaries.append(finding.summary(finding.name + (f"-{number}" if number > 1 else "")))
+        return summaries
+
+    def _best_match(self, finding: Finding) -> Finding | None:
+        def evidence(other: Finding) -> tuple[bool, bool]:
+            return _share_telling_symptom(finding, other), finding.triggers[0] in other.triggers
+
+        others = (other for other in self._findings if other is not finding)
+        return max(
+            (it for it in others if _have_one_cause(finding, it)), key=evidence, default=None
+        )
+
+
+def _have_one_cause(left: Finding, right: Finding) -> bool:
+    if left.known_as or right.known_as:
+        return (left.known_as, left.is_accepted) == (right.known_as, right.is_accepted)
+    if left.signature and right.signature:
+        return left.signature == right.signature
+    if _share_telling_symptom(left, right):
+        return True
+    if Trigger.ANY in (*left.triggers, *right.triggers):
+        # What needs no fault also happens during any fault, so only the name is left to go by.
+        return left.symptoms[0] in right.symptoms or right.symptoms[0] in left.symptoms
+    is_alike = left.symptoms[0].is_like(right.symptoms[0])
+    return is_alike and bool(shared_triggers(left.triggers, right.triggers))
+
+
+def _share_telling_symptom(left: Finding, right: Finding) -> bool:
+    """Return whether both have a symptom that says more than "lost, stale or unavailable"."""
+    return any(
+        symptom.signature or not (symptom.is_outage or str(symptom.failure) in UNSYNCED)
+        for symptom in left.symptoms
+        if symptom in right.symptoms
+    )
+
+
+def _obscurity(occurrence: Occurrence) -> tuple[object, int]:
+    return occurrence.symptom.rank, len(occurrence.incident.suspects)
+
+
+def _shrunk_size(finding: Finding) -> float:
+    needs = finding.kept.needs if finding.kept else None
+    return float("inf") if needs is None else len(needs.faults)

@@ -1,0 +1,301 @@
+"""Test how anomalies become findings, and what accepting one covers."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from io import StringIO
+from itertools import permutations
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from rich.console import Console
+
+from splitbrain.checking.accepted import read_accepted
+from splitbrain.cli.main import run_command
+from splitbrain.core.errors import UsageError
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.exit_code import BAD_USAGE, INVALID, VALID
+from splitbrain.core.findings import Needs, Symptom, Tally, Trigger
+from splitbrain.core.journal import FaultEvent, FaultState
+from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.verdict import Anomaly, Status, invalid
+from splitbrain.hunt.branches import Branches
+from splitbrain.hunt.fault_kinds import POWER_CUT, effect_names
+from splitbrain.hunt.findings import Findings, Occurrence
+from splitbrain.hunt.hunt import Hunt
+from splitbrain.hunt.incidents import Incident, incidents_of
+from splitbrain.hunt.repeats import Repeats
+from splitbrain.hunt.trial import StoredFailure, trial_result
+from splitbrain.report.hunt_ci_files import write_ci_files
+from splitbrain.report.many_runs import show_many_runs
+from splitbrain.store.summary_file import SummaryFile
+from splitbrain.web.pages import campaign_page
+
+PLAN = Plan(system="db/mydb.py", workload="register", node_count=3)
+ALL = "n1 n2 n3"
+CHECKERS = {"lost-element": "set", "crash-in-log": "logs", "no-recovery": "recovery"}
+DELAY = ("packets", ALL, 1, 99)
+
+
+def operation(node, at, argument=None, outcome=Outcome.OK):
+    return Operation(
+        process=0,
+        session=0,
+        f="read" if argument is None else "write",
+        argument=argument,
+        outcome=outcome,
+        node=node,
+        invoke_index=at,
+        complete_index=at + 1,
+        start_ns=at,
+        end_ns=at + 1,
+    )
+
+
+def missed(name, written_at, read_at, node="n1", outcome=Outcome.OK):
+    """A read on a node misses a write on n2."""
+    proof = (operation("n2", written_at, 7, outcome), operation(node, read_at))
+    return Anomaly(name=name, explanation=f"a read at {read_at} missed <b>7</b>", operations=proof)
+
+
+def crash(signature, at):
+    where = {"node": "n1", "time_ns": at}
+    return Anomaly(
+        name="crash-in-log", explanation="a crash", signature=signature, evidence=(where,)
+    )
+
+
+def outage(at):
+    proof = (operation("n1", at, outcome=Outcome.FAIL),)
+    return Anomaly(name="no-recovery", explanation="nothing works", operations=proof)
+
+
+def run(faults, *anomalies):
+    """Return a run. faults: the kind, nodes, beginning and end of each."""
+    events = [
+        FaultEvent(
+            fault=f"{kind}-{begin}",
+            kind=kind,
+            state=state,
+            time_ns=at,
+            resolved={"nodes": nodes.split()},
+        )
+        for kind, nodes, begin, end in faults
+        for state, at in ((FaultState.ACTIVE, begin), (FaultState.HEALED, end))
+    ]
+    by_checker = {}
+    for anomaly in anomalies:
+        by_checker.setdefault(CHECKERS.get(anomaly.name, "linearizable"), []).append(anomaly)
+    verdicts = {checker: invalid(own) for checker, own in by_checker.items()}
+    evidence = Evidence(faults=tuple(enumerate(events)))
+    return RunResult(
+        label="",
+        path=Path(),
+        status=Status.INVALID,
+        verdicts=verdicts,
+        evidence=evidence,
+        plan=PLAN,
+    )
+
+
+def hunted(runs, store=Path("store"), accepted=()):
+    hunt = Hunt(chooser=Branches(lambda _: PLAN), seed=0, store=store)
+    known = [finding.as_known_finding() for finding in accepted]
+    for seed, result in enumerate(runs):
+        trial = trial_result(replace(PLAN, seed=seed), result)
+        hunt.take(
+            replace(trial, incidents=incidents_of(result, known), path=store / f"runs/{seed}")
+        )
+    return hunt
+
+
+def accept(runs, folder, reason="issue 7"):
+    """Accept the first finding of a hunt with the command, and return what the file then has."""
+    hunt, file = hunted(runs, folder), folder / "accepted.toml"
+    SummaryFile(folder, hunt.stored_as).write(hunt.summary())
+    options = [f"--reason={reason}", f"--store={folder}", f"--accepted={file}"]
+    assert run_command(["accept", hunt.failures[0].name, *options]) == 0
+    return read_accepted(file)
+
+
+POWER = [DELAY, ("power", ALL, 12, 20)]
+NO_SYNC = [
+    run(POWER, missed("lost-write", 10, 22), missed("stale-read", 9, 30), crash("short log", 21)),
+    run(POWER, missed("lost-element", 10, 90)),
+    run([("power", "n1", 12, 20), ("pause", "n2", 30, 40)], crash("short log", 21), outage(50)),
+]
+LOCAL_READS = [
+    run([DELAY, ("partition", "n1", 10, 30)], missed("stale-read", 15, 20)),
+    run([("power", ALL, 2, 5), ("pause", "n1", 10, 30)], missed("stale-read", 15, 20)),
+]
+BAD_CATCH_UP = run([DELAY, ("kill", "n1", 10, 30)], missed("stale-read", 15, 40))
+LOST_IN_FAILOVER = run([("power", ALL, 2, 5), ("kill", "n2", 12, 20)], missed("lost-write", 10, 22))
+
+
+def test_each_cause_is_one_finding_in_any_order_of_the_runs():
+    for runs in [*permutations([*NO_SYNC, *LOCAL_READS, BAD_CATCH_UP])][::17]:
+        assert {finding.name: len(finding.seeds) for finding in hunted(runs).findings} == {
+            "lost-write-power-cut": 3,
+            "stale-read-isolated-read": 2,
+            "stale-read-lagging-node": 1,
+        }
+
+
+def test_crashes_with_different_signatures_are_different_findings():
+    runs = [run(POWER, crash("a", 21), crash("b", 22)), run([("kill", "n1", 1, 2)], crash("a", 3))]
+    assert {it.signature: it.seeds for it in hunted(runs).findings} == {"a": [0, 1], "b": [0]}
+
+
+def test_an_early_anomaly_does_not_hide_a_loss_in_a_later_power_cut():
+    faults = [("pause", "n1", 10, 30), ("power", ALL, 52, 60)]
+    both = run(faults, missed("stale-read", 15, 20), missed("lost-write", 50, 70))
+    assert len(hunted([both]).findings) == 2
+
+
+def test_shrinking_joins_findings_that_need_the_same():
+    findings = hunted([LOCAL_READS[0], BAD_CATCH_UP]).findings
+    _, second = findings
+    [incident] = incidents_of(LOCAL_READS[1])
+    needs = Needs(incident.suspects[:1], Tally(4, 4), Tally(0, 4))
+    second.take_shrunk(
+        second.example, StoredFailure(plan=PLAN, path=Path("small"), needs=needs, incident=incident)
+    )
+    findings.regroup(second)
+    [entry] = findings.summaries()
+    assert (entry.seeds, entry.stored) == ([0, 1], {1: "small"})
+    assert str(entry.needs) == "needs a pause of one node: 4 of 4 runs with it, 0 of 4 without"
+
+
+SYMPTOMS = [
+    Symptom("linearizable", "lost-write"),
+    Symptom("set", "stale-read"),
+    Symptom("raft", "double-vote"),
+    Symptom("recovery", "no-recovery"),
+]
+
+
+@st.composite
+def incidents(draw):
+    symptoms = draw(st.sets(st.sampled_from(SYMPTOMS), max_size=2))
+    if not symptoms or draw(st.booleans()):
+        symptoms.add(Symptom("logs", "crash-in-log", draw(st.sampled_from("abc"))))
+    triggers = draw(st.lists(st.sampled_from([*Trigger][-5:]), min_size=1, unique=True))
+    return Incident(symptoms=tuple(sorted(symptoms, key=lambda it: it.rank)), triggers=(*triggers,))
+
+
+@given(st.lists(incidents(), max_size=10))
+def test_grouping_hides_no_run_anomaly_or_crash(drawn):
+    findings = Findings()
+    for seed, incident in enumerate(drawn):
+        findings.add(Occurrence(incident, replace(PLAN, seed=seed), Path(str(seed))))
+    entries = findings.summaries()
+    assert len({entry.name for entry in entries}) == len(entries)
+    for seed, incident in enumerate(drawn):
+        [entry] = [entry for entry in entries if seed in entry.runs]
+        assert {str(it.failure) for it in incident.symptoms} <= {str(entry.failure), *entry.also}
+        assert incident.signature is None or entry.signatures == [incident.signature]
+
+
+def test_an_accepted_finding_is_counted_and_avoided_but_does_not_fail(tmp_path):
+    [accepted] = accept([NO_SYNC[0], NO_SYNC[2]], tmp_path, reason='a "known"\n[[bug]] \x7f é')
+    assert accepted.is_about("/elsewhere/mydb.py:MyDb")
+    assert not accepted.is_about("other.py")
+    hunt = hunted(NO_SYNC, accepted=[accepted])
+    [entry] = hunt.summary().failures
+    assert (hunt.exit_code, entry.seeds) == (VALID, [0, 1, 2])
+    assert entry.accepted == 'a "known"\n[[bug]] \x7f é'
+    repeats = Repeats(frozenset(effect_names(accepted.avoid)))
+    assert 60 < sum(POWER_CUT in repeats.avoided(Keyed.of(seed)) for seed in range(100)) < 95
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        *LOCAL_READS,
+        BAD_CATCH_UP,
+        LOST_IN_FAILOVER,
+        run(POWER, crash("another crash", 21)),
+        run(POWER, outage(50)),
+        run(POWER, missed("thin-air-read", 10, 22)),
+        run([("disk", "n1", 12, 20)], crash("short log", 21)),
+        run(
+            [*POWER, ("kill", "n2", 42, 50)],
+            missed("lost-write", 10, 22),
+            missed("lost-write", 40, 60),
+        ),
+    ],
+)
+def test_an_accepted_finding_hides_no_other_bug(other, tmp_path):
+    assert hunted([other], accepted=accept(NO_SYNC, tmp_path)).exit_code == INVALID
+
+
+def test_accepting_stale_reads_does_not_accept_a_loss(tmp_path):
+    accepted = accept([run(POWER, missed("stale-read", 10, 22))], tmp_path)
+    assert hunted([NO_SYNC[1]], accepted=accepted).exit_code == INVALID
+
+
+def test_accept_keeps_comments_and_names_the_findings_that_exist(tmp_path, capsys):
+    (tmp_path / "accepted.toml").write_text("# ours\r\n", encoding="utf-8-sig")
+    assert accept(NO_SYNC, tmp_path) == accept(NO_SYNC, tmp_path)
+    assert (tmp_path / "accepted.toml").read_text().startswith("# ours")
+    assert run_command(["accept", "lost", "--reason=x", f"--store={tmp_path}"]) == BAD_USAGE
+    assert "the latest are lost-write-power-cut" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "error"),
+    [
+        ('"issue 7"', '" "', "needs a reason"),
+        ('["power-cut"]', "[]", "one trigger"),
+        ("avoid", "avid", "avid"),
+        ("[[finding]]", "[[", "line"),
+    ],
+)
+def test_a_mistake_in_the_file_is_named(tmp_path, old, new, error):
+    accept(NO_SYNC, tmp_path)
+    file = tmp_path / "accepted.toml"
+    file.write_text(file.read_text().replace(old, new))
+    with pytest.raises(UsageError, match=error):
+        read_accepted(file)
+
+
+def test_every_report_has_the_findings_and_marks_what_is_untested(tmp_path):
+    hunt = hunted([*NO_SYNC, *LOCAL_READS], tmp_path, accept(NO_SYNC, tmp_path))
+    summary, file = hunt.summary(), SummaryFile(tmp_path, PLAN)
+    file.write(summary)
+    console = Console(file=StringIO(), width=100)
+    show_many_runs(console, summary)
+    write_ci_files(summary, "mydb", markdown=tmp_path / "a.md", junit=tmp_path / "a.xml")
+    marked_up = [
+        campaign_page(file.path),
+        *((tmp_path / it).read_text() for it in ("a.md", "a.xml")),
+    ]
+    for text in (console.file.getvalue(), *marked_up):
+        plain = text.replace("\\", "")
+        assert "suspected, not tested: a partition of one node" in plain
+        assert plain.index("in 2 of 5 runs") < plain.index("in 3 of 5 runs, accepted")
+    assert not any("<b>7" in text for text in marked_up)
+    suite = ET.parse(tmp_path / "a.xml").getroot()
+    assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == [*"3101"]
+
+
+def test_the_fixture_hunts(splitbrain):
+    small = {"cluster": "sim", "nodes": 3, "time_limit": 4, "rate": 40, "workers": 1, "seed": 1}
+    hunt = splitbrain.hunt(
+        system="raft",
+        workload="register",
+        nemeses=["kill"],
+        options={"bugs": ["early-apply"]},
+        checker="raft",
+        duration="5m",
+        fail_fast=True,
+        no_shrink=True,
+        **small,
+    )
+    assert not hunt.valid
+    assert hunt.findings[0].name in hunt.explanation
