@@ -36,13 +36,13 @@ CONTROLS = {
 # Both hit one node, so that the others keep a majority however long it takes to rejoin. The kill
 # comes last, since healing it waits until the daemon is ready.
 FAULTS = (
-    Fault(id="partition", kind="partition", start=At(8.0), duration_s=8.0, target=("n3",)),
+    Fault(id="partition", kind="partition", start=At(8.0), duration_s=8.0, target=["n3"]),
     Fault(
         id="kill",
         kind="kill",
         start=After("partition", delay_s=12.0, healed=True),
         duration_s=4.0,
-        target=("n3",),
+        target=["n3"],
     ),
 )
 
