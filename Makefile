@@ -2,7 +2,8 @@
 ## make demo                a correct Raft survives, and three planted bugs are found
 ## make vagrant-demo        Raft on three virtual machines: partition, clock, power cut (root)
 ## make docs                the manual as a searchable site: build/site/index.html
-## make pages               only writes the generated parts of its Markdown, in seconds
+## make pages               its first step, in seconds: writes the generated parts of the Markdown
+## make site                its second step: builds the site, and fails on a broken link
 ## make format              formats the sources
 ##
 ## make check               format, lint, types, import contracts, and the quick tests without hosts
@@ -155,13 +156,14 @@ vagrant-demo: install
 	@sh vagrant/packages.sh
 	@$(BIN)/python -m splitbrain.demos.vagrant
 
-.PHONY: pages
+.PHONY: pages site
 pages: install
 	@PYTHONPATH=docs $(BIN)/python -m page_generators
 
 docs: pages
 
-site: pages
+# It rewrites no page, so that CI's tests still notice one that is out of date.
+site: install
 	@$(BIN)/python -c 'import furo, myst_parser' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt furo myst-parser sphinx
 	@PYTHONPATH=docs $(BIN)/python -m site_builder build/site

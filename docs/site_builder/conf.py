@@ -7,7 +7,7 @@ from typing import Any
 from sphinx.application import Sphinx
 
 from site_builder.api_reference import as_paragraphs, with_entries
-from site_builder.example_files import with_example_files
+from site_builder.example_files import files_named_in, with_example_files
 from site_builder.menu import menu_of
 from splitbrain import __version__
 
@@ -51,10 +51,12 @@ html_copy_source = False
 html_show_copyright = False
 
 
-def _add_directives(_app: Sphinx, page: str, source: list[str]) -> None:
+def _add_directives(app: Sphinx, page: str, source: list[str]) -> None:
     if page == "docs/reference/python-api":
         # The list of the page's contents has its names, but not their members.
         source[0] = "---\ntocdepth: 3\n---\n" + with_entries(source[0])
+    if page.startswith("examples/"):
+        source[0] += files_named_in(app.srcdir / f"{page}.md")
     source[0] = with_example_files(source[0]) + menu_of(page)
 
 

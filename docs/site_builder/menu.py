@@ -14,6 +14,7 @@ SUBPAGES = {
     "docs/databases/README": ("*",),
     "docs/findings": ("claims/*/README",),
     "docs/reference/anomalies": ("checkers/*",),
+    "examples/README": ("*/README",),
     "system_under_test/reference/README": ("*/README",),
 }
 """Pages that the table leaves out, by the page that leads to them. Any other fails the build."""
@@ -32,7 +33,7 @@ def menu_of(page: str) -> str:
             for title, path in re.findall(r"\[(.*?)\]\((.*?)\.md\)", links)
         ]
         menu += _toctree(f":caption: {purpose}", *entries)
-    return menu + _toctree(":caption: examples", ":glob:", "examples/**")
+    return menu
 
 
 def _toctree(*lines: str) -> str:

@@ -5,10 +5,14 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from site_builder.menu import CONTENTS, SUBPAGES
+
 PAGES = (
     "*.md",
     "docs/**/*.md",
     "decisions/*.md",
+    "examples/README.md",
+    "examples/*/README.md",
     "vagrant/*.md",
     "benchmarks/*.md",
     "system_under_test/**/*.md",
@@ -41,9 +45,18 @@ def test_links_lead_to_files_and_headings(repository: Path) -> None:
                 continue
             path, _, heading = link.partition("#")
             target = page.parent / path if path else page
-            if not target.exists() or (heading and heading not in anchors(target)):
+            if not target.is_file() or (heading and heading not in anchors(target)):
                 broken.append(f"{page.relative_to(repository)}: {link}")
     assert broken == []
+
+
+def test_every_page_is_in_the_menu(repository: Path) -> None:
+    docs = repository / "docs"
+    listed = {docs / link for link in re.findall(r"\]\((.*?)\)", CONTENTS.read_text())}
+    for page, patterns in SUBPAGES.items():
+        for pattern in patterns:
+            listed.update((repository / page).parent.glob(f"{pattern}.md"))
+    assert set(docs.rglob("*.md")) - listed == {docs / "README.md"}, "add it to docs/README.md"
 
 
 def test_pages_that_the_source_names_exist(repository: Path) -> None:
