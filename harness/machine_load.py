@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import fmean
 
+from splitbrain.linux import usable_processors
+
 ROOT = Path("/")
 
 
@@ -65,7 +67,7 @@ class Load:
 
 def sample(root: Path = ROOT) -> Sample:
     """Read the counters. root: where /proc and /sys are."""
-    cores = _cores()
+    cores = usable_processors()
     rows = re.findall(r"^cpu(\d+) (.*)", _text(root / "proc/stat"), re.MULTILINE)
     ticks = [row.split() for core, row in rows if int(core) in cores]
     busy = sum(int(count) for row in ticks for count in (*row[:3], *row[5:8]))
@@ -90,15 +92,15 @@ def free_memory(root: Path = ROOT) -> float:
     for group in _groups(root, "memory"):
         limit = _number(group / "memory.max") or _number(group / "memory.limit_in_bytes")
         used = _number(group / "memory.current") or _number(group / "memory.usage_in_bytes")
-        cached = sum(_number(group / "memory.stat", f"{age}active_file ") for age in ("", "in"))
+        cached = _cached_bytes(group / "memory.stat")
         free.append((limit or math.inf) - used + cached)
     return min(free)
 
 
-def _cores() -> set[int]:
-    if hasattr(os, "sched_getaffinity"):
-        return os.sched_getaffinity(0)
-    return set(range(os.cpu_count() or 1))
+def _cached_bytes(stat: Path) -> int:
+    """Return the page cache of a group and those below; version 1 has these only as totals."""
+    names = ("active_file", "inactive_file")
+    return sum(_number(stat, f"total_{name} ") or _number(stat, f"{name} ") for name in names)
 
 
 def _quotas(root: Path) -> Iterator[tuple[float, float, float]]:

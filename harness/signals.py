@@ -6,8 +6,7 @@ import os
 import signal
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
-from pathlib import Path
+from contextlib import contextmanager
 from types import FrameType
 from typing import NoReturn
 
@@ -110,12 +109,3 @@ def end_with_parent() -> None:
         os._exit(1)
 
     threading.Thread(target=watch, name="end with parent", daemon=True).start()
-
-
-def children_of(pid: int | str) -> list[int]:
-    """Return the children of a process, or of "self"; none where the system does not list them."""
-    found: list[int] = []
-    for file in Path(f"/proc/{pid}/task").glob("*/children"):
-        with suppress(OSError):  # that thread has just ended
-            found += map(int, file.read_text().split())
-    return found

@@ -15,13 +15,13 @@ from splitbrain.cluster.embedded.network_namespace import (
     leave_program_network,
 )
 from splitbrain.core.errors import ContractError
+from splitbrain.linux import thread_count
 
 if TYPE_CHECKING:
     from splitbrain.core.cluster_kind import ClusterKind
     from splitbrain.core.run import Plan
     from splitbrain.runs.plan import PlanOptions
 
-_THREADS = "/proc/self/task"
 _say = partial(click.echo, err=True)
 
 
@@ -35,8 +35,8 @@ def kind_of(cluster: str) -> ClusterKind:
     if catalog.is_builtin("cluster", cluster) or not is_program_private():
         return catalog.cluster_kind(cluster)
     leave_program_network()
-    threads, kind = len(os.listdir(_THREADS)), catalog.cluster_kind(cluster)  # noqa: PTH208
-    if kind.network == "private" and len(os.listdir(_THREADS)) > threads:  # noqa: PTH208
+    threads, kind = thread_count(), catalog.cluster_kind(cluster)
+    if kind.network == "private" and thread_count() > threads:
         message = f"{cluster} starts a thread when it is imported, outside its private network"
         raise ContractError(message, advice="start it in `up`")
     if kind.network != "machine":

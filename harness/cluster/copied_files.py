@@ -73,6 +73,7 @@ def _archive(paths: Sequence[str]) -> bytes:
     """Return a compressed tar of files and directories. Raises: SetupError if one is unreadable."""
     names = [path.lstrip("/") for path in paths]
     environment = {"GZIP": "-1", "PATH": "/usr/local/bin:/usr/bin:/bin", "LC_ALL": "C"}
+    environment["COPYFILE_DISABLE"] = "1"  # or the tar of macOS adds a ._NAME beside files
     argv = ("tar", "-cz", "-C", "/", "--", *names)
     done = subprocess.run(argv, capture_output=True, check=False, env=environment)
     if done.returncode != 0:

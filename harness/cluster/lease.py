@@ -8,7 +8,6 @@ stays open: when it closes, the controller has ended.
 from __future__ import annotations
 
 import os
-import shutil
 import sys
 import threading
 import traceback
@@ -24,6 +23,7 @@ from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.ssh.login import Login, SshConnections
 from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.core.errors import RemoteError, SetupError
+from splitbrain.linux import dying_with_parent
 
 LEASE_S = 15
 RENEW_EVERY_S = 1.0
@@ -41,8 +41,7 @@ done
 def start_renewing(hosts: Sequence[tuple[Login, Sudo | None]], log: Path) -> Popen[bytes]:
     """Start the process that renews the leases of hosts; it dies with the calling thread."""
     # Without setpriv, the end of standard input ends it, a little later.
-    dies = ("setpriv", "--pdeathsig", "KILL") if shutil.which("setpriv") else ()
-    argv = (*dies, sys.executable, "-m", "splitbrain.cluster.lease")
+    argv = (*dying_with_parent(), sys.executable, "-m", "splitbrain.cluster.lease")
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
     failed = errors_as(SetupError, "the process that renews the leases cannot be started")
     with failed, log.open("ab") as errors:

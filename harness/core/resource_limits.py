@@ -7,19 +7,19 @@ beyond its present size.
 
 from __future__ import annotations
 
-import ctypes
 import gc
 import os
 import resource
 import signal
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NoReturn
 
 from splitbrain.core.errors import CheckerError, UsageError
+from splitbrain.linux import data_bytes, trim_heap
 
 TIME_S = 600.0
 MEMORY_MB = 4096
@@ -71,7 +71,7 @@ def within(limits: Limits, path: Path | None = None) -> Iterator[None]:
     prefix = "" if path is None else f"{path}: "
     memory_mb = limits.memory_mb or MEMORY_MB
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
-    held = _data_bytes()
+    held = data_bytes()
     most = soft if held is None else held + memory_mb * 1024**2
     known = [limit for limit in (most, soft, hard) if limit != resource.RLIM_INFINITY]
     most = min(known, default=resource.RLIM_INFINITY)
@@ -94,7 +94,7 @@ def memory_left() -> int:
     soft, _ = resource.getrlimit(resource.RLIMIT_DATA)
     if soft == resource.RLIM_INFINITY:
         return os.sysconf("SC_PHYS_PAGES") * resource.getpagesize()
-    return max(0, soft - (_data_bytes() or 0))
+    return max(0, soft - (data_bytes() or 0))
 
 
 @contextmanager
@@ -116,15 +116,6 @@ def _timed(limit_s: float, prefix: str) -> Iterator[None]:
         signal.signal(signal.SIGPROF, handler)
 
 
-def _data_bytes() -> int | None:
-    """Return the bytes that count towards RLIMIT_DATA; None if the kernel does not report them."""
-    try:
-        pages = Path("/proc/self/statm").read_text(encoding="ascii").split()[5]
-    except OSError:
-        return None
-    return int(pages) * resource.getpagesize()
-
-
 @contextmanager
 def no_collection() -> Iterator[None]:
     """Disable the cyclic garbage collector for the block.
@@ -144,5 +135,4 @@ def no_collection() -> Iterator[None]:
 
 def give_back_memory() -> None:
     """Make the C library return freed memory, which it keeps after many small allocations."""
-    with suppress(AttributeError):  # only in glibc
-        ctypes.CDLL(None).malloc_trim(0)
+    trim_heap()

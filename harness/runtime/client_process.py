@@ -26,9 +26,8 @@ from splitbrain.core.host import Topology
 from splitbrain.core.journal import FRAME, Complete, Invoke, Note, Observe, encode
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.roles import Role
-from splitbrain.processors import keep_to_one_processor
+from splitbrain.linux import children_of, keep_to_one_processor
 from splitbrain.runtime.client_thread import ClientThreads
-from splitbrain.signals import children_of
 
 RECEIVE_BYTES = 64 * 1024
 

@@ -42,7 +42,7 @@ class MultiprocessInterpreter(RealTimeInterpreter):
         concurrency, limit_s = program.assignment.concurrency, program.assignment.limit_s
         super().__init__(journal=journal, nodes=nodes, concurrency=concurrency, limit_s=limit_s)
         self._listener: threading.Thread | None = None
-        self._event = os.eventfd(0)
+        self._event, self._event_writer = os.pipe()
         count = min(program.processes, concurrency)
         self._processes: list[ClientProcess] = []
         try:
@@ -79,6 +79,7 @@ class MultiprocessInterpreter(RealTimeInterpreter):
             self._end_phase(cut=True)
         close_all(self._processes)
         os.close(self._event)
+        os.close(self._event_writer)
 
     def _await_ready(self) -> None:
         deadline_s = time.monotonic() + BEGIN_LIMIT_S
@@ -138,10 +139,10 @@ class MultiprocessInterpreter(RealTimeInterpreter):
 
     def _stop_listening(self) -> None:
         if self._listener is not None:
-            os.eventfd_write(self._event, 1)
+            os.write(self._event_writer, b"x")
             self._listener.join()
             self._listener = None
-            os.eventfd_read(self._event)
+            os.read(self._event, 1)
 
     def _listen(self) -> None:
         try:

@@ -33,6 +33,7 @@ from splitbrain.core.journal import (
     encode,
     read_record,
 )
+from splitbrain.linux import reserve_space
 from splitbrain.store.reading import open_regular, read_regular, readable
 
 CHUNK_BYTES = 4 * 1024 * 1024
@@ -364,19 +365,3 @@ def _cannot(path: Path, what: str, error: OSError | ValueError) -> StoreError:
     if what == "read":
         return StoreError(message)
     return StoreError(message, advice="free some space, or choose another directory with --store")
-
-
-_PIECE_BYTES = 1 << 20
-
-
-def reserve_space(file: int, offset: int, length: int) -> None:
-    """Extend a file by `length` bytes from its end `offset`, so that writing there cannot fail.
-
-    Raises: OSError when the disk is full.
-    """
-    if hasattr(os, "posix_fallocate"):
-        os.posix_fallocate(file, offset, length)
-        return
-    zeros, end = bytes(min(length, _PIECE_BYTES)), offset + length
-    while offset < end:
-        offset += os.pwrite(file, zeros[: end - offset], offset)

@@ -35,6 +35,7 @@ from splitbrain.core.names import file_name
 from splitbrain.core.run import Plan, PlannedOperation
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value, require_value
+from splitbrain.linux import reserve_space
 from splitbrain.store.dump_file import DUMPS, encode_dumps, long_dumps
 from splitbrain.store.expected_files import SIZES, changed_files, evidence_sizes
 from splitbrain.store.history_cache import read_columns, write_columns
@@ -44,7 +45,6 @@ from splitbrain.store.journal_file import (
     MemoryJournal,
     read_evidence,
     read_journal,
-    reserve_space,
 )
 from splitbrain.store.log_file import TEXT_LIMIT_BYTES, StoredText, read_log
 from splitbrain.store.reading import (

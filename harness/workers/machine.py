@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import time
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -13,6 +12,7 @@ from pathlib import Path
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.executors.job import Job
 from splitbrain.executors.local_executor import LocalExecutor
+from splitbrain.linux import free_shared_memory
 from splitbrain.machine_load import free_memory, sample
 from splitbrain.runtime.background import in_background
 from splitbrain.workers.capacity import Capacity
@@ -83,4 +83,4 @@ class Machine:
 
 def _free() -> tuple[float, float]:
     """Return the free memory, and the room for the hosts' disks."""
-    return free_memory(), shutil.disk_usage("/dev/shm").free
+    return free_memory(), free_shared_memory()

@@ -8,7 +8,6 @@ import logging
 import os
 import re
 import select
-import shutil
 import signal
 import subprocess
 import threading
@@ -16,7 +15,7 @@ import time
 from collections import deque
 from collections.abc import Mapping, Sequence
 
-from splitbrain.processors import give_all_processors
+from splitbrain.linux import dying_with_parent, give_all_processors
 
 logger = logging.getLogger(__name__)
 
@@ -41,11 +40,8 @@ class LineProcess:
 
     def __init__(self, name: str, argv: Sequence[str], environment: Mapping[str, str]) -> None:
         self._name = name
-        killed_with_parent = (
-            ("setpriv", "--pdeathsig", "KILL", "--") if shutil.which("setpriv") else ()
-        )
         self._process = subprocess.Popen(
-            (*killed_with_parent, *argv),
+            (*dying_with_parent(), *argv),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

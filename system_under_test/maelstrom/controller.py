@@ -12,6 +12,7 @@ import socket
 import threading
 from collections.abc import Mapping, Sequence
 
+from splitbrain.linux import TCP_KEEP_IDLE
 from splitbrain.system_under_test.maelstrom.bridge import PORT, Message, line_of
 from splitbrain.system_under_test.maelstrom.services import Services
 
@@ -73,7 +74,7 @@ class Controller:
             link.settimeout(None)
             # A host that loses its power closes nothing, and then waits for `init`.
             link.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            for option in (socket.TCP_NODELAY, socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL):
+            for option in (socket.TCP_NODELAY, TCP_KEEP_IDLE, socket.TCP_KEEPINTVL):
                 link.setsockopt(socket.IPPROTO_TCP, option, 1)
             wants_log = NODE_LOGS.isEnabledFor(logging.DEBUG)
             link.sendall(line_of({"greetings": self._greetings[id_], "wants_log": wants_log}))

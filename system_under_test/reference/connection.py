@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from splitbrain.core.value import Value
+from splitbrain.linux import TCP_KEEP_IDLE
 from splitbrain.system_under_test.reference.node.wire import FrameDecoder, encode_frame
 
-_KEEP_IDLE: int = getattr(socket, "TCP_KEEPIDLE", 0x10)  # on macOS it is named TCP_KEEPALIVE
-_KEEPALIVE = ((_KEEP_IDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 3))
+_KEEPALIVE = ((TCP_KEEP_IDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 3))
 
 
 @dataclass(slots=True)

@@ -26,6 +26,7 @@ from splitbrain.core.journal import Complete, Invoke, Note, Observe, Record, enc
 from splitbrain.core.operation import Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.generators import from_function, limit, once, repeat, sequence
+from splitbrain.linux import children_of
 from splitbrain.runs import client_process
 from splitbrain.runtime import event_interpreter
 from splitbrain.runtime import multiprocess_interpreter as spread_module
@@ -34,7 +35,6 @@ from splitbrain.runtime.client_processes import ClientProcess, ClientProgram, cl
 from splitbrain.runtime.completion import completion, observation
 from splitbrain.runtime.interpreter import Interpreter
 from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
-from splitbrain.signals import children_of
 from splitbrain.store.journal_file import JournalWriter, MemoryJournal, read_journal
 
 DEADLINE_S = 60.0

@@ -55,7 +55,8 @@ V1 = {
     "cpu/cpu.cfs_period_us": 100000,
     "cpu/a/cpu.cfs_quota_us": -1,
     "memory/a/memory.limit_in_bytes": 900,
-    "memory/a/memory.usage_in_bytes": 400,
+    "memory/a/memory.usage_in_bytes": 700,
+    "memory/a/memory.stat": "inactive_file 5\ntotal_inactive_file 200\ntotal_active_file 100",
 }
 
 

@@ -21,6 +21,7 @@ from pathlib import Path
 
 from splitbrain.cluster.agent.tool import errors_as, require_success
 from splitbrain.core.errors import SetupError
+from splitbrain.linux import IS_LINUX
 
 STAYS = "_SPLITBRAIN_STAYS"
 """The variable with the id of a process that needs the machine's network, and could not return."""
@@ -57,7 +58,7 @@ def enter_program_network(*, for_good: bool = True) -> None:
     for_good: `leave_program_network` does nothing from now on.
     """
     global _program  # noqa: PLW0603 - a process has one network
-    if is_program_private() or os.environ.get(STAYS) == str(os.getpid()):
+    if not IS_LINUX or is_program_private() or os.environ.get(STAYS) == str(os.getpid()):
         return
     outside = _opened(_OWN_NETWORK)
     if _libc.unshare(_CLONE_NEWNET) != 0:
@@ -102,6 +103,9 @@ def machine_network() -> Iterator[None]:
     Use it only for the machine's own programs, such as apt-get: none of the user's code may run in
     this thread meanwhile. Raises: SetupError for root of a user namespace, which cannot leave it.
     """
+    if not IS_LINUX:  # there is no other network
+        yield
+        return
     if is_program_private() and _program is not None:
         outside = os.dup(_program.outside)
     else:
@@ -113,7 +117,15 @@ def machine_network() -> Iterator[None]:
         yield
 
 
+def require_namespaces() -> None:
+    """Raise SetupError on a system without network namespaces, such as macOS."""
+    if not IS_LINUX:
+        message = "this kind of cluster needs Linux on the controller"
+        raise SetupError(message, advice="use --cluster sim, vagrant or ssh:HOST,HOST")
+
+
 def _opened(network: str) -> int:
+    require_namespaces()
     return os.open(network, os.O_RDONLY | os.O_CLOEXEC)
 
 

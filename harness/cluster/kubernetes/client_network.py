@@ -21,7 +21,7 @@ from splitbrain.cluster.agent.tool import (
     run_tool,
     wait_until,
 )
-from splitbrain.cluster.embedded.network_namespace import STAYS, loopback_up
+from splitbrain.cluster.embedded.network_namespace import STAYS, loopback_up, require_namespaces
 from splitbrain.cluster.kubernetes.fault_pods import FaultPod
 from splitbrain.cluster.mounts import BIND, mount, unshare_mounts
 from splitbrain.cluster.programs import search_path
@@ -33,6 +33,7 @@ _DEVICE = "splitbrain"
 
 def become_root() -> None:
     """Execute this command again as root of a user namespace, if that is needed and possible."""
+    require_namespaces()
     if os.geteuid() != 0:
         with contextlib.suppress(RefusedError):
             run_tool(*_AS_ROOT, "true")

@@ -7,6 +7,7 @@ import os
 from collections.abc import Iterator, Sequence
 
 from splitbrain.cluster.agent_client import NodeRefusedError, ask
+from splitbrain.cluster.embedded.network_namespace import require_namespaces
 from splitbrain.cluster.embedded.preflight import refusal, signs
 from splitbrain.cluster.kubernetes import namespaces
 from splitbrain.cluster.kubernetes.fault_pods import FaultPods
@@ -27,6 +28,7 @@ _ROLE = "apply the Role that `splitbrain new kubernetes` writes"
 
 def examine(source: str) -> Iterator[Examined]:
     """Check the rights, and start a fault pod for a moment. Raises: UsageError for a bad source."""
+    require_namespaces()
     target = find_target(source)
     yield f"{len(target.nodes)} pods in {target.kubectl.context}", "OK", [(REACH, "")]
     if os.geteuid() != 0 and (lack := refusal(signs())):

@@ -15,6 +15,7 @@ import paramiko
 from splitbrain.cluster.ssh.known_hosts import NewKeys
 from splitbrain.cluster.ssh.proxy import ProxyError, ProxySocket
 from splitbrain.cluster.ssh.transport import SharedTransport
+from splitbrain.linux import limit_unacknowledged
 
 _PARAMIKO_LOG = "splitbrain.ssh"
 logging.getLogger(_PARAMIKO_LOG).addHandler(logging.NullHandler())
@@ -129,9 +130,7 @@ def _tune(line: Line) -> None:
         return  # the TCP connection is that of the jump host or the command
     line.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     line.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    if hasattr(socket, "TCP_USER_TIMEOUT"):  # macOS lacks it: calls have timeouts of their own
-        limit_ms = int(UNACKNOWLEDGED_LIMIT_S * 1000)
-        line.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, limit_ms)
+    limit_unacknowledged(line, UNACKNOWLEDGED_LIMIT_S)
 
 
 def error_text(error: BaseException) -> str:

@@ -22,7 +22,7 @@ from splitbrain.cluster.embedded.network_namespace import closing, moved_to
 from splitbrain.cluster.programs import output_tail
 from splitbrain.core.errors import SetupError
 from splitbrain.core.polling import tries
-from splitbrain.signals import children_of
+from splitbrain.linux import children_of
 
 READY_LIMIT_S = 60.0
 _DEATH_LIMIT_S = 15.0

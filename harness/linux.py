@@ -1,0 +1,127 @@
+"""What the controller uses of Linux, each with what it does in its place on macOS.
+
+Other modules must not use /proc or Linux's system calls, unless they run on nodes or belong to a
+cluster that needs namespaces. tests/cluster/test_macos.py checks that.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import resource
+import shutil
+import socket
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+IS_LINUX = sys.platform == "linux"
+TCP_KEEP_IDLE: int = getattr(socket, "TCP_KEEPIDLE", 0x10)
+"""The socket option for the time before the first keepalive; macOS calls it TCP_KEEPALIVE."""
+
+_ZEROS_BYTES = 1 << 20
+"""So much is written at once where space cannot be allocated."""
+_allowed: set[int] = set()
+
+
+def dying_with_parent() -> tuple[str, ...]:
+    """Return the prefix with which a command is killed when the calling thread ends, if any."""
+    return ("setpriv", "--pdeathsig", "KILL", "--") if shutil.which("setpriv") else ()
+
+
+def children_of(pid: int | str) -> list[int]:
+    """Return the children of a process, or of "self"; none where the system does not list them."""
+    children: list[int] = []
+    if IS_LINUX:
+        for file in Path(f"/proc/{pid}/task").glob("*/children"):
+            with suppress(OSError):  # that thread has just ended
+                children += map(int, file.read_text().split())
+    else:
+        argv = ("pgrep", "-P", str(os.getpid() if pid == "self" else pid))
+        with suppress(OSError):
+            listed = subprocess.run(argv, capture_output=True, check=False)
+            children += map(int, listed.stdout.split())
+    return children
+
+
+def thread_count() -> int:
+    """Return the number of this process's threads, also those of C libraries; 0 if unknown."""
+    return len(list(Path("/proc/self/task").glob("*")))
+
+
+def data_bytes() -> int | None:
+    """Return the bytes that count towards RLIMIT_DATA; None if the kernel does not report them."""
+    try:
+        pages = Path("/proc/self/statm").read_text(encoding="ascii").split()[5]
+    except OSError:
+        return None
+    return int(pages) * resource.getpagesize()
+
+
+def trim_heap() -> None:
+    """Make glibc return freed memory to the kernel; other C libraries have no such call."""
+    with suppress(AttributeError):
+        ctypes.CDLL(None).malloc_trim(0)
+
+
+def free_shared_memory() -> int:
+    """Return the free bytes of the file system in memory; 0 if there is none."""
+    try:
+        return shutil.disk_usage("/dev/shm").free
+    except OSError:
+        return 0
+
+
+def reserve_space(file: int, offset: int, length: int) -> None:
+    """Extend a file by `length` bytes from its end `offset`, so that writing there cannot fail.
+
+    Raises: OSError when the disk is full.
+    """
+    if hasattr(os, "posix_fallocate"):
+        os.posix_fallocate(file, offset, length)
+        return
+    zeros, end = bytes(min(length, _ZEROS_BYTES)), offset + length
+    while offset < end:
+        offset += os.pwrite(file, zeros[: end - offset], offset)
+
+
+def limit_unacknowledged(connection: socket.socket, limit_s: float) -> None:
+    """End a TCP connection whose data is unacknowledged for so long, where the kernel can."""
+    if hasattr(socket, "TCP_USER_TIMEOUT"):
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(limit_s * 1000))
+
+
+def usable_processors() -> set[int]:
+    """Return the numbers of the processors that this process may use."""
+    return os.sched_getaffinity(0) if IS_LINUX else set(range(os.cpu_count() or 1))
+
+
+def keep_to_one_processor(index: int) -> None:
+    """Bind the calling thread, and threads and processes that it starts, to one processor.
+
+    Only one Python thread runs at a time. If threads alternate between processors, each switch
+    wakes another processor, which takes longer than most operations of a client. On one processor,
+    a thread that becomes ready must not preempt the running one: it would only wait for the GIL.
+
+    index: selects the processor. `give_all_processors` releases a process.
+    """
+    if IS_LINUX:
+        _allowed.update(os.sched_getaffinity(0))
+        kept = sorted(_allowed, reverse=True)[index % len(_allowed)]
+        os.sched_setaffinity(0, {kept})
+        _set_policy(0, os.SCHED_BATCH)
+
+
+def give_all_processors(pid: int) -> None:
+    """Let a new process use all processors that this one could use at first."""
+    if IS_LINUX and _allowed:
+        with suppress(ProcessLookupError):  # it has ended
+            os.sched_setaffinity(pid, _allowed)
+            _set_policy(pid, os.SCHED_OTHER)
+
+
+def _set_policy(pid: int, policy: int) -> None:
+    """Set the scheduling policy; some C libraries do not support it."""
+    with suppress(OSError):
+        os.sched_setscheduler(pid, policy, os.sched_param(0))
