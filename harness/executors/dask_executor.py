@@ -11,7 +11,8 @@ from queue import Empty, SimpleQueue
 from typing import Any
 from uuid import uuid4
 
-from distributed import Client, Future
+import dask.config
+from distributed import Client, Future, Security
 from distributed.scheduler import KilledWorker
 
 from splitbrain.core.crash import error_text
@@ -127,11 +128,28 @@ class DaskExecutor(Executor):
 def connected(address: str) -> Client:
     """Connect to a scheduler. Raises: UsageError if there is none."""
     logging.getLogger("distributed.client").setLevel(logging.CRITICAL)  # calls report their errors
+    _require_security(address)
     try:
         return Client(address, timeout=CONNECT_S, set_as_default=False)
     except (OSError, TimeoutError, ValueError) as error:
         message = f"there is no Dask scheduler at {address}: {error_text(error)}"
         raise UsageError(message, advice="start one: dask scheduler") from error
+
+
+def _require_security(address: str) -> None:
+    """Check Dask's TLS settings first: a client that fails for them delays the program's exit."""
+    advice = "set ca-file, client.cert and client.key in Dask's distributed.comm.tls"
+    try:
+        arguments = Security().get_connection_args("client")
+    except (OSError, ValueError, TypeError) as error:
+        message = f"the TLS certificates of Dask cannot be used: {error_text(error)}"
+        raise UsageError(message, advice=advice) from error
+    scheme = address.rpartition("://")[0] or dask.config.get("distributed.comm.default-scheme")
+    if scheme == "tls" and arguments["ssl_context"] is None:
+        raise UsageError(f"{address} needs TLS certificates", advice=advice)
+    if scheme in ("tcp", "ws") and arguments["require_encryption"]:
+        message = f"Dask's configuration requires encryption, and {address} has none"
+        raise UsageError(message, advice="use a tls:// address")
 
 
 def _require_same(subject: str, remote: Installed | BaseException) -> None:

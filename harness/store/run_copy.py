@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import BinaryIO
 
 from splitbrain.store.run_directory import RunDirectory, store_errors
 from splitbrain.store.seal import SEAL, seal
 
 SUMMARY = ("plan.json", "result.json")
+_BLOCK_BYTES = 1 << 16
+"""The size of the holes in the data of nodes; see `unpack`."""
 
 
 def keep_summary(path: Path) -> None:
@@ -21,22 +26,51 @@ def keep_summary(path: Path) -> None:
 
 
 @dataclass(frozen=True, slots=True)
+class SparseFile:
+    """The content of a file without its blocks of zeros: databases allocate their logs ahead."""
+
+    size: int
+    blocks: Mapping[int, bytes]
+    """By offset."""
+
+    @classmethod
+    def of(cls, path: Path) -> SparseFile:
+        blocks, size, zeros = {}, 0, bytes(_BLOCK_BYTES)
+        with path.open("rb") as file:
+            while block := file.read(_BLOCK_BYTES):
+                if block != zeros:
+                    blocks[size] = block
+                size += len(block)
+        return cls(size, blocks)
+
+    def write_to(self, file: BinaryIO) -> None:
+        for offset, block in self.blocks.items():
+            file.seek(offset)
+            file.write(block)
+        file.truncate(self.size)
+
+
+@dataclass(frozen=True, slots=True)
 class RunCopy:
     """The files of a run."""
 
     relative_path: str
     """Its path below a store, SYSTEM-WORKLOAD/TIME, as in its page."""
-    files: Mapping[str, bytes]
+    files: Mapping[str, SparseFile]
+    modes: Mapping[str, int]
+    """The permissions of files and folders, each folder before its content."""
 
     @classmethod
     def of(cls, path: Path) -> RunCopy:
         """Read a run directory that this program wrote."""
-        files = {
-            file.relative_to(path).as_posix(): file.read_bytes()
-            for file in path.rglob("*")
-            if file.is_file() and file.name != SEAL
-        }
-        return cls("/".join(path.parts[-2:]), files)
+        files, modes = {}, {}
+        for entry in sorted(path.rglob("*")):
+            name = entry.relative_to(path).as_posix()
+            if entry.is_file() and entry.name != SEAL:
+                files[name] = SparseFile.of(entry)
+            if name in files or entry.is_dir():
+                modes[name] = entry.stat().st_mode & 0o777
+        return cls("/".join(path.parts[-2:]), files, modes)
 
     def write_to(self, store: Path) -> Path:
         """Write the run into a store, as its latest one, and return its directory.
@@ -46,8 +80,16 @@ class RunCopy:
         run = RunDirectory(store / self.relative_path)
         with store_errors(store):
             run.path.mkdir(parents=True)
-        for name, data in self.files.items():
-            run.write(name, data)
+            # The new directory shows what this user's umask allows.
+            allowed = run.path.stat().st_mode & 0o777
+            for name, mode in self.modes.items():
+                if name not in self.files:
+                    (run.path / name).mkdir(mode=mode)
+        for name, content in self.files.items():
+            with run.writing(name) as file:
+                with suppress(PermissionError):  # the file system has no permissions
+                    os.fchmod(file.fileno(), self.modes[name] & allowed)
+                content.write_to(file)
         seal(run.path)
         run.begin()
         return run.path

@@ -1,7 +1,8 @@
 """A `Machine` on each worker of a Dask cluster.
 
 Runs are not tasks of Dask: how many fit is measured and not a number of threads, they show their
-progress, and they are asked to stop.
+progress, and they are asked to stop. But Dask retires workers and closes schedulers that have no
+tasks, so each worker in use holds one task that only waits.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
-from distributed import Client, Worker
+from distributed import Client, Worker, secede
 
 from splitbrain.core.crash import error_text
 from splitbrain.core.errors import HarnessError
@@ -45,6 +46,8 @@ class DaskMachines:
         self._address, self._opening, self._client = address, opening, connected(address)
         self._known: dict[str, RemoteMachine] = {}
         self._due_s = 0.0
+        self._first_task = self._client.submit(int, pure=False)
+        """Makes an adaptive cluster start a worker if it has none."""
 
     def joined(self) -> Iterator[tuple[str, RemoteMachine]]:
         """Yield the workers that are new, by address. Raises: ExecutorLostError."""
@@ -95,12 +98,13 @@ class RemoteMachine:
         self._error = self._error or "it has left"
 
     def _talk(self, opening: Opening) -> None:
-        key = uuid4().hex
+        key, holding = uuid4().hex, None
         try:
             if (other := difference("it", self._ask(installed))) is not None:
                 self._error = other
                 return
             self._ask(_open, key, opening)
+            holding = self._client.submit(_hold, key, key=f"splitbrain-{key}", workers=[self._name])
             while self._error is None:
                 with self._lock:
                     calls, self._calls = self._calls, {}
@@ -111,6 +115,8 @@ class RemoteMachine:
             self._ask(_close, key)
         except Exception as error:  # noqa: BLE001 - whatever the worker raised
             self._error = error_text(error)
+        if holding is not None:
+            holding.release()
 
     def _ask(self, act: Callable[..., object], *given: object) -> Any:  # noqa: ANN401
         return self._client.run(act, *given, workers=[self._name])[self._name]
@@ -131,6 +137,13 @@ async def _open(key: str, opening: Opening, dask_worker: Worker) -> None:
         shutil.rmtree(folder, ignore_errors=True)
 
     in_background(expire, "lease")
+
+
+def _hold(key: str) -> None:
+    """Be a task for as long as a machine is leased, without occupying a thread of the worker."""
+    secede()
+    while key in _leased:
+        time.sleep(POLL_S)
 
 
 async def _exchange(key: str, calls: Mapping[int, bytes], stopped: Collection[int]) -> Report:

@@ -19,6 +19,7 @@ from splitbrain.cluster.mounts import BIND, MOVE, PRIVATE, RECURSIVE, mount, uns
 
 def receive(archive: bytes, working_directory: str, folder: Path) -> None:
     """Unpack the archive of `sent_files` into an empty folder."""
+    folder.mkdir(parents=True, exist_ok=True)  # the archive of a built-in system is empty
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         tar.extraction_filter = lambda member, _: member  # the sender runs code here anyway
         tar.extractall(folder / "files")
