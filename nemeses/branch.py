@@ -29,6 +29,7 @@ class Branch(NodeFault[BranchParameters]):
     """Saves the machine; the proof is the seed with which it continues."""
 
     kind, effects = BRANCH, ()
+    own_times = True
     parameters = BranchParameters
     facet, lack = "branches", "only an emulated machine can be saved: use --cluster replay"
 

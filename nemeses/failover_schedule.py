@@ -132,11 +132,29 @@ class FailoverEpisodes:
         """Return the faults that a nemesis draws for a long run, and that depend on no other."""
         context = replace(self._context, time_limit_s=_SAMPLES * self._context.interval_s)
         drawn = drawn_by(self._nemeses[kind], Keyed.of(self._seed, "draw", kind), context)
-        alone = [f for f in drawn if isinstance(f.start, At) and reference_of(f.target) is None]
+        alone = [f for f in drawn if _is_independent(f)]
         if not alone:
             message = f"the nemesis {kind!r} drew no fault for {', '.join(context.nodes)}"
             raise ContractError(message, advice="take more nodes, or use --drawing even")
         return alone
+
+
+def draws_timetable(nemesis: Nemesis, context: DrawContext) -> bool:
+    """Return whether a nemesis's faults would lose their meaning if repeated at other times.
+
+    They would if some wait for an event or for each other, or if a longer run has no more of them.
+    Raises: ContractError for an invalid fault.
+    """
+    long_s = _SAMPLES * context.interval_s
+    shorter, longer = (
+        drawn_by(nemesis, Keyed.of(0), replace(context, time_limit_s=limit_s))
+        for limit_s in (long_s / 10, long_s)
+    )
+    return len(longer) <= len(shorter) or not all(map(_is_independent, longer))
+
+
+def _is_independent(fault: Fault) -> bool:
+    return isinstance(fault.start, At) and reference_of(fault.target) is None
 
 
 def _timed(fault: Fault, start: At | After, duration_s: float) -> Fault:

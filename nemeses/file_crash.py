@@ -28,6 +28,7 @@ class FileCrash(VariedFault[FileTrap]):
     """Kills daemons at a file operation, holds them down, and restarts them."""
 
     kind, effects = "file-crash", KILL
+    at_file_operations = True
     parameters = FileTrap
     facet, lack = "data_files", "this cluster cannot hold the system calls of its daemons"
     usual_call = "write"

@@ -82,6 +82,7 @@ class Stop(_DaemonFault):
     """Terminates daemons with SIGTERM, holds them down, and restarts them."""
 
     kind, action, effects = "stop", "terminate", KILL
+    stops_cleanly = True
 
 
 @dataclass(slots=True)

@@ -38,6 +38,7 @@ class Upgrade(NodeFault[UpgradeParameters]):
     """Upgrades nodes to another release; see the module."""
 
     kind, effects = "upgrade", (Effect.UPGRADES,)
+    own_times = True
     parameters = UpgradeParameters
     facet, lack = "upgrade", "splitbrain does not start programs on this cluster"
 

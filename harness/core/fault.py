@@ -33,6 +33,10 @@ OPTIONAL_MEMBERS = (
     "refused",
     "runs_alone",
     "invites_crash",
+    "own_times",
+    "mild",
+    "stops_cleanly",
+    "at_file_operations",
 )
 """What a nemesis may have, and its wrappers pass on."""
 

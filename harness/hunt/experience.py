@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.observed import Observed
 from splitbrain.core.run import Plan
@@ -28,6 +29,8 @@ class Experience(msgspec.Struct, kw_only=True):
 
     situations: dict[str, int] = {}
     kinds: dict[str, int] = {}
+    effects: dict[str, frozenset[Effect]] = {}
+    """What each kind did in the last hunt that had it; its nemesis may have been edited since."""
     turns: dict[str, tuple[int, int]] = {}
     """The light and the heavy runs that were started of each workload."""
     failovers: int = 0

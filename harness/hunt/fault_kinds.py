@@ -19,8 +19,6 @@ from splitbrain.core.value import Value
 from splitbrain.nemeses.by_role import contexts_for
 from splitbrain.nemeses.corruption import Corruption
 from splitbrain.nemeses.even_schedule import checked
-from splitbrain.nemeses.file_crash import FileCrash
-from splitbrain.nemeses.process import Stop
 from splitbrain.runs.prepare import draw_context, prepare
 from splitbrain.runtime.experiment import Experiment
 from splitbrain.runtime.testbed import make_testbed
@@ -66,6 +64,8 @@ class FaultKind:
     testbed: Testbed
     requested: str
     """What names it in a plan."""
+    recorded: frozenset[Effect] = frozenset()
+    """What its faults did in earlier runs, if it declares no effects."""
 
     @property
     def name(self) -> str:
@@ -73,11 +73,12 @@ class FaultKind:
 
     @cached_property
     def effects(self) -> frozenset[Effect]:
-        return declared_effects(self.nemesis)
+        """Those that its nemesis declares, or else those that were recorded."""
+        return self.recorded or declared_effects(self.nemesis)
 
     @cached_property
     def effect(self) -> str:
-        """Its gravest effect; its own name if it declares none."""
+        """Its gravest effect; its own name if none is known."""
         return next((_NAMES[one] for one in _NAMES if one in self.effects), self.name)
 
     @property
@@ -87,12 +88,12 @@ class FaultKind:
     @property
     def is_trap(self) -> bool:
         """Whether it crashes at a file operation."""
-        return isinstance(self.nemesis, FileCrash)
+        return getattr(self.nemesis, "at_file_operations", False)
 
     @property
     def is_clean_stop(self) -> bool:
         """After a crash most systems verify their files; after a clean stop they trust them."""
-        return isinstance(self.nemesis, Stop)
+        return getattr(self.nemesis, "stops_cleanly", False)
 
     @property
     def runs_alone(self) -> bool:
@@ -123,7 +124,8 @@ class FaultKind:
 
     def mild(self, rng: Keyed) -> Mapping[str, Value] | None:
         """Return parameters under which a system just works more slowly, if it has such."""
-        return self.nemesis.mild(rng) if hasattr(self.nemesis, "mild") else None
+        mild = getattr(self.nemesis, "mild", None)
+        return mild(rng) if callable(mild) else None
 
     def lacks_files(self, observed: Observed) -> str | None:
         """Return what to do if it needs files of the daemons, and none are known."""
@@ -191,12 +193,27 @@ def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
     wants_more = "all" in plan.nemeses and Corruption.kind not in requested and not context.roles
     if wants_more and survives and survives(cluster.topology):
         nemeses.append(Corruption())
+    # Scenarios are set up with the first kind of an effect, which a user's must not displace.
+    own = {kind for kind, name in requested.items() if not catalog.is_builtin("nemesis", name)}
+    nemeses.sort(key=lambda nemesis: nemesis.kind in own)
     found = []
     for nemesis in nemeses:
         name = requested.get(nemesis.kind, f"{nemesis.kind}?")
         roles = contexts_for(nemesis.kind, context).items() if context.roles else [(None, context)]
         found += [FaultKind(nemesis, within, role, testbed, name) for role, within in roles]
     return found
+
+
+def with_recorded(
+    kinds: Sequence[FaultKind], effects: Mapping[str, frozenset[Effect]]
+) -> list[FaultKind]:
+    """Return the kinds with the effects that runs have recorded, by the name of the kind."""
+    return [
+        kind
+        if hasattr(kind.nemesis, "effects")
+        else replace(kind, recorded=effects.get(kind.name, frozenset()))
+        for kind in kinds
+    ]
 
 
 def plainest(kinds: Sequence[FaultKind], *effects: str) -> list[FaultKind]:

@@ -41,6 +41,7 @@ from splitbrain.hunt.fault_kinds import (
     effect_names,
     experiment_of,
     kinds_of,
+    with_recorded,
 )
 from splitbrain.hunt.loads import LIGHT, RunLoad, load_of
 from splitbrain.hunt.repeats import Repeats
@@ -101,6 +102,9 @@ class Planner:
         self._kinds_by_set_up: dict[str, Sequence[FaultKind]] = {}
         self._file = file_of(store, first)
         self.experience = Experience.read(self._file)
+        self._kinds = with_recorded(self._kinds, self.experience.effects)
+        self._effects: dict[str, frozenset[Effect]] = {}
+        """What each kind of fault has done in this hunt."""
         functions = {name: one.vocabulary.functions for name, one in ready.items()}
         self._turns = WorkloadTurns(functions, self.experience.turns)
         self._earlier = sum(self.experience.situations.values())
@@ -131,6 +135,7 @@ class Planner:
     def learn(self, result: TrialResult, new: int) -> None:
         plan, played = result.plan, result.played
         self.experience.add(result)
+        self._learn_effects(result)
         self.experience.write(self._file)
         self._overheads_s[self._is_single(plan)].append(result.real_s - result.load_s)
         self._write_shares.append(played.writes / max(1.0, result.load_s) / (plan.rate_hz or 1))
@@ -164,6 +169,12 @@ class Planner:
             earlier=self._earlier,
             unfit=self._turns.unfit,
         )
+
+    def _learn_effects(self, result: TrialResult) -> None:
+        for kind, effects in result.effects.items():
+            self._effects[kind] = effects.union(self._effects.get(kind, ()))
+        self.experience.effects |= self._effects
+        self._kinds = with_recorded(self._kinds, self.experience.effects)
 
     def _is_single(self, plan: Plan) -> bool:
         return plan.node_count == 1 < self._usual.plan.node_count
@@ -218,7 +229,7 @@ class Planner:
         key = canonical([plan.node_count, {**plan.options}, round(2 * math.log2(times.failover_s))])
         if key not in self._kinds_by_set_up:
             self._kinds_by_set_up[key] = kinds_of(experiment_of(plan), times.failover_s)
-        return self._kinds_by_set_up[key]
+        return with_recorded(self._kinds_by_set_up[key], self.experience.effects)
 
     def _times(self) -> Times:
         system, known = self._usual.system, self.experience

@@ -17,6 +17,7 @@ from splitbrain.checking.overload import WITHDRAWN
 from splitbrain.checking.warnings import settling_warning
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.controller_pause import starved_s
+from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.fault import BRANCH
@@ -83,6 +84,8 @@ class TrialResult:
     observed: Observed = field(default_factory=Observed)
     faults: Mapping[str, int] = field(default_factory=dict)
     """The number of faults that took effect, by kind."""
+    effects: Mapping[str, frozenset[Effect]] = field(default_factory=dict)
+    """What those faults did, by kind."""
     path: Path | None = None
     """Of the stored run, if any."""
     interrupted: bool = False
@@ -218,6 +221,10 @@ def _hunted(
     events = [event for _, event in result.evidence.faults or ()]
     active = {event.fault: event.kind for event in events if event.state == FaultState.ACTIVE}
     faults = Counter(active.values())
+    effects = dict.fromkeys(faults, frozenset[Effect]())
+    for event in events:
+        if event.fault in active and event.state in (FaultState.ACTIVE, FaultState.HEALED):
+            effects[event.kind] |= frozenset(map(Effect, event.effects or ()))
     kind = catalog.cluster_kind(plan.cluster)
     version = str(result.evidence.facts.get(VERSION, ""))
     known = {failure: one.name for one in result.known_findings for failure in one.failures}
@@ -238,6 +245,7 @@ def _hunted(
         version=version or None,
         operations=len(result.evidence.history or ()),
         faults=faults,
+        effects=effects,
         path=None if kind.is_simulated else result.path,
         interrupted=result.interrupted,
         overloaded=starved_s(result.evidence) > 0,

@@ -11,19 +11,16 @@ from types import MappingProxyType
 
 from splitbrain import catalog
 from splitbrain.core.abilities import abilities_of
-from splitbrain.core.errors import UsageError
-from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.errors import HarnessError, UsageError
+from splitbrain.core.fault import At, DrawContext, Fault, Schedule
 from splitbrain.core.roles import node_count
 from splitbrain.core.run import FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value
 from splitbrain.nemeses.even_schedule import TURNS_FROM
-from splitbrain.nemeses.failover_schedule import least_load_s
+from splitbrain.nemeses.failover_schedule import draws_timetable, least_load_s
 from splitbrain.runs.prepare import failover_of
 from splitbrain.store.run_directory import read_resolved, read_schedule
-
-_OWN_TIMES = frozenset({"upgrade", "branch"})
-"""The built-in kinds whose faults cannot be repeated at other times."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,15 +90,33 @@ def _fitted(plan: Plan, options: PlanOptions) -> Plan:
     if not catalog.cluster_kind(plan.cluster).reproducible:  # or its faults keep to fixed times
         # On a system that others may be using, the time limit is a promise.
         plan = replace(plan, overtime=not plan.cluster_options.get("attach"))
-        can_move = all(catalog.is_builtin("nemesis", kind) for kind in kinds)
-        can_move = can_move and _OWN_TIMES.isdisjoint(kinds) and 0 < len(kinds) <= TURNS_FROM
-        if can_move and options.drawing is None and options.interval_s is None:
+        is_free = options.drawing is None and options.interval_s is None
+        are_few = 0 < len(kinds) <= TURNS_FROM
+        if is_free and are_few and not any(_has_own_times(kind, plan) for kind in kinds):
             plan = replace(plan, drawing=FOR_FAILOVER)
     if plan.drawing != FOR_FAILOVER or options.time_limit_s is not None:
         return plan
     system = catalog.system(plan.system, plan.options, seed=plan.seed)
     least_s = math.ceil(least_load_s(len(kinds), failover_of(system)) / 5) * 5.0
     return replace(plan, time_limit_s=max(plan.time_limit_s, least_s))
+
+
+def _has_own_times(name: str, plan: Plan) -> bool:
+    """Return whether the faults of a nemesis must come at the times that it draws."""
+    try:
+        nemesis = catalog.nemesis(name)
+        if hasattr(nemesis, "own_times") or catalog.is_builtin("nemesis", name):
+            return bool(getattr(nemesis, "own_times", False))
+        system = catalog.system(plan.system, plan.options, seed=plan.seed)
+        context = DrawContext(
+            nodes=tuple(f"n{number}" for number in range(1, plan.node_count + 1)),
+            time_limit_s=plan.time_limit_s,
+            powers=frozenset({"primaries"} if abilities_of(system).primaries else ()),
+            commands=tuple(abilities_of(system).admin_commands),
+        )
+        return draws_timetable(nemesis, context)
+    except HarnessError:
+        return True  # preparing the run reports what is wrong with it
 
 
 def with_programs(plan: Plan, options: PlanOptions) -> Plan:

@@ -3,6 +3,7 @@
 
 class Example:
     kind = "example"
+    effects = ("cuts-messages",)  # hunts choose its situations by them
 
     def unavailable(self, testbed):
         return None if testbed.network else "this cluster has no network faults"

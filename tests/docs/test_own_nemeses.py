@@ -6,12 +6,14 @@ import ast
 import dataclasses
 import re
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from splitbrain import catalog
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.facets import Testbed
+from splitbrain.core.fault import At, Fault, ResolvedFault
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
@@ -127,6 +129,18 @@ def test_a_facet_that_is_missing_refuses_with_the_reason(project: Path) -> None:
     assert busy.unavailable(testbed) is None
     in_virtual_time = dataclasses.replace(testbed, later=lambda seconds, action: None)
     assert busy.unavailable(in_virtual_time) == "it needs hosts that carry out commands"
+
+
+@pytest.mark.parametrize("victims", [("n1",), ("n1", "n2")])
+def test_isolate_cuts_every_link_between_victims_and_others(project: Path, victims) -> None:
+    nodes = ("n1", "n2", "n3", "n4", "n5")
+    network, clocks = Mock(**{"cut.return_value": {}}), Mock(**{"skew.return_value": {}})
+    testbed = Testbed(nodes=nodes, host=None, daemons=None, network=network, clocks=clocks)
+    resolved = ResolvedFault(fault=Fault(id="a", kind="isolate", start=At(0)), nodes=victims)
+    catalog.nemesis(reference(project, "Isolate")).inject(testbed, resolved)
+    _, drops = network.cut.call_args.args
+    for node in nodes:
+        assert drops[node] == {peer for peer in nodes if (peer in victims) != (node in victims)}
 
 
 def test_the_simulator_refuses_what_needs_commands(project: Path, tmp_path: Path) -> None:

@@ -71,7 +71,7 @@ def test_spare_faults_spare_the_leader_and_grow():
         ({}, "failover", True),
         ({"nemeses": ("clock", "power")}, "failover", True),
         ({"nemeses": ("all",)}, "even", True),
-        ({"nemeses": ("mine.py:Mine",)}, "even", True),
+        ({"nemeses": ("kill", "upgrade")}, "even", True),
         ({"interval_s": 3.0}, "even", True),
         ({"drawing": "mixed"}, "mixed", True),
         ({"nemeses": ()}, "even", False),
