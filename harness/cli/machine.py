@@ -13,9 +13,10 @@ from splitbrain.cluster.embedded.network_namespace import (
     enter_program_network,
     is_program_private,
     leave_program_network,
+    require_namespaces,
 )
 from splitbrain.core.errors import ContractError
-from splitbrain.linux import thread_count
+from splitbrain.linux import IS_LINUX, thread_count
 
 if TYPE_CHECKING:
     from splitbrain.core.cluster_kind import ClusterKind
@@ -50,7 +51,7 @@ def prepare_machine(kind: ClusterKind, options: PlanOptions, base: Plan | None =
     Root does so during the run. For the packages of user-defined systems, the run reports what is
     missing.
     """
-    if kind.network != "private" or os.geteuid() == 0:
+    if kind.network != "private" or os.geteuid() == 0 or not IS_LINUX:
         return
     from splitbrain import catalog  # noqa: PLC0415
     from splitbrain.cluster.packages import install_here, missing_here  # noqa: PLC0415
@@ -110,6 +111,7 @@ def enter_network(kind: ClusterKind, dask: str | None = None) -> None:
     from splitbrain.cluster.embedded.user_namespace import ensure_root  # noqa: PLC0415
 
     if kind.network == "private" and not dask:
+        require_namespaces()
         ensure_root()
     elif kind.network == "machine" or dask:
         leave_program_network()

@@ -87,6 +87,7 @@ def macos(folder, *words, program="splitbrain"):
     )
     printed = done.stdout + done.stderr
     assert "Traceback" not in printed, printed
+    assert "the harness failed" not in printed, printed
     assert "Error in sitecustomize" not in printed, printed
     return done.returncode, printed
 
@@ -115,8 +116,9 @@ def test_pytest_plug_in(tmp_path):
         "def test_it(splitbrain):\n"
         "    assert splitbrain.run(system='raft', nemeses=[], time_limit_s=2).valid\n"
     )
-    # The plug-in of anyio imports trio, which wants the kqueue of a real macOS.
-    status, printed = macos(tmp_path, "-p", "no:anyio", "--cluster", "sim", program="pytest")
+    # These plug-ins import trio, which wants the kqueue of a real macOS.
+    without = ("-p", "no:anyio", "-p", "no:hypothesispytest")
+    status, printed = macos(tmp_path, *without, "--cluster", "sim", program="pytest")
     assert status == 0, printed
     assert "1 passed" in printed
 

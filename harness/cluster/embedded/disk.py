@@ -16,6 +16,7 @@ import struct
 from dataclasses import dataclass
 from pathlib import Path
 
+from splitbrain.cluster.agent.paths import read_text
 from splitbrain.cluster.agent.tool import errors_as, require_success, wait_until
 from splitbrain.cluster.embedded.user_namespace import is_inside
 from splitbrain.cluster.programs import first_error, has_program, run_tool, search_path
@@ -45,7 +46,7 @@ def disk_reason() -> str | None:
         return f"there is no program mkfs.ext4; {_MKFS_ADVICE}"
     if not Path("/dev/loop-control").exists():
         return "the machine has no loop devices; modprobe loop"
-    if "ext4" not in Path("/proc/filesystems").read_text(encoding="ascii").split():
+    if "ext4" not in read_text(Path("/proc/filesystems")).split():
         return "the kernel does not know ext4; modprobe ext4"
     return None
 
