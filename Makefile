@@ -24,6 +24,7 @@
 ## make test-ordinary       on Debian 13 with systemd, a user follows the README to a Vagrant cluster (root)
 ## make test-debian-13      demo, databases, an emulated run and make test on Debian 13 (root): ONLY=demo
 ## make test-lowest         the lowest versions that pyproject.toml allows work
+## make test-node-python    the agent and its faults on hosts that have only Python 3.9
 ## make fuzz                inputs that no reader expects, FUZZ_S=60 seconds each; finds: build/fuzz/found
 ##
 ## make gate                finds every planted bug, and nothing in correct systems: docs/development/gate.md
@@ -237,6 +238,23 @@ test-embedded: install
 
 test-other-hosts: install
 	$(ON_HOSTS) $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS))
+
+# Tests that together use each part of what runs on nodes.
+OF_AGENT := $(addprefix tests/,cluster/test_agent.py runtime/test_observer.py nemeses/test_reset.py \
+    'cluster/test_inventory_hosts.py::test_all_facets_work_with_every_login[sudo]' \
+    cluster/test_ownership.py::test_only_files_that_the_daemon_created_are_damaged_copied_and_removed \
+    cluster/test_ownership.py::test_a_declared_directory_is_emptied_but_not_where_its_links_lead \
+    cluster/test_embedded_disks.py::test_disk_without_faults_supports_all_operations \
+    cluster/test_embedded_disks.py::test_expired_lease_heals_disks \
+    cluster/test_embedded_clocks.py::test_daemon_without_preload_sees_the_skew \
+    cluster/test_embedded_packets.py::test_tcp_works_with_all_faults_combined \
+    system_under_test/maelstrom/test_nodes.py::test_messages_are_delayed_counted_and_stored)
+.PHONY: test-node-python
+test-node-python: install
+	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
+	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
+	@$(BIN)/python -P tests/oldest_node_python.py
+	$(ON_HOSTS) -p oldest_node_python $(OF_AGENT)
 
 # Importing all other test files would take longer than building the wheel.
 test-wheel: install

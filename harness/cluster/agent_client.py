@@ -125,7 +125,7 @@ def reason_of(error: RemoteError) -> str:
 
 
 PYTHON = "/usr/bin/python3"
-LEAST = "3.11"
+LEAST = "3.9"
 _PATHS = (
     f"{PYTHON} /usr/local/bin/python3 /usr/bin/python3.[1-9][0-9] /usr/local/bin/python3.[1-9][0-9]"
 )
@@ -136,7 +136,7 @@ FIND = f"""find_python() {{
     any=
     for python in ${{1:-{_PATHS}}}; do
         version=$("$python" -ISc 'import sys; print("%d.%d" % sys.version_info[:2])
-sys.exit(sys.version_info < (3, 11))' 2>/dev/null) && {{ echo "$python $version"; return; }}
+sys.exit(sys.version_info < (3, 9))' 2>/dev/null) && {{ echo "$python $version"; return; }}
         [ -n "$any" ] || [ -z "$version" ] || any="$python $version"
     done
     echo "$any"

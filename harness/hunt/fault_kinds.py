@@ -130,6 +130,8 @@ class FaultKind:
     def lacks_files(self, observed: Observed) -> str | None:
         """Return what to do if it needs files of the daemons, and none are known."""
         has_files = bool(observed.file_operations or observed.reason)
+        if self.effect == DISK and observed.on_lasting_hosts and not observed.declared:
+            return 'it could hit files of others: add `data_dirs=("/PATH",)` to the DaemonSpec'
         is_declared = has_files and not observed.data_dirs
         if (self.is_trap and not has_files) or (
             self.effect == DISK and not (observed.has_directory or is_declared)

@@ -159,6 +159,20 @@ def test_loss_duplication_corruption_and_reordering(echoing):
     undisturbed(echoing)
 
 
+def test_a_delay_lets_large_messages_through_links_with_a_small_mtu(echoing):
+    def set_mtu(size):
+        for node in ("n1", "n2"):
+            echoing.host(node).run(["ip", "link", "set", "eth0", "mtu", str(size)])
+
+    set_mtu(1460)
+    try:
+        delay = PacketFault(delay_ms=5)
+        echoing.network.shape("slow", {"n1": {"n2": delay}, "n2": {"n1": delay}})
+        assert send(echoing, "n1", "n2", size=20_480) >= 0.005
+    finally:
+        set_mtu(1500)
+
+
 def test_rate_limit(echoing):
     quick_s = send(echoing, "n4", "n5")
     echoing.network.shape("rate", {"n4": {"n5": PacketFault(rate_kbit=4000)}})

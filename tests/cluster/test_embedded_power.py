@@ -351,3 +351,23 @@ def _numbers(cluster, node) -> list[int]:
 def _acknowledged(cluster, node, log) -> list[str]:
     text = cluster.host(node).get(log).decode()
     return [line for line in text.splitlines() if line.startswith("acknowledged ")]
+
+
+@pytest.mark.embedded
+@pytest.mark.skipif(disk_reason() is not None, reason=str(disk_reason()))
+def test_a_lasting_host_still_knows_which_files_its_daemon_created():
+    script = (
+        "cd /srv; [ -e db ] || { echo data > new; mv new db; sync db .; }; echo ready; sleep 600"
+    )
+    cluster = Embedded(node_count=1, disk="ext4")
+    cluster.outlives_run = True
+    with cluster.entered():
+        try:
+            cluster.up()
+            spec = DaemonSpec(name="own", argv=("/bin/sh", "-c", script), ready_line="ready")
+            cluster.start({"n1": [spec]})
+            cluster.host("n1").run(("sh", "-c", "cd /srv; cp db db.backup; sync db.backup"))
+            cluster.cut_power(["n1"])
+            assert cluster.data_paths("n1") == ["/srv/db"]
+        finally:
+            cluster.down()

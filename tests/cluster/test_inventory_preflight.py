@@ -157,12 +157,12 @@ def test_all_problems_are_reported_together(refusal, foreign):
     assert "splitbrain doctor --cluster" in line
 
 
-OLD_PYTHON = b"#!/bin/sh\necho 3.9\nexit 1\n"
+OLD_PYTHON = b"#!/bin/sh\necho 3.6\nexit 1\n"
 
 
 @pytest.mark.parametrize("chosen", [False, True])
 def test_newest_python_is_used(foreign, chosen):
-    """RHEL 9 and Ubuntu 22.04 keep an old python3 for their own tools."""
+    """RHEL 8 keeps an old python3 for its own tools."""
     host = foreign.cluster.host("n1")
     host.run(["mv", "/usr/bin/python3", "/usr/bin/away"])
     newer = host.run(["readlink", "-f", "/usr/bin/away"]).stdout.decode().strip()
@@ -185,7 +185,7 @@ def test_old_python_is_reported(refusal, foreign):
     host = foreign.cluster.host("n1")
     host.put(OLD_PYTHON, "/opt/old/python3", mode=0o755)
     line = refusal("too_old", nodes={"n1": {"python": '"/opt/old/python3"'}})
-    assert line.startswith("n1: /opt/old/python3 is 3.9, and 3.11 is needed (install Python 3.11")
+    assert line.startswith("n1: /opt/old/python3 is 3.6, and 3.9 is needed (install Python 3.9")
 
 
 @pytest.mark.parametrize("obstacle", [None, "n1: another processor"])

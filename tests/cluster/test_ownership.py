@@ -90,6 +90,7 @@ def test_only_files_that_the_daemon_created_are_damaged_copied_and_removed(hosts
     with up(hosts) as cluster:
         stored_guess = {"app": ["/srv", "/srv/own", "/srv/app.db*"]}
         cluster.observe("n1", {"watches": False, "data_dirs": stored_guess, "logs": []})
+        ask(cluster.host("n1"), "record_installed", {"files": [], "trees": ["/srv/own"]})  # 0.4.0
         cluster.disks.arm()
         specs = start(cluster, WRITER)
         shell(NEIGHBOUR)
@@ -162,7 +163,6 @@ def test_the_host_alone_knows_what_to_remove_after_a_dead_controller(hosts, shel
         start(cluster, "mkdir -p /srv/own; mktemp -p /srv/own", data_dirs=data_dirs)
         cluster.daemons.kill("kill", ["n1"])
         cluster.daemons.heal("kill")
-        ask(cluster.host("n1"), "prepare", {"lease_s": 15, "outlives_run": 1, "loses_power": 1})
         assert shell("ls /srv/own")
         cluster._running.claimed.clear()
         with contextlib.closing(Inventory(hosts)._open("n1")) as host:
@@ -216,15 +216,15 @@ def test_a_hunt_with_every_fault_spares_a_neighbour(template, shell, capsys, wai
     hashes = shell(hashing)
     shell(f"touch /tmp/failed; setsid sh -c '{BUSY_NEIGHBOUR}' >/dev/null 2>&1 </dev/null &")
     try:
-        for nemeses in ("all", "disk,corruption,file-crash"):
-            hunt = ["hunt", *template, "--nemesis", nemeses, "--for", "45s", "--no-shrink"]
-            assert run_command([*hunt, "--workers", "1"]) in (0, 1)
+        assert run_command(["hunt", *template, "--for", "40s", "--no-shrink"]) in (0, 1)
+        assert 'files of others: add `data_dirs=("/PATH",)`' in printed(capsys)
+        for kind in ("file-crash", "corruption"):  # a short hunt may not get to them
+            run_command(["run", *template, "--nemesis", kind, "--time-limit", "8", "--store", kind])
+            (journal,) = Path(kind).glob("*/2*/journal")
+            assert b"values." in journal.read_bytes(), "the proof of a fault names the file"
     finally:
         shell("touch /tmp/enough")
         wait_until(lambda: "enough" not in shell("ls /tmp"), "the neighbour ends")
-    assert 'add `data_dirs=("/PATH",)`' in printed(capsys)
-    (table,) = Path().rglob("situations-*.json")
-    assert json.loads(table.read_text())["kinds"].keys() >= {"corruption", "file-crash"}
     assert shell(hashing) == hashes
     assert shell("cat /tmp/failed; sort -u /srv/*.theirs /srv/kv/*.theirs") == "line"
     assert shell("ls /srv/kv").split() == ["values.json.backup", "values.theirs"]

@@ -100,6 +100,14 @@ def test_observations_add_up() -> None:
     )
 
 
+def test_lasting_hosts_forget_old_guesses_and_need_a_declaration_for_disk_faults() -> None:
+    created = Observed(data_dirs={"d": ("/data/db",)}, on_lasting_hosts=True)
+    known = Observed(data_dirs={"d": ("/data",)}).merged(created)
+    assert (known.data_dirs, known.has_directory) == (created.data_dirs, False)
+    known = known.merged(Observed(declared=("d",), on_lasting_hosts=True))
+    assert (known.data_dirs, known.has_directory) == ({}, True)
+
+
 @pytest.mark.embedded
 def test_the_hub_and_the_data_are_found_and_faults_act_on_them() -> None:
     cluster = Embedded(node_count=2)

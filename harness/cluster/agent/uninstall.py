@@ -90,9 +90,14 @@ def record(request: dict[str, Any]) -> dict[str, Any]:
 def restore() -> list[str]:
     """Restore everything, the latest change first; return what could not be restored."""
     failed = []
+    # A dead run of release 0.4.0 has listed the directories that it only took for data.
+    guessed = [path for its in (paths.read_json(paths.GIVEN_DATA) or {}).values() for path in its]
     for item in reversed(_items()):
+        is_guess = item["path"] in guessed and Path(item["path"]).is_dir()
         try:
-            _undo(item["undo"], Path(item["path"]), item.get("kept"))
+            _undo(
+                "remove-empty" if is_guess else item["undo"], Path(item["path"]), item.get("kept")
+            )
         except OSError as error:
             failed.append(f"{item['path']}: {error.strerror}")
     LIST.unlink(missing_ok=True)

@@ -32,7 +32,7 @@ from splitbrain.cluster.containers.engine import Container, Engine, EngineError
 from splitbrain.cluster.containers.host import OUTPUT, ContainerHost
 from splitbrain.cluster.containers.kind import KIND
 from splitbrain.cluster.containers.names import ClientNames, names_of
-from splitbrain.cluster.containers.own_data import is_data_folder, mount_copies
+from splitbrain.cluster.containers.own_data import COPIES, is_data_folder, mount_copies
 from splitbrain.cluster.containers.preflight import find_engine, require_nft
 from splitbrain.cluster.containers.readiness import await_service, require_sound
 from splitbrain.cluster.containers.run_folder import RunFolder, sweep
@@ -172,7 +172,7 @@ class Compose(AgentCluster[ContainerHost]):
         taken = [*self._engine.subnets(), *routed_subnets()]
         subnets = free_subnets(taken, int(project[-4:], 16))
         content = adapted(self._file, folders, subnets)
-        mount_copies(content, folder.path / ".copies")
+        mount_copies(content, folder.path / COPIES)
         for name, service in content["services"].items() if self._variables else ():
             (shared := folder.path / name / "shared").mkdir(parents=True)
             shared.chmod(0o1777)

@@ -15,6 +15,7 @@ from splitbrain.cluster.agent.fatal_lines import READ_BYTES, fatal_lines
 from splitbrain.cluster.agent_client import ask
 from splitbrain.cluster.containers.engine import Container, Engine
 from splitbrain.cluster.containers.host import OUTPUT, ContainerHost
+from splitbrain.cluster.containers.own_data import outlives_run
 from splitbrain.cluster.containers.readiness import lack_of, ready_limit_s
 from splitbrain.cluster.daemons import AgentDaemons
 from splitbrain.core.errors import DaemonStartError, HarnessError
@@ -68,7 +69,7 @@ class ContainerDaemons(AgentDaemons):
         container = host.container
         paths = [f"{base}/{container.id}/start", *(f"{base}/{s}/restart" for s in host.sidecars)]
         start = shlex.join((sys.executable, "-ISc", _START, self._engine.path, *paths))
-        folders = list[Value](own_volumes(container))
+        folders = list[Value](own_volumes(container, self._engine))
         number, grace_s = container.stop
         self.grace_s = max(self.grace_s, grace_s)
         stop: Value = {"first": container.state.pid, "number": number, "grace_s": grace_s}
@@ -143,7 +144,7 @@ class ContainerDaemons(AgentDaemons):
             raise failure(f"was not ready within {limit_s:g} s: {missing}")
 
 
-def own_volumes(container: Container) -> Sequence[str]:
+def own_volumes(container: Container, engine: Engine) -> Sequence[str]:
     """Return where the volumes are that exist for this run alone, and so may be corrupted."""
     project = container.label("project")
     if not project.startswith(PROJECT):
@@ -153,4 +154,5 @@ def own_volumes(container: Container) -> Sequence[str]:
         for mount in container.mounts
         if mount.type == "volume"
         and (mount.name.startswith(f"{project}_") or _ANONYMOUS.fullmatch(mount.name))
+        and not outlives_run(engine.volume(mount.name))
     ]

@@ -209,6 +209,13 @@ class _Addressing(msgspec.Struct, rename="pascal"):
     config: list[_Range] | None = None
 
 
+class Volume(msgspec.Struct, rename="pascal"):
+    """Where the files of a volume are stored."""
+
+    driver: str = "local"
+    options: dict[str, str] | None = None
+
+
 class _Network(msgspec.Struct, rename="pascal"):
     ipam: _Addressing | None = msgspec.field(name="IPAM", default=None)
 
@@ -264,6 +271,9 @@ class Engine:
 
     def inspect(self, container: str) -> Container:
         return self._get(f"/containers/{container}/json", Container)
+
+    def volume(self, name: str) -> Volume:
+        return self._get(f"/volumes/{name}", Volume)
 
     def subnets(self) -> Sequence[str]:
         """Return the address ranges of all networks, such as 172.17.0.0/16."""

@@ -6,9 +6,12 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from splitbrain.cluster.containers.engine import Volume
 from splitbrain.cluster.programs import run_program, run_tool
 from splitbrain.core.errors import UsageError
 
+COPIES = ".copies"
+"""The name of the folder of a run that has the copies."""
 LIMIT_MB = 2048
 _COPY_LIMIT_S = 600.0
 _OF_THE_KERNEL = ("/dev", "/proc", "/sys")
@@ -39,6 +42,16 @@ def _mounts(content: Mapping[str, Any]) -> Iterator[tuple[dict[str, Any], str]]:
         options = (volume or {}).get("driver_opts") or {}
         if "bind" in options.get("o", ""):
             yield options, "device"
+
+
+def outlives_run(volume: Volume) -> bool:
+    """Return whether a volume of the run only leads to other storage, such as an NFS share."""
+    options = volume.options or {}
+    if volume.driver != "local":
+        return True
+    if "device" not in options or options.get("type") == "tmpfs":
+        return False
+    return COPIES not in Path(options["device"]).parts
 
 
 def is_data_folder(path: str) -> bool:

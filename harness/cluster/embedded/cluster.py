@@ -296,7 +296,7 @@ class Embedded(SshCluster[_Running]):
         """
         for process in self._require_running().processes.values():
             process.sync()
-        return self.daemons.start(specs)
+        return super().start(specs)
 
     def _reboot(self, node: str) -> Mapping[str, Value]:
         """Cut a node's power, and start it again."""

@@ -94,7 +94,13 @@ def test_only_volumes_of_the_run_may_be_corrupted(engine):
         {"Type": "volume", "Name": "all", "Source": "/volumes/all"},
         {"Type": "volume", "Name": "splitbrain-1_data", "Source": "/volumes/data"},
         {"Type": "volume", "Name": 64 * "a", "Source": "/volumes/anonymous"},
+        {"Type": "volume", "Name": "splitbrain-1_share", "Source": "/volumes/share"},
     ]
+    for mount in mounts:
+        options = {"type": "nfs", "device": ":/export"} if "share" in mount["Name"] else None
+        engine.answers[f"/volumes/{mount['Name']}"] = answer(
+            {"Driver": "local", "Options": options}
+        )
     for project, expected in (
         ("splitbrain-1", ["/volumes/data", "/volumes/anonymous"]),
         ("shop", []),
@@ -102,7 +108,7 @@ def test_only_volumes_of_the_run_may_be_corrupted(engine):
         labels = {"com.docker.compose.project": project}
         found = {**INSPECTED, "Mounts": mounts, "Config": {"Labels": labels}}
         engine.answers["/containers/abc/json"] = answer(found)
-        assert list(own_volumes(engine.inspect("abc"))) == expected
+        assert list(own_volumes(engine.inspect("abc"), engine)) == expected
 
 
 def test_commands_in_a_container_have_both_outputs_and_a_status(engine):
