@@ -224,7 +224,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         request: dict[str, Value] = {
             "lease_s": LEASE_S,
             "outlives_run": self.outlives_run,
-            "loses_power": self.topology.loses_unsynced,
+            "loses_power": self.cannot_cut_power() is None,
         }
         ask(self.host(node), "prepare", request, timeout_s=30 * self.topology.pace)
 

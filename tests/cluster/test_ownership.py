@@ -221,7 +221,7 @@ def test_a_hunt_with_every_fault_spares_a_neighbour(template, shell, capsys, wai
         for kind in ("file-crash", "corruption"):  # a short hunt may not get to them
             run_command(["run", *template, "--nemesis", kind, "--time-limit", "8", "--store", kind])
             (journal,) = Path(kind).glob("*/2*/journal")
-            assert b"values." in journal.read_bytes(), "the proof of a fault names the file"
+            assert b"values." in journal.read_bytes(), "a fault was aimed at the data"
     finally:
         shell("touch /tmp/enough")
         wait_until(lambda: "enough" not in shell("ls /tmp"), "the neighbour ends")
