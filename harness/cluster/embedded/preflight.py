@@ -116,6 +116,8 @@ def _no_overlay(*, plain: bool) -> Missing:
 
 
 def _helpful() -> list[Missing]:
+    if sys.platform != "linux":
+        return []  # no package would help
     missing: list[Missing] = []
     possible = os.geteuid() == 0 or works()
     if not _has("nft"):

@@ -38,9 +38,9 @@ def agent_keys(path: str) -> list[paramiko.PKey]:
     except (OSError, paramiko.SSHException):
         return []
     for key in keys:
-        key.public_blob = (
-            PublicBlob(key.name, key.blob) if key.name.endswith(_CERTIFICATE) else None
-        )
+        is_certificate = key.name.endswith(_CERTIFICATE)
+        blob = PublicBlob(key.name, key.blob) if is_certificate else None
+        key.public_blob = blob  # type: ignore[assignment]  # the stubs allow only None
     return list(keys)
 
 
