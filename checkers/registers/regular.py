@@ -26,6 +26,7 @@ from splitbrain.checkers.registers.register_checker import RegisterChecker, Regi
 from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings
 from splitbrain.checkers.shared.key_batches import key_batches, summed
 from splitbrain.core.history import History
+from splitbrain.core.verdict import LOST_WRITES
 
 
 class Regular(RegisterChecker):
@@ -48,6 +49,8 @@ class Regular(RegisterChecker):
             keys = lost.keys.tolist()
             anomalies = [lost.of_key(key).anomaly(case.phrases) for key in keys[:PROOFS_SHOWN]]
             findings.extend(anomalies, len(keys))
+            if keys:
+                findings.stats = summed(findings.stats, {LOST_WRITES: lost.invoke_indexes()})
             others = ~np.isin(case.accesses.row[read], lost.late)
             read, write = read[others], write[others]
         add_stale_reads(case, read, write, findings)

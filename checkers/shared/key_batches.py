@@ -34,7 +34,7 @@ def key_batches(history: History) -> Iterator[History]:
 
 
 def summed(total: Mapping[str, Value], more: Mapping[str, Value]) -> dict[str, Value]:
-    """Add the statistics of another batch: numbers, and objects of them."""
+    """Add the statistics of another batch: numbers, lists, and objects of them."""
     found = dict(total)
     for name, value in more.items():
         before = found.get(name)
@@ -42,6 +42,8 @@ def summed(total: Mapping[str, Value], more: Mapping[str, Value]) -> dict[str, V
             found[name] = summed(before, value)
         elif isinstance(before, int | float) and isinstance(value, int | float):
             found[name] = before + value
+        elif isinstance(before, list) and isinstance(value, list):
+            found[name] = [*before, *value]
         else:
             found[name] = value
     return found

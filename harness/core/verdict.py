@@ -29,6 +29,8 @@ class Status(StrEnum):
 
 
 _RANK = {Status.VALID: 0, Status.UNKNOWN: 1, Status.INVALID: 2}
+LOST_WRITES = "lost_writes"
+"""The figure in which a checker may list the `invoke_index` of every lost write."""
 GOALS = "goals"
 """The figure in which a checker may name goals of its own, each with whether it was reached."""
 

@@ -21,7 +21,7 @@ from splitbrain.checkers.shared.phrases import Phrases
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly
+from splitbrain.core.verdict import LOST_WRITES, Anomaly
 
 _ANOMALY_LIMIT = 10
 _NO_SUCCESS = "no operation succeeded, so that none can contradict another"
@@ -89,11 +89,11 @@ class DecidedKeys:
             anomalies.append(self._with_hint(found))
         return tuple(anomalies)
 
-    def lost_count(self) -> int:
-        """Return how many keys lost a write, whether or not they are shown."""
+    def lost_indexes(self) -> list[Value]:
+        """Return the invocations of all lost writes, whether or not they are shown."""
         from splitbrain.checkers.registers.linearizability import lost_writes  # noqa: PLC0415
 
-        return len(lost_writes.lost_writes(self.history, self.judged.parts).keys)
+        return lost_writes.lost_writes(self.history, self.judged.parts).invoke_indexes()
 
     def _with_hint(self, anomaly: Anomaly) -> Anomaly:
         """Add a hint to a value from nowhere if it was written in another form."""
@@ -221,8 +221,10 @@ class Totals:
         if self.emptiness is None or not emptiness or self.emptiness == (_NO_SUCCESS,):
             self.emptiness = emptiness
         if stats["keys_illegal"]:
-            if lost := results.lost_count():
-                self._stats = summed(self._stats, {"found": {"lost-write": lost}})
+            if lost := results.lost_indexes():
+                self._stats = summed(
+                    self._stats, {"found": {"lost-write": len(lost)}, LOST_WRITES: lost}
+                )
             if len(self._illegal) < _ANOMALY_LIMIT:
                 self._illegal += results.anomalies()
         elif not self._illegal and len(self._stale) < _ANOMALY_LIMIT:

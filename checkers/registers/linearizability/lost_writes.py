@@ -53,6 +53,10 @@ class LostWrites:
         found = np.flatnonzero(self.write >= 0)
         return found[np.argsort(self.write[found], kind="stable")]
 
+    def invoke_indexes(self) -> list[Value]:
+        """Return the figure `LOST_WRITES`."""
+        return [*self.history.invoke_index[self.write[self.keys]].tolist()]
+
     def of_key(self, key: int) -> LostWrite:
         """Return one lost write, with few reads that prove it and the writers of their values."""
         write = int(self.write[key])

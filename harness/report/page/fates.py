@@ -76,11 +76,11 @@ class Values:
 
 
 def fates(
-    history: History, verdicts: Mapping[str, Verdict], final: int = 0, initial: Value = None
+    history: History, verdicts: Mapping[str, Verdict], final: int = 0
 ) -> NDArray[np.int8] | None:
     """Return the fate of each operation; None if nothing was written that is read in any way.
 
-    final, initial: as in `Written`.
+    final: as in `Written`.
     """
     found = writes_of(history)
     if found is None:
@@ -92,7 +92,7 @@ def fates(
         np.where(is_seen, Fate.RECOVERED, Fate.UNKNOWN),
     )
     fate[outcome == FAIL_CODE] = Fate.REFUSED
-    fate[lost(replace(found, final=final, initial=initial), verdicts)] = Fate.LOST
+    fate[lost(replace(found, final=final), verdicts)] = Fate.LOST
     if fate.max() < Fate.SEEN:
         return None
     by_operation = np.zeros(len(history), np.int8)
@@ -106,7 +106,7 @@ def fates_of(result: RunResult) -> NDArray[np.int8] | None:
     final = next((index for index, phase in phases if phase.name == "final"), 0)
     if not history or is_long(history):
         return None
-    return fates(history, result.verdicts, final, result.evidence.facts.get("initial"))
+    return fates(history, result.verdicts, final)
 
 
 def loss_text(result: RunResult) -> str | None:

@@ -11,11 +11,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from splitbrain.checkers.registers.linearizability.lost_writes import OF_CHECKERS, lost_rows
 from splitbrain.core.columns import Booleans, Integers, present_in
 from splitbrain.core.history import OK_CODE, OPEN, History
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly, Verdict
+from splitbrain.core.verdict import LOST_WRITES, Anomaly, Verdict
 
 ELEMENTS = ("lost-element", "lost-item", "lost-message")
 """Elements that are missing when their set or queue is read for the last time."""
@@ -37,8 +36,6 @@ class Written:
     """The row of the operation that returned it."""
     final: int = 0
     """When the final phase began, as an index in the journal; 0 if there was none."""
-    initial: Value = None
-    """What an unwritten register holds."""
 
     def known(self) -> Integers:
         """Return by when each value was certainly there, as an index in the journal."""
@@ -67,8 +64,9 @@ def lost(written: Written, verdicts: Mapping[str, Verdict]) -> Booleans:
         if elements:
             found |= _elements(written, verdict, elements)
         if any(item.name == "lost-write" for item in verdict.anomalies):
-            if checker in OF_CHECKERS:
-                found |= np.isin(written.row, lost_rows(written.history, written.initial, checker))
+            if isinstance(indexes := verdict.stats.get(LOST_WRITES), list):
+                numbers = [index for index in indexes if isinstance(index, int)]
+                found |= np.isin(written.history.invoke_index[written.row], numbers)
             elif checker == "log":
                 found |= _missing_in_logs(written)
         for item in verdict.anomalies:
