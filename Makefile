@@ -162,6 +162,7 @@ pages: install
 	@PYTHONPATH=docs $(BIN)/python -m page_generators
 
 docs: pages
+	@$(MAKE) --no-print-directory site
 
 # It rewrites no page, so that CI's tests still notice one that is out of date.
 site: install

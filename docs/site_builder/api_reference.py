@@ -49,6 +49,12 @@ def as_paragraphs(docstring: list[str]) -> list[str]:
     return lines
 
 
+def as_python(signature: str) -> str:
+    """Replace defaults such as `<factory>`: Sphinx links types only in what it can parse."""
+    signature = re.sub(r"<class '([\w.]+)'>", r"\1", signature)
+    return re.sub(r"<\w(?:[^<>]|<\w+>)*>", "...", signature)
+
+
 def _entry(module: str, name: str) -> str:
     item = getattr(importlib.import_module(module), name)
     if inspect.isclass(item):

@@ -6,7 +6,7 @@ from typing import Any
 
 from sphinx.application import Sphinx
 
-from site_builder.api_reference import as_paragraphs, with_entries
+from site_builder.api_reference import as_paragraphs, as_python, with_entries
 from site_builder.example_files import files_named_in, with_example_files
 from site_builder.menu import menu_of
 from splitbrain import __version__
@@ -65,7 +65,13 @@ def _format_docstring(*event: Any) -> None:  # noqa: ANN401 - only its last item
     lines[:] = as_paragraphs(lines)
 
 
+def _format_signature(*event: Any) -> tuple[str, str] | None:  # noqa: ANN401 - as above
+    signature, returns = event[-2:]
+    return (as_python(signature), returns) if signature else None
+
+
 def setup(app: Sphinx) -> None:
     """Register what changes pages as they are read."""
     app.connect("source-read", _add_directives)
     app.connect("autodoc-process-docstring", _format_docstring)
+    app.connect("autodoc-process-signature", _format_signature)
