@@ -3,7 +3,9 @@
 1. What the options, the file and the folder of its test say comes before guesses (`reading`).
 2. A checker judges only operations of the shapes that it declares (`misfit`).
 3. An accusation must survive the other plausible readings (`other_readings`).
-4. A history in which nothing was observed is unknown, and the report says what was not looked for.
+4. A valid verdict must survive the readings that use more of the answers (`dropped_answers`).
+5. A history in which nothing was observed or changed is unknown, and the report says what was not
+   looked for.
 """
 
 from __future__ import annotations
@@ -18,13 +20,13 @@ from splitbrain.checkers.shared.phrases import listed
 from splitbrain.checking.jepsen_store import described_test, difference
 from splitbrain.checking.judge import judge_all, overall
 from splitbrain.checking.misfit import misfit_results, unaffected, without_outcomes
+from splitbrain.checking.nothing_changed import why_nothing_changed
 from splitbrain.checking.options import INITIAL, CheckOptions, checkers_for, facts_for, with_facts
-from splitbrain.checking.other_readings import OtherReading, other_readings
+from splitbrain.checking.other_readings import OtherReading, other_readings, stricter_readings
 from splitbrain.checking.reading import HistoryFile, Reading, reading_of
 from splitbrain.checking.weaker_levels import OPERATION_LIMIT, weaker_checks
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, from_history
-from splitbrain.core.history import History
 from splitbrain.core.resource_limits import within
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict, found_anomalies, unknown
@@ -82,6 +84,8 @@ def check_file(path: Path, options: CheckOptions, imported: Imported | None) -> 
     judged = _judged(file, reading, options)
     if judged.status is Status.INVALID or reading.misfit is not None:
         judged = _after_other_readings(file, judged, options)
+    if judged.status is Status.VALID:
+        judged = _after_stricter_readings(file, judged, options)
     result = RunResult(
         label=f"{_name_of(path, options)} ({imported.format})",
         path=path,
@@ -135,8 +139,10 @@ def _judged(file: HistoryFile, reading: Reading, options: CheckOptions) -> _Judg
     is_named = bool(options.checkers or options.model) and not file.imported.checkers
     misfits = [misfit_results(_own(item), reading.history) for item in checkers if is_named]
     history, reasons = reading.history, [*file.imported.doubts]
-    if not is_named and _tests_nothing(file, history):
-        reasons.append("there are only reads: nothing was written or added, so nothing was tested")
+    if not options.has_own_code and not file.imported.checkers:
+        untested = why_nothing_changed(history, has_final_reads=FINAL in file.imported.ignored)
+        if untested is not None:
+            reasons.append(untested)
     for misfit in filter(None, misfits):
         history = without_outcomes(history, misfit.rows)
         reasons.append(f"not checked: {misfit.why}")
@@ -144,14 +150,6 @@ def _judged(file: HistoryFile, reading: Reading, options: CheckOptions) -> _Judg
     if reasons:
         verdicts = {name: _doubted(verdict, reasons) for name, verdict in verdicts.items()}
     return _Judged(reading, checkers, evidence, {**verdicts, **refused})
-
-
-def _tests_nothing(file: HistoryFile, history: History) -> bool:
-    """Return whether a test of sets or counters ended before its first change."""
-    if history.functions != ("read",) or file.imported.checkers:
-        return False
-    is_empty = holds(history.result, []) | holds(history.result, {"#set": []})
-    return FINAL in file.imported.ignored or bool(is_empty.any())
 
 
 def _own(checker: Checker) -> object:
@@ -200,6 +198,23 @@ def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOpti
                 f"{names} is found, but not if {other.condition}: if that is so, add "
                 f"{other.option}, otherwise {other.otherwise}",
             )
+
+
+def _after_stricter_readings(file: HistoryFile, judged: _Judged, options: CheckOptions) -> _Judged:
+    """Return unknown instead of valid if the dropped parts of answers contradict the rest."""
+    options = replace(options, facts={INITIAL: judged.reading.facts.get(INITIAL), **options.facts})
+    with within(options.limits, file.path):
+        others = [*stricter_readings(file, judged.reading, options)]
+        readings = [reading_of(file, other.options) for other in others]
+    for other, reading in zip(others, readings, strict=True):
+        if anomalies := _judged(file, reading, other.options).anomalies:
+            why = (
+                f"{anomalies[0].name} is found if {other.condition}: if that is so, add "
+                f"{other.option}, otherwise {other.otherwise}"
+            )
+            verdicts = {name: _doubted(verdict, [why]) for name, verdict in judged.verdicts.items()}
+            return replace(judged, verdicts=verdicts)
+    return judged
 
 
 def _is_beyond_elle(file: HistoryFile, judged: _Judged, options: CheckOptions) -> bool:

@@ -48,9 +48,8 @@ def with_meanings(imported: Imported, options: CheckOptions) -> Imported:
     if not options.has_own_code and not imported.checkers:
         _require_values(history, imported, options)
         if "acquire" in history.functions and RESULT not in options.fields:
-            is_refused = history.is_f("acquire") & holds(history.result, False)
-            history = _as_failed(history, is_refused)
-            notes += ["an acquire that returned false has failed"] * bool(is_refused.any())
+            history, about_locks = _with_declined_locks(history, field_named(imported, RESULT))
+            notes += about_locks
     if options.written == "completed" and VALUE in imported.ignored:
         history = _as_completed(history, imported.ignored[VALUE])
         notes.append("writes stored the value that they completed with")
@@ -97,6 +96,36 @@ def _require_values(history: History, imported: Imported, options: CheckOptions)
                 f"no write has a value: if it is in {' or '.join(names)}, add --field NAME=value, "
                 "otherwise --field NAME=ignored"
             )
+
+
+def _with_declined_locks(history: History, answers: Column) -> tuple[History, list[str]]:
+    """Return the history in which acquires that were declined have failed, and notes about it."""
+    notes = []
+    is_refused = history.is_f("acquire") & holds(history.result, False)
+    if is_refused.any():
+        history = _as_failed(history, is_refused)
+        notes.append("an acquire that returned false has failed")
+    is_declined = _without_token(history, answers)
+    if is_declined.any():
+        history = _as_failed(history, is_declined)
+        notes.append("an acquire that returned no token has failed (else: --field result=ignored)")
+    return history, notes
+
+
+def _without_token(history: History, answers: Column) -> Booleans:
+    """Return the acquires that got no token where others got one, and that were not released."""
+    acquired = history.is_f("acquire") & history.took_effect
+    has_token = present_in(answers) & ~holds(answers, "")
+    if not (acquired & has_token).any():
+        return np.zeros(len(history), np.bool_)
+    key = key_numbers(history.key)[0]
+    order = np.lexsort((history.invoke_index, key, history.session))
+    earlier, later = order[:-1], order[1:]
+    is_next = (history.session[earlier] == history.session[later]) & (key[earlier] == key[later])
+    is_release = history.is_f("release") & history.took_effect & ~holds(answers, False)
+    declined: Booleans = acquired & ~has_token
+    declined[earlier[is_next & is_release[later]]] = False
+    return declined
 
 
 def _as_failed(history: History, which: Booleans) -> History:

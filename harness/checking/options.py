@@ -52,6 +52,7 @@ class CheckOptions:
     fields: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """As `--field`: the meaning of fields of a file that are not read otherwise."""
     written: str | None = None
+    errors: str | None = None
     final_reads: str | None = None
     missing: str | None = None
     """As `--missing`, in canonical JSON."""

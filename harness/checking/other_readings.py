@@ -17,6 +17,7 @@ from splitbrain.checkers.registers.linearizability.clusters import key_numbers
 from splitbrain.checkers.shared.numbering import holds
 from splitbrain.checkers.shared.phrases import shown
 from splitbrain.checking import final_reads
+from splitbrain.checking.dropped_answers import has_telling_errors, may_return_previous
 from splitbrain.checking.initial_value import (
     EMPTY,
     READS,
@@ -102,6 +103,34 @@ def other_readings(
             "--written invoked",
         )
     yield from _of_fields(file, reading, options)
+
+
+def stricter_readings(
+    file: HistoryFile, reading: Reading, options: CheckOptions
+) -> Iterator[OtherReading]:
+    """Yield the readings that use more of the answers, and might find an anomaly in them."""
+    imported = file.imported
+    if imported.checkers or options.has_own_code:
+        return
+    if options.errors is None and has_telling_errors(reading.history):
+        yield OtherReading(
+            replace(options, errors="observed"),
+            'errors such as "key does not exist" say what the key held',
+            "--errors observed",
+            "--errors dropped",
+        )
+    is_open = options.written is None and RESULT not in options.fields and VALUE in imported.ignored
+    if (
+        is_open
+        and "write" in imported.history.functions
+        and may_return_previous(imported.history, imported.ignored[VALUE])
+    ):
+        yield OtherReading(
+            replace(options, written="swapped"),
+            "writes return the value that they replaced",
+            "--written swapped",
+            "--written invoked",
+        )
 
 
 def _of_values(

@@ -17,9 +17,10 @@ from splitbrain.checkers.shared.findings import MINIMUM_OK
 from splitbrain.checking import final_reads
 from splitbrain.checking.choose_checker import fitting
 from splitbrain.checking.chosen_model import model_of
+from splitbrain.checking.dropped_answers import with_observed_errors, with_previous_values
 from splitbrain.checking.initial_value import preloaded, with_initial
 from splitbrain.checking.jepsen_store import WORKLOADS, JepsenTest
-from splitbrain.checking.meanings import with_meanings
+from splitbrain.checking.meanings import VALUE, with_meanings
 from splitbrain.checking.misfit import Misfit, misfit_of_guess
 from splitbrain.checking.options import INITIAL, WITH_CONSISTENCY, CheckOptions, Recipe, Recipes
 from splitbrain.core.columns import Booleans
@@ -65,7 +66,7 @@ def reading_of(file: HistoryFile, options: CheckOptions) -> Reading:
     imported = with_meanings(file.imported, options)
     if INITIAL in options.facts:
         imported = imported.beginning_with(options.facts[INITIAL], "")
-    imported = with_initial(imported, file.test.initial)
+    imported = _with_whole_answers(with_initial(imported, file.test.initial), options)
     facts = {name: value for name, value in imported.facts.items() if name != MINIMUM_OK}
     found = Reading(
         history=imported.history,
@@ -86,6 +87,20 @@ def reading_of(file: HistoryFile, options: CheckOptions) -> Reading:
         note = "each key began with the value that was read but never written: writes were added"
         found = replace(found, history=preloaded(found.history), notes=(*found.notes, note))
     return found
+
+
+def _with_whole_answers(imported: Imported, options: CheckOptions) -> Imported:
+    """Return the history with the parts of answers that only an option gives a meaning."""
+    history, notes = imported.history, [*imported.assumptions]
+    initial = imported.facts.get(INITIAL)
+    if options.written == "swapped":
+        answers = imported.ignored.get(VALUE, history.argument)
+        history = with_previous_values(history, answers, initial)
+        notes.append("writes returned the value that they replaced: read as compare-and-sets")
+    if options.errors == "observed":
+        history = with_observed_errors(history, initial)
+        notes.append("errors about a missing key or a failed precondition count as observations")
+    return replace(imported, history=history, assumptions=tuple(notes))
 
 
 def _with_checker(found: Reading, test: JepsenTest, options: CheckOptions) -> Reading:

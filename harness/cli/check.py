@@ -92,9 +92,15 @@ _FAILED_CAS = click.option(
 )
 @click.option(
     "--written",
-    type=click.Choice(["invoked", "completed"]),
-    help="Which value a write stored, if it completed with another one than it was invoked with.  "
-    "[default: invoked]",
+    type=click.Choice(["invoked", "completed", "swapped"]),
+    help="Which value a write stored, if it completed with another one than it was invoked with. "
+    "`swapped`: the invoked one, and it returned the previous one.  [default: invoked]",
+)
+@click.option(
+    "--errors",
+    type=click.Choice(["observed", "dropped"]),
+    help='Whether the errors "key does not exist" and "precondition failed" say what a key held.  '
+    "[default: dropped]",
 )
 @click.option(
     "--final-reads",
@@ -133,6 +139,7 @@ def check(
     missing: str | None,
     fields: tuple[str, ...],
     written: str | None,
+    errors: str | None,
     final_reads: str | None,
     merge: bool | None,
     time_s: float | None,
@@ -163,6 +170,7 @@ def check(
         missing=None if missing is None else canonical(json_or_text(missing, "--missing")),
         fields={name: str(meaning) for name, meaning in named_values("--field", fields).items()},
         written=written,
+        errors=errors,
         final_reads=final_reads,
         minimize=minimize,
         parameters=named_values("--parameter", parameters),

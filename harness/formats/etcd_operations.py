@@ -4,8 +4,8 @@ It holds one JSON object after another, each on a line or indented, in the form 
 operations: ClientId, Input, Call, Output and Return. Successful operations have the revision of the
 store, which becomes the version of the operation.
 The value of each key is checked. So transactions and ranges are split by their keys, and a deleted
-key holds null. Revoking a lease may delete each key that was put with it. Conditions on a revision
-and reads of an old one are left to `etcd_revisions`.
+key holds null. Revoking a lease may delete each key that was put with it. Conditions on a revision,
+reads of an old one, and keys that outlive their lease are left to `etcd_revisions`.
 """
 
 from __future__ import annotations
@@ -27,6 +27,9 @@ from splitbrain.formats.lines import refuse, require_shallow
 _PROCESSES = 10**6
 """The further processes of each client, so that no two files share one."""
 
+_NEVER = 2**63 - 1
+"""The end of an operation that got no answer."""
+
 _SHOWN = 120
 _READ, _PUT, _DELETE = "range-operation", "put-operation", "delete-operation"
 _OLD_NAMES = {"range": _READ, "put": _PUT, "delete": _DELETE}
@@ -44,6 +47,7 @@ class _Part:
     value: Value = None
     result: Value = None
     """What a read returned."""
+    lease: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,7 +89,9 @@ class _Reader:
                 for name in ("ClientId", "Call", "Return")
             )
             unknown = ("Error", "ClientError", "PartialResponse", "Persisted")
-            is_known = not any(response.get(name) for name in unknown)
+            is_known = not any(response.get(name) for name in unknown) and end != _NEVER
+            if is_known and end < call:
+                refuse("the operation ends before it starts", self.path, line)
             version = small_integer(response.get("Revision") or 0, "Revision", self.path, line)
             found = _Operation(
                 line=line,
@@ -96,7 +102,7 @@ class _Reader:
                 parts=tuple(self._parts(request, response, is_known=is_known)),
             )
             self.keys.update(str(part.key) for part in found.parts)
-            if is_known and version > 0 and request["Type"] in ("range", "txn"):
+            if is_known and version > 0 and request["Type"] in ("range", "txn", "leaseRevoke"):
                 place = f"line {line} of client {client}"
                 answer = Answer(place=place, call=call, end=end, revision=version)
                 self.answers.append(_with_keys(answer, request, response, found.parts))
@@ -159,7 +165,12 @@ class _Reader:
             put = item.get("Put") or item
             if put.get("LeaseID"):
                 self._leased.setdefault(put["LeaseID"], set()).add(put["Key"])
-            yield _Part(f="write", key=put["Key"], value=_value(put["Value"]))
+            yield _Part(
+                f="write",
+                key=put["Key"],
+                value=_value(put["Value"]),
+                lease=int(put.get("LeaseID") or 0) or None,
+            )
         elif kind == _DELETE:
             yield _Part(f="write", key=(item.get("Delete") or item)["Key"])
         else:
@@ -192,6 +203,9 @@ def _held(request: Object, response: Object | None) -> list[Object]:
 
 def _with_keys(answer: Answer, request: Object, response: Object, parts: Sequence[_Part]) -> Answer:
     """Return an answer with the keys that it changed, and those that it found unchanged."""
+    if request["Type"] == "leaseRevoke":
+        return replace(answer, revoked=int(request["LeaseRevoke"]["LeaseID"]))
+    leases = {str(part.key): part.lease for part in parts if part.lease is not None}
     changed = {str(part.key) for part in parts if part.value is not None}
     if request["Type"] == "range":
         until = int(request["Range"].get("Revision") or answer.revision)
@@ -200,7 +214,7 @@ def _with_keys(answer: Answer, request: Object, response: Object, parts: Sequenc
         until = answer.revision - bool(changed)
         items, name = _held(request["Txn"], response.get("Txn")), "ExpectedRevision"
     unchanged = [(str(item.get("Key")), int(item[name]), until) for item in items if item.get(name)]
-    return replace(answer, changed=changed, unchanged=unchanged)
+    return replace(answer, changed=changed, unchanged=unchanged, leases=leases)
 
 
 def etcd_operation_events(path: Path, seen: SeenFields) -> Iterator[Event | None]:

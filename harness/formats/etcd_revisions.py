@@ -11,7 +11,7 @@ from splitbrain.core.value import quoted_value
 
 @dataclass(slots=True, kw_only=True)
 class Answer:
-    """What the answer to a range or a transaction says about revisions."""
+    """What the answer to a range, a transaction or a revocation says about revisions."""
 
     place: str
     """The file and the line."""
@@ -22,10 +22,15 @@ class Answer:
     """The keys that it certainly changed."""
     unchanged: list[tuple[str, int, int]] = field(default_factory=list)
     """Keys, each with the revision of its last change, and the one at which that was so."""
+    leases: dict[str, int] = field(default_factory=dict)
+    """The keys that it put with a lease."""
+    revoked: int | None = None
+    """The lease that it revoked."""
 
 
 def contradictions(answers: list[Answer]) -> Iterator[str]:
     """Yield revisions that fall, and changes that a read or a condition missed."""
+    yield from _outlived_leases(answers)
     latest, changes = None, dict[str, list[Answer]]()
     events = [(item.end if ends else item.call, ends, item) for item in answers for ends in (0, 1)]
     for _, ends, item in sorted(events, key=lambda event: event[:2]):
@@ -52,6 +57,27 @@ def contradictions(answers: list[Answer]) -> Iterator[str]:
                     f"{item.place} found key {quoted_value(key)} unchanged from revision {since} "
                     f"to {until}, although {own[at].place} changed it at {own[at].revision}"
                 )
+
+
+def _outlived_leases(answers: list[Answer]) -> Iterator[str]:
+    """Yield the keys that were seen unchanged after their lease had been revoked."""
+    puts = {(key, put.revision): put for put in answers for key in put.leases}
+    revocations: dict[int, list[Answer]] = {}
+    for answer in answers:
+        if answer.revoked is not None:
+            revocations.setdefault(answer.revoked, []).append(answer)
+    for answer in answers:
+        for key, since, until in answer.unchanged:
+            put = puts.get((key, since))
+            if put is None:
+                continue
+            for revocation in revocations.get(put.leases[key], ()):
+                was_attached = put.end < revocation.call or put.revision < revocation.revision
+                if was_attached and revocation.end < answer.call and revocation.revision <= until:
+                    yield (
+                        f"{answer.place} found key {quoted_value(key)}, although "
+                        f"{revocation.place} had revoked its lease"
+                    )
 
 
 def _revision(answer: Answer) -> int:

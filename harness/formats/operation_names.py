@@ -18,6 +18,8 @@ RETURNING = ("read", "dequeue", "drain", "generate", "poll", "fetch", "next-mess
 
 _OTHER_WORDS = FOR_OWN_CODE | {"set": "write", "del": "delete"}
 _OTHER_WORDS |= {"final-read": "read", "final_read": "read"}
+_OTHER_WORDS |= dict.fromkeys(("lock", "trylock", "tryLock", "try-lock", "try_lock"), "acquire")
+_OTHER_WORDS |= {"unlock": "release"}
 _USUAL = (
     *("read", "write", "cas", "append", "delete", "add", "remove", "increment", "decrement"),
     *("enqueue", "dequeue", "drain", "acquire", "release", "send", "poll", "transfer", "generate"),
@@ -36,5 +38,5 @@ ALIASES: Mapping[str, str] = {
 
 FINAL_READS = frozenset(name for name in ALIASES if name.lower().startswith("final"))
 
-KNOWN_OPERATIONS = frozenset({*_USUAL, *ALIASES}) - {"fetch", "deliver", "set"}
+KNOWN_OPERATIONS = frozenset({*_USUAL, *ALIASES}) - {"fetch", "deliver", "set", "lock", "unlock"}
 """An event with such a name is never taken for a note."""

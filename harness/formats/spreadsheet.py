@@ -24,9 +24,10 @@ from splitbrain.formats.cells import (
     column_values,
     event_type,
     is_rounded,
+    means_never,
     time_ns,
 )
-from splitbrain.formats.event import Event, event_of, small_integer
+from splitbrain.formats.event import NEMESIS, Event, event_of, small_integer
 from splitbrain.formats.event_table import EventTable
 from splitbrain.formats.field_names import TIMES, UNITS, SeenFields, columns_of, is_operation
 from splitbrain.formats.lines import LINE_LIMIT_BYTES, lines, refuse
@@ -213,6 +214,10 @@ def _events(sheet: _Sheet, seen: SeenFields) -> _Sheet:
     The column `has_value` says whether the event has a value.
     """
     has_operations = is_operation(sheet.cells)
+    for name in sheet.cells.keys() & {f"end{unit}" for unit in UNITS}:
+        if any(map(means_never, sheet.cells[name])):
+            sheet.cells[name] = [None if means_never(cell) else cell for cell in sheet.cells[name]]
+            seen.others.add("an end at infinity or the largest integer means that no answer came")
     for name, column in sheet.cells.items():
         for cell in dict.fromkeys(cell for cell in column if type(cell) in (str, float)):
             if is_rounded(cell):
@@ -252,9 +257,7 @@ def _split(
     if "invoke" in (TYPES.get(str(cell).strip().lower()) for cell in cells.get("type", ())):
         message = "a row is an event, which has a `time`, or an operation, with `start` and `end`"
         refuse(f"{message}: leave out the other columns", sheet.path, sheet.lines[0])
-    for line, begun, ended in zip(sheet.lines, start, end, strict=True):
-        if begun is not None and ended is not None and ended < begun:
-            refuse("the operation ends before it starts", sheet.path, line)
+    _require_times(sheet, start, end)
     outcomes = _outcomes(sheet)
     is_note = [(f, at) == (None, None) for f, at in zip(cells["f"], cells["process"], strict=True)]
     returns = [ALIASES.get(str(f), f) in RETURNING for f in cells["f"]]
@@ -294,6 +297,22 @@ def _split(
         "index": [last[row] if done else first[row] for row, done in events],
     }
     return found
+
+
+def _require_times(sheet: _Sheet, start: list[int | None], end: list[int | None]) -> None:
+    """Refuse an operation that has no place in the order: any guess could hide an anomaly."""
+    cells = sheet.cells
+    order = cells.get("invoke_index", start)
+    for row, (line, begun, ended) in enumerate(zip(sheet.lines, start, end, strict=True)):
+        if (
+            order[row] is None
+            and cells["f"][row] is not None
+            and cells["process"][row] not in (NEMESIS, f":{NEMESIS}")
+        ):
+            name = "start" if order is start else "invoke_index"
+            refuse(f"the operation has no {name}: fill it in, or remove the row", sheet.path, line)
+        if begun is not None and ended is not None and ended < begun:
+            refuse("the operation ends before it starts", sheet.path, line)
 
 
 def _outcomes(sheet: _Sheet) -> list[str]:

@@ -130,6 +130,23 @@ def test_a_revoked_lease_may_have_deleted_its_keys(tmp_path):
     assert status_of(report(tmp_path, [first, get(1, 500, 600, "a", "", 3)])) == "invalid"
 
 
+@pytest.mark.parametrize(
+    ("lease", "call", "revision", "status"),
+    [(7, 500, 2, "unknown"), (7, 500, 3, "unknown"), (7, 350, 2, "valid"), (8, 500, 3, "valid")],
+)
+def test_a_key_must_not_outlive_its_revoked_lease(tmp_path, lease, call, revision, status):
+    revoke = operation(2, 300, 400, "leaseRevoke", {"LeaseRevoke": {"LeaseID": 7}}, {"Revision": 3})
+    read = get(1, call, 600, "a", "5", revision)
+    read["Output"]["Range"]["KVs"][0] |= {"Key": "a", "ModRevision": 2}
+    operations = [put(1, 100, 200, "a", "5", 2, lease=lease), revoke, read]
+    assert status_of(report(tmp_path, operations)) == status
+
+
+def test_a_clock_that_stepped_back_is_named(tmp_path):
+    with pytest.raises(MalformedHistoryError, match="ends before it starts"):
+        read_history(report(tmp_path, [put(1, 200, 100, "a", "5", 2)]))
+
+
 def update(call, value, expected, revision):
     found = put(2, call, call + 5, "a", value, revision)
     found["Input"]["Txn"]["Conditions"] = [{"Key": "a", "ExpectedRevision": expected}]
@@ -178,6 +195,7 @@ def test_the_folder_of_a_jepsen_test(tmp_path):
         check_path(run, CheckOptions())
     with pytest.raises(UsageError, match=r"binary store: use history.edn in the same directory"):
         check_path(run / "test.jepsen", CheckOptions())
-    (run / "history.txt").write_text("0\t:invoke\t:read\tnil\n0\t:ok\t:read\tnil\n")
+    events = (":invoke\t:write", ":ok\t:write", ":invoke\t:read", ":ok\t:read")
+    (run / "history.txt").write_text("".join(f"0\t{event}\t1\n" for event in events))
     assert status_of(run) == "valid"
     assert history_in(run) == run / "history.txt"
