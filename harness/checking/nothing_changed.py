@@ -7,7 +7,7 @@ import numpy as np
 from splitbrain.checkers.shared.numbering import holds
 from splitbrain.checking.initial_value import READS
 from splitbrain.checking.misfit import named
-from splitbrain.core.columns import Booleans, TransactionColumn, present_in
+from splitbrain.core.columns import Booleans, TransactionColumn
 from splitbrain.core.history import FAIL_CODE, History
 from splitbrain.core.value import quoted
 
@@ -27,11 +27,11 @@ def why_nothing_changed(history: History, *, has_final_reads: bool) -> str | Non
         first = history[int(np.argmax(changes))]
         error = f": the first {quoted(first.f)} with {quoted(first.error)}" if first.error else ""
         return f"nothing was tested, since every change failed{error}"
-    # Reads alone do test something if they have to agree on data that was there before.
+    # A test of registers may be meant to only read; one of sets or counters has ended early.
     if history.functions != ("read",):
         return None
     is_empty = holds(history.result, []) | holds(history.result, {"#set": []})
-    if has_final_reads or is_empty.any() or not present_in(history.result).any():
+    if has_final_reads or is_empty.any():
         return "there are only reads: nothing was written or added, so nothing was tested"
     return None
 
