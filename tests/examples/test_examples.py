@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from xml.etree import ElementTree as ET
 
 import pytest
 
@@ -29,3 +30,23 @@ def test_plugin(example):
     assert "deaf-1" in report
     assert "write-outage" in report
     assert "3 passed" in project.run(*tests).stdout
+
+
+@pytest.mark.wheel
+@pytest.mark.embedded
+def test_nightly(example):
+    project = example("nightly")
+    hunt = ("./hunt.sh", "--for", "20s", "--workers", "1", "--no-shrink", "--seed", "1", "--trust")
+
+    def findings(outcome):
+        cases = ET.parse(project.folder / "junit.xml").findall(f"testcase[{outcome}]")
+        return [case.get("name") for case in cases]
+
+    (project.folder / "none.toml").touch()
+    project.run(*hunt, "--fail-fast", "--accepted", "none.toml", status=1)
+    assert any(name.startswith("lost-element") for name in findings("failure"))
+    assert any(project.folder.glob("store/known/*.json"))
+
+    project.run(*hunt)
+    assert (findings("failure"), findings("skipped")) == ([], ["lost-element-outage"])
+    assert "those users log in again" in (project.folder / "summary.md").read_text()
