@@ -115,6 +115,8 @@ _ECHO = re.compile(
 """How a runtime, a shell or a parent process reports once more the crash just before."""
 _PANIC_STATUSES = (101, -6, 134)
 """A Rust program that panics exits with 101, or aborts."""
+_DEFECT_MARKS = {status: f"ended by itself with status {status}" for status in (-11, -8)}
+"""SIGSEGV and SIGFPE. A disk fault can cause SIGBUS, and some programs abort with SIGILL."""
 _SIMULATED_EXIT = "the node ends by itself:"
 _OF_MAIN = re.compile(r"""thread ["']main["']|, in <module>$""")
 _CLIENT_LEFT = re.compile(r": (?:BrokenPipe|ConnectionReset|ConnectionAborted)Error\b")
@@ -185,7 +187,8 @@ class Logs:
             injected = [self._network_errors] if any(life.nodes for life in lives) else []
             injected += [self._disk_errors] * (log.node in nodes_hit(lives, Effect.DENIES_WRITES))
             injected += [self._damage_errors] * (log.node in nodes_hit(lives, Effect.DAMAGES_FILES))
-            for match in _one_per_crash(self._matches(log, injected, evidence)):
+            matches = [*_one_per_crash(self._matches(log, injected, evidence))]
+            for match in (*matches, *self._silent_crashes(log, matches, evidence)):
                 name = (log.node, log.daemon, match.crash.signature, match.is_survived)
                 first = firsts.setdefault(name, match)
                 if match.is_final:
@@ -226,6 +229,32 @@ class Logs:
         matches = _one_per_crash(self._matches(log, (), evidence))
         final = [match.crash for match in matches if match.is_final]
         return final[0] if final else None
+
+    def _silent_crashes(
+        self, log: Log, matches: Sequence[_Match], evidence: Evidence
+    ) -> Iterator[_Match]:
+        """Yield the exits by a signal such as SIGSEGV about which the daemon logged nothing."""
+        is_marked = any(mark in piece for piece in log.pieces() for mark in _DEFECT_MARKS.values())
+        if not is_marked or self._parameters["patterns"] is not None:
+            return
+        has_died = _has_died(log, evidence)
+        exits = find_exits(log, has_died=has_died)
+        reported = {it.next_exit.line for it in matches if it.next_exit and not it.is_survived}
+        for ending in exits:
+            mark = _DEFECT_MARKS.get(ending.status or 0)
+            if mark is not None and ending.line not in reported and not self._is_ordinary([mark]):
+                yield _Match(
+                    log=log,
+                    line=ending.line,
+                    text=mark,
+                    pattern=mark,
+                    is_survived=False,
+                    crash=ending.last_words,
+                    last_line=ending.line,
+                    next_exit=ending,
+                    is_fatal=True,
+                    is_final=has_died and ending is exits[-1],
+                )
 
     def _matches(self, log: Log, injected: Sequence[Any], evidence: Evidence) -> Iterator[_Match]:
         """Yield lines that look like a crash.
@@ -477,6 +506,7 @@ def _anomaly(match: _Match, count: int, evidence: Evidence) -> Anomaly:
     more = f" ({count} lines like it)" if count > 1 else ""
     ending = match.next_exit if match.is_fatal else None
     when = crash_time_text(evidence, log, match.line, ending)
+    verb = "exited at" if match.pattern in _DEFECT_MARKS.values() else "wrote in"
     line: dict[str, Value] = {"node": log.node, "daemon": log.daemon, "line": match.line}
     line |= {"text": match.text, "pattern": match.pattern}
     if (time_ns := exit_time_ns(evidence, log.node, ending)) is not None:
@@ -486,7 +516,7 @@ def _anomaly(match: _Match, count: int, evidence: Evidence) -> Anomaly:
     return Anomaly(
         name="crash-in-log",
         explanation=(
-            f"{log.daemon} on {log.node} wrote in line {match.line} of its log{when}: "
+            f"{log.daemon} on {log.node} {verb} line {match.line} of its log{when}: "
             f"{match.crash.description}{more}"
         ),
         evidence=(line,),

@@ -179,3 +179,12 @@ def test_a_report_has_the_time_and_the_active_fault():
     for verdict in (Logs().check(evidence), recovery(evidence)):
         expected = f"(at 3.50 s, during disk on n1): {SIGNATURES['go-cgo']} (_cgo_gotypes.go:48)"
         assert verdict.anomalies[0].explanation.endswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("status", "signatures"), [(-11, ["killed by SIGSEGV"]), (-7, []), (1, [])]
+)
+def test_a_silent_segmentation_fault_counts_although_the_daemon_was_restarted(status, signatures):
+    text = f"serving\nsplitbrain: it ended by itself with status {status}\nserving\n"
+    verdict = Logs().check(Evidence(logs=(Log(node="n1", daemon="db", text=text),)))
+    assert [anomaly.signature for anomaly in verdict.anomalies] == signatures
