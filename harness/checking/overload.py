@@ -35,9 +35,9 @@ def unless_overloaded(verdict: Verdict, evidence: Evidence) -> Verdict:
         excused |= AFTER_HEALING if has_settled else AFTER_HEALING | UNLESS_SETTLED
     for anomaly in verdict.anomalies:
         if anomaly.name == "no-recovery" and anomaly.operations:  # it may precede the last fault
-            first, last = anomaly.operations[0], anomaly.operations[-1]
-            until_ns = min(last.start_ns, first.start_ns + bound_s * NS)
-            if starved_s(evidence, first.start_ns, until_ns) >= SHARE * bound_s:
+            from_ns = anomaly.operations[0].start_ns
+            until_ns = min(anomaly.operations[-1].start_ns, from_ns + bound_s * NS)
+            if starved_s(evidence, from_ns, until_ns) >= SHARE * bound_s:
                 excused.add(anomaly.name)
     if any(recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON)):
         excused.discard("no-recovery")  # a daemon that has exited is not just late

@@ -10,6 +10,7 @@ from splitbrain.checking.accepted import AcceptedFinding, add_accepted, as_toml
 from splitbrain.cli.options import ACCEPTED, ACCEPTED_FILE, STORE
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
+from splitbrain.core.exit_code import VALID
 from splitbrain.core.findings import EFFECT_NAMES, Trigger
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary, read_summary
 
@@ -24,7 +25,7 @@ from splitbrain.store.summary_file import HuntedFailure, HuntSummary, read_summa
 )
 @ACCEPTED
 @STORE
-def accept(name: str, reason: str, accepted: Path | None, store: Path) -> None:
+def accept(name: str, reason: str, accepted: Path | None, store: Path) -> int:
     """Accept a finding of a hunt, so that later hunts count it without failing.
 
     NAME is the finding's name in the report; the latest hunt that has it counts. Keep the file
@@ -45,10 +46,11 @@ def accept(name: str, reason: str, accepted: Path | None, store: Path) -> None:
     file = accepted or ACCEPTED_FILE
     if not add_accepted(file, entry):
         click.echo(f"{file} has {name} already")
-        return
+        return VALID
     click.echo(f"added to {file}:\n\n{as_toml(entry)}", nl=False)
     if Trigger.ANY in entry.triggers and not entry.signatures:
         click.echo("\nIt needs no fault, so another bug with these anomalies is accepted too.")
+    return VALID
 
 
 def _latest(store: Path, name: str) -> tuple[str, HuntedFailure]:

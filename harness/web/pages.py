@@ -122,7 +122,7 @@ def _tested_tables(tested: Tested) -> list[tuple[str, list[list[str]]]]:
     ]
 
 
-def _finding(finding: HuntedFailure, summary: Summary) -> Mapping[str, object]:
+def _finding(finding: HuntedFailure, summary: Summary) -> dict[str, object]:
     """Return what the page shows above the runs of a hunt's finding."""
     entry = entry_of(finding, sum(summary.counts.values()))
     return {
