@@ -77,8 +77,15 @@ class Excerpts(ABC):
     """The plans that can be made from one run."""
 
     def __init__(self, plan: Plan, run: RunResult) -> None:
-        # An early fault cannot wait until the data directories have been inferred again.
-        self._plan = replace(plan, data_dirs=observed_in(run.evidence).data_dirs or plan.data_dirs)
+        self._plan = replace(
+            plan,
+            # An early fault cannot wait until the data directories have been inferred again.
+            data_dirs=observed_in(run.evidence).data_dirs or plan.data_dirs,
+            # A short load must go on until its faults are over, or an outage is proved. On a
+            # system that others may be using, the time limit is a promise.
+            overtime=not plan.cluster_options.get("attach"),
+            awaits_recovery=True,
+        )
         self._run = run
         planned = {fault.id for fault in run.schedule or ()}
         self.lives = {
@@ -169,7 +176,6 @@ class _OfScenarios(Excerpts):
             scenarios=scenarios,
             nemeses=self._nemeses_for(kinds),
             time_limit_s=round(load_s, 1),
-            overtime=not self._plan.cluster_options.get("attach"),
         )
 
     def _at_its_time(self, scenario: Scenario) -> Scenario:

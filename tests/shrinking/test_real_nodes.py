@@ -212,6 +212,7 @@ def test_scheduled_faults_move_early_and_keep_their_order():
     both = excerpts.plan_of(Candidate(frozenset({"first", "second"})))
     assert [fault.start for fault in both.schedule] == [At(2), second.start]
     assert both.time_limit_s == 10
+    assert both.overtime, "or its load would end before an outage is proved"
     alone = excerpts.plan_of(Candidate(frozenset({"second"})))
     assert ([fault.start for fault in alone.schedule], alone.nemeses) == ([At(2)], ("kill",))
 
