@@ -1,7 +1,9 @@
 # Loads a user's Vagrantfile for a libvirt that splitbrain has started, in a container or in CI.
 # These are only defaults: what the Vagrantfile sets comes later, and wins.
 Vagrant.configure("2") do |config|
-  config.vm.box_check_update = false # this libvirt has no way to the internet
+  # This libvirt has no way to the internet, and guests should not keep trying.
+  config.vm.box_check_update = false
+  config.vm.provider(:libvirt) { |libvirt| libvirt.management_network_mode = "none" }
   if ENV["SPLITBRAIN_DRIVER"] == "qemu"
     config.vm.boot_timeout = 900
     config.ssh.connect_timeout = 60

@@ -56,18 +56,22 @@ from splitbrain.core.value import Value
 logger = logging.getLogger(__name__)
 
 REBOOT_LIMIT_S = 300.0
-_CLAIM_LIMIT_S = 30.0
+_CLAIM_LIMIT_S = 120.0
 _ALIVE = "/run/splitbrain/alive"
 
 # The command must return before the machine goes down.
 _REBOOT = """touch "$1" && setsid sh -c 'sleep 0.3; reboot' >/dev/null 2>&1 </dev/null &"""
 
 
+class HostInUseError(SetupError):
+    """Another run holds a host."""
+
+
 class InventoryHost(SshHost):
     """A host that records files written outside the harness's own folders."""
 
     chosen_python: str | None = None
-    """The path that the inventory names."""
+    """The path that the inventory names, or that the checks have found."""
 
     @functools.cached_property
     def python(self) -> str:
@@ -148,7 +152,6 @@ class Inventory(SshCluster[InventoryRunning]):
         for node, problem in on_nodes(usable, self._holder).items():
             if problem is not None:
                 conditions[node].problems.append(problem)
-                conditions[node].is_in_use = True
         return conditions
 
     def examine(self) -> Iterator[Examined]:
@@ -159,6 +162,10 @@ class Inventory(SshCluster[InventoryRunning]):
             )
             missing = [(problem.what, problem.advice) for problem in item.problems]
             yield node, status if missing else "OK", missing
+
+    def _conditions(self) -> Mapping[str, Condition]:
+        """Return what `up` needs to know about the hosts."""
+        return self.preflight()
 
     def _needs(self) -> HostNeeds:
         return HostNeeds(memory_mb=0 if self.is_attached else self._memory_mb)
@@ -174,7 +181,7 @@ class Inventory(SshCluster[InventoryRunning]):
         started.
         """
         self._require_down()
-        conditions = self.preflight()
+        conditions = self._conditions()
         require_ready(conditions.values(), self._list.source)
         helpful = [problem for item in conditions.values() for problem in item.problems]
         if helpful:
@@ -182,6 +189,8 @@ class Inventory(SshCluster[InventoryRunning]):
         self._set_addresses({node: item.address for node, item in conditions.items()})
         self._drop_unsupported_facets(conditions)
         hosts = {node: self._open(node) for node in self._entries}
+        for node, host in hosts.items():
+            host.chosen_python = conditions[node].python
         self._running = running = InventoryRunning(hosts=hosts)
         on_nodes(self._entries, self._claim_host)
         logins = [(entry.login, entry.sudo) for entry in self._list.nodes]
@@ -329,7 +338,7 @@ class Inventory(SshCluster[InventoryRunning]):
             problem = _in_use(node, answer) or Problem(
                 node=node, what="another run has just taken it"
             )
-            raise SetupError(summary([problem]))
+            raise HostInUseError(summary([problem]))
         self._require_running().claimed.add(node)
 
     def _withdraw(self, running: InventoryRunning, node: str) -> None:

@@ -25,7 +25,8 @@ from splitbrain.cluster.ssh.login import JumpError, Login, SshConnections
 from splitbrain.cluster.ssh.proxy import ProxyError
 from splitbrain.core.errors import RemoteError, SetupError, UsageError
 
-_LIMIT_S = 30.0
+_LIMIT_S = 120.0
+"""For a script on a host that has answered; an emulated machine may be that slow."""
 _ROOM_KB = {"/run": 8 * 1024, "/usr/local/lib": 8 * 1024, "/var": 256 * 1024}
 _OFFSET_LIMIT_S = 1.0
 _PYTHON = tuple(map(int, LEAST.split(".")))
@@ -115,8 +116,8 @@ class Condition:
     nft: bool = False
     musl: bool = False
     """Whether its libc is musl."""
-    is_in_use: bool = False
-    """Whether another run holds it."""
+    python: str | None = None
+    """The path of its Python."""
     problems: list[Problem] = field(default_factory=list)
 
     def add_problem(self, what: str, advice: str = "", *, essential: bool = True) -> None:
@@ -268,6 +269,7 @@ def _check_requirements(entry: NodeEntry, output: Mapping[str, str], condition: 
         return
     install = "dnf install" if "dnf" in output else _PACKAGES
     path, _, version = output.get("python", "").partition(" ")
+    condition.python = path or None
     if not version:
         condition.add_problem(f"{entry.python or PYTHON} is missing", f"{install} python3")
     elif tuple(map(int, version.split("."))) < _PYTHON:

@@ -8,16 +8,20 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import logging
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
 from splitbrain.cluster.inventory.attached import AttachedInventory
-from splitbrain.cluster.inventory.cluster import Inventory, InventoryHost, InventoryRunning
+from splitbrain.cluster.inventory.cluster import (
+    HostInUseError,
+    Inventory,
+    InventoryHost,
+    InventoryRunning,
+)
 from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry
-from splitbrain.cluster.inventory.preflight import Condition, HostNeeds, memory_to_give
+from splitbrain.cluster.inventory.preflight import Condition, HostNeeds, check_hosts, memory_to_give
 from splitbrain.cluster.lease import LEASE_S
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.login import Login
@@ -35,10 +39,10 @@ from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 
-progress = logging.getLogger("splitbrain.progress")
-
 _CONNECT_LIMIT_S = 5.0
 _POLL_S = 1.0
+
+_passed: dict[tuple[HostList, HostNeeds], Mapping[str, Condition]] = {}
 
 
 class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
@@ -82,17 +86,6 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
         self._checked_ports.clear()
         super().up()
 
-    def preflight(self) -> Mapping[str, Condition]:
-        """Check all machines. The lease of a run that was just killed is waited out."""
-        conditions = super().preflight()
-        if any(condition.is_in_use for condition in conditions.values()):
-            progress.info("another run holds the machines: waiting %d s for its lease", LEASE_S)
-            for _ in tries(LEASE_S, _POLL_S):
-                if not any(on_nodes(self._names, self._holder).values()):
-                    break
-            conditions = super().preflight()
-        return conditions
-
     def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Mapping[str, float] | None:
         """Start the daemons of all nodes, once it is clear that clients would reach them."""
         on_nodes(specs, lambda node: self._check_ports(node, specs[node]))
@@ -123,6 +116,24 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
             if not self.is_attached:
                 message = f"{node}: a service already listens on port {port} of {spec.name}"
                 raise SetupError(message, advice="test that service with --attach, or stop it")
+
+    def _conditions(self) -> Mapping[str, Condition]:
+        """Check the machines, unless they have passed in an earlier run of this process."""
+        key = (self._list, self._needs())
+        if key in _passed:
+            return _passed[key]
+        conditions = check_hosts(self._list, self._connections, self._needs())
+        if not any(condition.problems for condition in conditions.values()):
+            _passed[key] = conditions
+        return conditions
+
+    def _claim_host(self, node: str, *, after_reboot: bool = False) -> None:
+        """Claim a machine. The lease of a run whose process has just crashed is waited out."""
+        for _ in tries(LEASE_S, _POLL_S):
+            with contextlib.suppress(HostInUseError):
+                super()._claim_host(node, after_reboot=after_reboot)
+                return
+        super()._claim_host(node, after_reboot=after_reboot)
 
     def _needs(self) -> HostNeeds:
         megabytes = memory_to_give(self._memory_mb)
