@@ -62,9 +62,19 @@ class Replica:
 
 
 def ask(peer, request):
-    with socket.create_connection((peer, options.port), options.timeout) as connection:
-        connection.sendall(f"{json.dumps(request)}\n".encode())
-        return json.loads(connection.makefile().readline())["value"]
+    try:
+        stream = idle_streams[peer].pop()
+    except IndexError:
+        stream = socket.create_connection((peer, options.port), options.timeout).makefile("rw")
+    try:
+        stream.write(f"{json.dumps(request)}\n")
+        stream.flush()
+        answer = json.loads(stream.readline())
+    except (OSError, ValueError):
+        idle_streams[peer].clear()  # the others are broken too
+        raise
+    idle_streams[peer].append(stream)
+    return answer["value"]
 
 
 def ask_majority(*request):
@@ -119,5 +129,6 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 replica = Replica(options.data)
+idle_streams = {peer: [] for peer in options.peers}
 threads = ThreadPoolExecutor(200)  # calls to a peer that is cut off wait for their timeout
 Server(("", options.port), Handler).serve_forever()

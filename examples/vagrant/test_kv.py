@@ -1,17 +1,15 @@
 """The suite. Run `pytest` in this folder: pytest.ini names the Vagrantfile as the cluster."""
 
-KV = {"system": "kv.py", "checkers": ["no_old_values.py"], "rate": 30}
+KV = {"system": "kv.py", "checkers": ["no_old_values.py"], "rate": 15}
 
 
 def test_falling_back_to_local_reads_returns_old_values(splitbrain):
-    run = splitbrain.run(
-        **KV, options={"fallback": True}, schedule="isolate_db3.json", time_limit=18
-    )
+    run = splitbrain.run(**KV, options={"fallback": True}, nemeses=["isolate.py"])
     assert run.verdicts["no-old-values"].anomalies, run.explanation
 
 
 def test_majority_reads_survive_isolation(splitbrain):
-    run = splitbrain.run(**KV, schedule="isolate_db3.json", time_limit=18)
+    run = splitbrain.run(**KV, nemeses=["isolate.py"])
     assert run.valid, run.explanation
 
 

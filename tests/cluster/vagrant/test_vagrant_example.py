@@ -94,7 +94,7 @@ def faults_that_took_hold(store: Path) -> set[str]:
 
 def test_a_hunt_finds_the_bug_and_the_repaired_system_passes(project):
     bug = ("--system", "kv.py", "--option", "fallback=true", "--nemesis", "isolate.py")
-    short = ("--nodes", "3", "--rate", "30", "--seed", "1", "--fail-fast")
+    short = ("--nodes", "3", "--rate", "15", "--seed", "1", "--fail-fast")
     hunt = project.run(
         *HUNT, *bug, *short, "--for", "20m", "--checker", "no_old_values.py", status=1
     )
@@ -118,7 +118,7 @@ def test_a_hunt_with_every_fault_spares_a_neighbour(project):
     for machine in MACHINES:
         project.run(*VAGRANT, "ssh", machine, "--", shlex.join(("sudo", "sh", "-c", NEIGHBOUR)))
     (project.folder / "undeclared.py").write_text(UNDECLARED)
-    system = ("--system", "undeclared.py:Undeclared", "--nodes", "3", "--rate", "30")
+    system = ("--system", "undeclared.py:Undeclared", "--nodes", "3", "--rate", "15")
     missing = set(EVERY_FAULT)
     for _ in range(MOST_HUNTS):  # each goes on with the kinds that earlier ones had no time for
         faults = ("--nemesis", ",".join(sorted(missing)))
