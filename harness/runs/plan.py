@@ -89,7 +89,8 @@ def _fitted(plan: Plan, options: PlanOptions) -> Plan:
     kinds = catalog.expanded(plan.nemeses)[0]
     if not catalog.cluster_kind(plan.cluster).reproducible:  # or its faults keep to fixed times
         # On a system that others may be using, the time limit is a promise.
-        plan = replace(plan, overtime=not plan.cluster_options.get("attach"))
+        is_virtual = catalog.cluster_kind(plan.cluster).is_virtual
+        plan = replace(plan, overtime=is_virtual or not plan.cluster_options.get("attach"))
         is_free = options.drawing is None and options.interval_s is None
         are_few = 0 < len(kinds) <= TURNS_FROM
         if is_free and are_few and not any(_has_own_times(kind, plan) for kind in kinds):

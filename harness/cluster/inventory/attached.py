@@ -110,6 +110,7 @@ class AttachedDaemons(AgentDaemons):
     ) -> None:
         super().__init__(host, addresses, {})
         self._starts = dict(starts)
+        self._declared: Mapping[str, Sequence[DaemonSpec]] = {}
         self._uses_systemd = uses_systemd
 
     def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> None:
@@ -117,6 +118,7 @@ class AttachedDaemons(AgentDaemons):
 
         Raises: SetupError naming a port on which no process listens.
         """
+        self._declared = specs
         on_nodes(specs, lambda node: self._adopt(node, specs[node]))
         found = {
             node: [replace(spec, ready_port=None, ready_line=None) for spec in listed]
@@ -126,7 +128,7 @@ class AttachedDaemons(AgentDaemons):
 
     def restart(self, node: str) -> None:
         """Find the daemons of a node that has booted, and start those that do not run."""
-        self._register(node, [*self._specs.get(node, {}).values()], may_be_down=True)
+        self._register(node, self._declared.get(node, ()), may_be_down=True)
         try:
             super().restart(node)
         except SetupError as error:  # the node is back; the checkers judge the system
