@@ -14,7 +14,7 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import ChecksLevels, DoesWithout, Floor, Load, Workload
 from splitbrain.generators.base import DONE, Step, Wrapper
-from splitbrain.generators.limits import time_limit
+from splitbrain.generators.limits import TimeLimit, time_limit
 from splitbrain.generators.replay import replay
 
 
@@ -136,7 +136,10 @@ class NewKeys(Derived):
         return self._renamed(self.original.setup(load))
 
     def main(self, load: Load) -> Generator:
-        return Renamed(self.original.main(load), self.names)
+        main = self.original.main(load)
+        if isinstance(main, TimeLimit):  # it stays outermost, where overtime removes it
+            return msgspec.structs.replace(main, generator=Renamed(main.generator, self.names))
+        return Renamed(main, self.names)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         return self._renamed(self.original.final(load, [self.names.old(key) for key in keys]))

@@ -78,9 +78,9 @@ class AttachedInventory(Inventory):
     def require_packages(self, packages: Sequence[str]) -> None:
         """Install nothing: the system is there."""
 
-    def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> None:
+    def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Mapping[str, float] | None:
         """Check that the daemons of all nodes run."""
-        self.daemons.start(specs)
+        return self.daemons.start(specs)
 
     def stop(self) -> None:
         """Leave the daemons running."""

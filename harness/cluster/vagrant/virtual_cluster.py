@@ -89,4 +89,6 @@ class VirtualCluster(SshCluster[R]):
 
     def _boot_id(self, host: SshHost) -> str:
         argv = ("sh", "-c", _BOOT_ID, "boot-id", self.topology.addresses[host.node])
-        return host.run(argv, timeout_s=_ANSWER_LIMIT_S).stdout.decode().strip()
+        return (
+            host.run(argv, timeout_s=_ANSWER_LIMIT_S * self.topology.pace).stdout.decode().strip()
+        )

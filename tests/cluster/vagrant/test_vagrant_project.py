@@ -23,6 +23,7 @@ from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare
+from splitbrain.runtime.fault_progress import without_time_limit
 
 STATES = {"db1": "running", "db2": "poweroff", "web": "not_created"}
 # It answers with the file that is named like the command, in the folder where it runs.
@@ -79,6 +80,14 @@ def test_a_plan_has_the_selected_machines_and_starts_none(folder, suffix, nodes)
 def test_a_wrong_selection_is_refused(folder, suffix, said):
     with pytest.raises(UsageError, match=said):
         catalog.cluster(f"vagrant:{folder}{suffix}", node_count=2)
+
+
+def test_the_load_on_a_provisioned_service_can_outlast_a_slow_boot(folder):
+    options = PlanOptions(cluster=f"vagrant:{folder}", cluster_options={"attach": True})
+    experiment = prepare(make_plan(options)).experiment
+    load = experiment.workload.main(experiment.load)
+    assert experiment.overtime is not None
+    assert without_time_limit(load, experiment.load.time_limit_s) is not load
 
 
 def test_an_error_in_the_vagrantfile_is_shown(folder):
