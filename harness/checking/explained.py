@@ -120,7 +120,7 @@ def _finding_of(
         and _has_options(plan.options, finding)
         and _can_lead_to(finding, failure, plan)
         and _is_caused(finding, plan, lives)
-        and all(_is_recognised(finding, anomaly, lives) for anomaly in anomalies)
+        and all(_is_recognised(finding, anomaly, plan, lives) for anomaly in anomalies)
         and _is_logged(finding, anomalies, plan, evidence)
     ]
     found.sort(key=lambda finding: (finding.logged is None, finding.workload != plan.workload))
@@ -207,13 +207,15 @@ def _is_caused(finding: KnownFinding, plan: Plan, lives: Sequence[FaultLife]) ->
     return True
 
 
-def _is_recognised(finding: KnownFinding, anomaly: Anomaly, lives: Sequence[FaultLife]) -> bool:
+def _is_recognised(
+    finding: KnownFinding, anomaly: Anomaly, plan: Plan, lives: Sequence[FaultLife]
+) -> bool:
     """Return whether an anomaly has a signature and a trigger of a finding, if that names any."""
     if finding.signatures is not None and anomaly.signature not in (None, *finding.signatures):
         return False
     if not finding.triggers or Trigger.ANY in finding.triggers:
         return True
-    likeliest, *others = triggers_of(anomaly, lives)
+    likeliest, *others = triggers_of(anomaly, lives, plan.node_count)
     # Most runs have a delay throughout, so that counts only where nothing else happened.
     return not {likeliest, *({*others} - {Trigger.SLOWNESS})}.isdisjoint(finding.triggers)
 

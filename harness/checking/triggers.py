@@ -12,14 +12,15 @@ all are returned, and further runs or experiments decide.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import combinations
 from math import inf
 
 from splitbrain.core.effects import STOPPING, Effect
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.findings import OUTAGES, Trigger
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.suspects import LASTING, MILD, Suspect, nodes_of, suspects_of
-from splitbrain.core.verdict import Anomaly, Severity, severity_of
+from splitbrain.core.suspects import LASTING, MILD, Suspect, is_loss, nodes_of, suspects_of
+from splitbrain.core.verdict import Anomaly
 
 _ISOLATING = frozenset({Effect.CUTS_MESSAGES, Effect.PAUSES_PROCESS})
 """Under these a node keeps its memory, and so may believe that it still leads."""
@@ -38,18 +39,25 @@ _BY_EFFECT = {
     **dict.fromkeys(_AWAY, Trigger.OUTAGE),
     **dict.fromkeys(MILD, Trigger.SLOWNESS),
 }
-DAMAGE = frozenset(_BY_EFFECT[effect] for effect in LASTING)
-"""The triggers that change what a node has stored."""
+DAMAGE = frozenset(_BY_EFFECT[effect] for effect in LASTING) | {Trigger.FULL_CRASH}
+"""The triggers that can destroy data by themselves."""
+_COMPARED = 20
+"""Operations are compared in pairs, and the proof of a user's checker may have thousands."""
+_STALLED_NS, _STALLED_FACTOR = 400_000_000, 5
+"""A write has waited for a retry or an election if it took so long, and so many times as long as
+the quickest operation of the proof. Hardly any system retries or elects sooner."""
 
 
-def triggers_of(anomaly: Anomaly, faults: Sequence[FaultLife]) -> tuple[Trigger, ...]:
+def triggers_of(
+    anomaly: Anomaly, faults: Sequence[FaultLife], node_count: int
+) -> tuple[Trigger, ...]:
     """Return the triggers that fit an anomaly, the likeliest first; there is at least one."""
     suspects = suspects_of(anomaly, faults)
     if not suspects:
         return (Trigger.ANY,)
     if anomaly.name in OUTAGES or anomaly.signature:
         return tuple(dict.fromkeys(_of_crash(anomaly, suspects)))
-    return tuple(dict.fromkeys(_of_wrong_answer(anomaly, _nearest(suspects))))
+    return tuple(dict.fromkeys(_of_wrong_answer(anomaly, _nearest(suspects), node_count)))
 
 
 def _nearest(suspects: Sequence[Suspect]) -> Sequence[Suspect]:
@@ -67,35 +75,58 @@ def _of_crash(anomaly: Anomaly, suspects: Sequence[Suspect]) -> Iterator[Trigger
             yield _BY_EFFECT[suspect.effect]
 
 
-def _of_wrong_answer(anomaly: Anomaly, suspects: Sequence[Suspect]) -> Iterator[Trigger]:
-    is_loss = severity_of(anomaly.name)[0] is Severity.LOST
+def _of_wrong_answer(
+    anomaly: Anomaly, suspects: Sequence[Suspect], node_count: int
+) -> Iterator[Trigger]:
     faults = [suspect.fault for suspect in suspects]
-    writes = [item for item in anomaly.operations if item.argument is not None]
-    # A read that begins the proof only shows what was there before.
-    reads = [item for item in anomaly.operations[1:] if item.argument is None]
-    triggers = [_BY_EFFECT[suspect.effect] for suspect in suspects]
-
-    if not is_loss and any(_is_hit(read, read.node, faults, _ISOLATING) for read in reads):
-        yield from [Trigger.CLOCK] if Trigger.CLOCK in triggers else []
+    triggers = [_of_fault(suspect, node_count) for suspect in suspects]
+    if not is_loss(anomaly) and any(_has_isolated_read(anomaly, fault) for fault in faults):
+        if Trigger.CLOCK in triggers:
+            yield Trigger.CLOCK
         yield Trigger.ISOLATED_READ
         return
-    if any(_is_interrupted(write, faults) for write in writes):
-        outage = Trigger.INTERRUPTED_REQUEST
-    elif any(_has_missed(read.node, write, faults) for read in reads for write in writes[-1:]):
-        outage = Trigger.LAGGING_NODE
-    else:
-        outage = Trigger.OUTAGE
-    if is_loss and triggers[0] in DAMAGE:
+    if is_loss(anomaly) and triggers[0] in DAMAGE:
         yield from (trigger for trigger in triggers if trigger in DAMAGE)
         return
+    outage = _kind_of_outage(anomaly.operations, faults)
     yield from (outage if trigger is Trigger.OUTAGE else trigger for trigger in triggers)
-    if not DAMAGE.isdisjoint(triggers):  # a power cut or a disk error also stops its node
-        yield outage
+    if outage is Trigger.INTERRUPTED_REQUEST or not DAMAGE.isdisjoint(triggers):
+        yield outage  # a power cut also stops its node, and late packets also stall requests
 
 
-def _is_interrupted(write: Operation, faults: Sequence[FaultLife]) -> bool:
-    """Return whether a write was not acknowledged, or only by a node that was cut off meanwhile."""
-    return write.outcome is not Outcome.OK or _is_hit(write, write.node, faults, _ISOLATING)
+def _of_fault(suspect: Suspect, node_count: int) -> Trigger:
+    trigger = _BY_EFFECT[suspect.effect]
+    if trigger is Trigger.OUTAGE and len(suspect.fault.hit(Effect.ENDS_PROCESS)) >= node_count:
+        return Trigger.FULL_CRASH
+    return trigger
+
+
+def _has_isolated_read(anomaly: Anomaly, fault: FaultLife) -> bool:
+    """Return whether an isolated node answered a read, after another had gone on without it."""
+    return any(
+        read.argument is None
+        and earlier.node != read.node
+        and _is_hit(read, read.node, [fault], _ISOLATING)
+        and _is_hit(earlier, read.node, [fault], _ISOLATING)
+        for earlier, read in combinations(anomaly.operations[-_COMPARED:], 2)
+    )
+
+
+def _kind_of_outage(operations: Sequence[Operation], faults: Sequence[FaultLife]) -> Trigger:
+    writes = [item for item in operations if item.argument is not None]
+    if not writes:
+        return Trigger.OUTAGE
+    reads = [item for item in operations if item.argument is None]
+    if any(_has_missed(read.node, writes[-1], faults) for read in reads[:1]):
+        return Trigger.LAGGING_NODE
+    stalled_ns = max(_STALLED_NS, _STALLED_FACTOR * min(map(_duration_ns, operations)))
+    if any(item.outcome is not Outcome.OK or _duration_ns(item) >= stalled_ns for item in writes):
+        return Trigger.INTERRUPTED_REQUEST
+    return Trigger.OUTAGE
+
+
+def _duration_ns(operation: Operation) -> float:
+    return (operation.end_ns or inf) - operation.start_ns
 
 
 def _has_missed(node: str | None, write: Operation, faults: Sequence[FaultLife]) -> bool:

@@ -54,6 +54,7 @@ class Trigger(StrEnum):
     MEMBERSHIP = "membership"
     CLOCK = "clock"
     ADMIN = "admin"
+    FULL_CRASH = "full-crash"
     ISOLATED_READ = "isolated-read"
     INTERRUPTED_REQUEST = "interrupted-request"
     LAGGING_NODE = "lagging-node"

@@ -18,6 +18,7 @@ from math import inf
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.findings import EFFECT_NAMES, OUTAGES, NeededFault
+from splitbrain.core.operation import Operation
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
 
 LASTING = frozenset(
@@ -34,6 +35,8 @@ _MILD_WEIGHT = 0.2
 """Puts a mild fault behind the two last ordinary faults before the anomaly."""
 _LASTING_WEIGHT = 1.5
 """Puts lasting damage before an ordinary fault that is as near."""
+_CRASH_WEIGHT = 1.2
+"""For a loss, puts a crash before a pause or partition, after which memory is still there."""
 _OTHER_NODE_WEIGHT = 0.7
 """For a fault that hit no node of the proof. It is still likely, since it can cause a failover."""
 _FADING, _LASTING_FADING = 0.5, 0.6
@@ -70,6 +73,8 @@ def suspects_of(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Sequence[Suspe
             weight = _LASTING_WEIGHT * _LASTING_FADING**distance
         else:
             weight = (_MILD_WEIGHT if effect in MILD else 1.0) * _FADING**distance
+        if effect is Effect.ENDS_PROCESS and is_loss(anomaly):
+            weight *= _CRASH_WEIGHT
         if nodes and nodes.isdisjoint(fault.nodes):
             weight *= _OTHER_NODE_WEIGHT
         suspects.append(Suspect(fault, effect, distance, weight))
@@ -85,7 +90,7 @@ def likeliest(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Sequence[FaultLi
 
 def period_of(anomaly: Anomaly) -> tuple[float, float]:
     """Return when the proof of an anomaly begins and ends; infinity is the end of the run."""
-    operations = anomaly.operations
+    operations = _decisive(anomaly)
     if not operations:
         times = [item.get("time_ns") for item in anomaly.evidence if isinstance(item, dict)]
         known = [time for time in times if isinstance(time, int)]
@@ -95,11 +100,30 @@ def period_of(anomaly: Anomaly) -> tuple[float, float]:
     from_ns = min(operation.start_ns for operation in operations)
     if anomaly.name in OUTAGES:
         return from_ns, from_ns
-    is_loss = severity_of(anomaly.name)[0] is Severity.LOST or anomaly.name == "unseen"
-    if is_loss and len(operations) == 1 and operations[0].argument is not None:
+    if is_loss(anomaly) and len(operations) == 1 and operations[0].argument is not None:
         return from_ns, inf  # the proof is only the write
     ends_ns = [item.end_ns if item.took_effect else None for item in operations]
     return from_ns, max(end or item.start_ns for end, item in zip(ends_ns, operations, strict=True))
+
+
+def _decisive(anomaly: Anomaly) -> Sequence[Operation]:
+    """Return the part of a proof from the missed write to the first read that missed it.
+
+    The rest shows what was there before, or that the value stayed away until the end of the run.
+    """
+    operations = anomaly.operations
+    writes = [item for item in operations if item.argument is not None and item.took_effect]
+    if anomaly.name != "lost-write" or not writes:
+        return operations
+    write = writes[-1]
+    later = (item for item in operations if item.start_ns >= (write.end_ns or inf))
+    read = next((item for item in later if item.argument is None), None)
+    return operations if read is None else (write, read)
+
+
+def is_loss(anomaly: Anomaly) -> bool:
+    """Return whether an anomaly says that data is gone."""
+    return severity_of(anomaly.name)[0] is Severity.LOST or anomaly.name == "unseen"
 
 
 def earliest(anomalies: Sequence[Anomaly]) -> Anomaly:

@@ -59,7 +59,7 @@ FAILED_RUNS_LIMIT = 3
 """The hunt ends if the harness failed in all of its runs, and there were at least this many."""
 RECHECK_SHARE = 0.8
 """The largest share of a hunt's time for `--known`, so that some is left for new runs."""
-LEAST_EXPERIMENTS_S = 30.0
+LEAST_EXPERIMENTS_S = 45.0
 """Less time for a finding would not do for one run with its faults and one without."""
 _STATUSES = {
     Presence.STILL_THERE: Status.INVALID,

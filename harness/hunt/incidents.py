@@ -6,18 +6,20 @@ contradiction. All of that is one incident. A later anomaly begins another one o
 - It is a crash with another signature.
 - It is a crash, or follows a crash, and the two have no trigger in common.
 - It comes with damage, such as a power cut, that cannot have led to the earlier anomaly.
+- Only one of the two is a read on an isolated node, which changes nothing.
 - A known or accepted finding explains only one of the two.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from statistics import mode
 
 from splitbrain.checking.explained import accepted_as
 from splitbrain.checking.triggers import DAMAGE, triggers_of
 from splitbrain.core.bug import KnownFinding
-from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.findings import NeededFault, Symptom, Trigger, symptoms_of
 from splitbrain.core.run import RunResult
 from splitbrain.core.suspects import described, earliest, likeliest, period_of
@@ -35,7 +37,7 @@ class Incident:
     """What proves the worst symptom."""
     triggers: tuple[Trigger, ...] = (Trigger.ANY,)
     suspects: tuple[NeededFault, ...] = ()
-    """The triggers and suspects of its first anomaly, the likeliest first."""
+    """Both begin with the likeliest."""
     known_as: str | None = None
     """The name of the known or accepted finding that explains it."""
     accepted: str | None = None
@@ -50,6 +52,8 @@ def incidents_of(run: RunResult, accepted: Sequence[KnownFinding] = ()) -> tuple
     """Return the incidents of a run. Each of its anomalies belongs to one."""
     if run.failure is not None:
         return tuple(Incident(symptoms=(Symptom(*failure),)) for failure in failures_of(run))
+    if not symptoms_of(run.verdicts):
+        return ()
     incidents: list[Incident] = []
     for _, later in sorted(_one_per_symptom(run, accepted), key=lambda pair: pair[0]):
         origins = [index for index, first in enumerate(incidents) if _follows(later, first)]
@@ -69,22 +73,49 @@ def _one_per_symptom(
     faults, node_count = fault_lives(run.evidence.faults), run.plan.node_count
     known = {failure: item.name for item in run.known_findings for failure in item.failures}
     reasons: dict[str | None, str] = {finding.name: finding.claim for finding in accepted}
-    for symptom, anomalies in symptoms_of(run.verdicts).items():
-        by_finding: dict[str | None, list[Anomaly]] = {}
-        for anomaly in anomalies:
-            name = accepted_as(accepted, symptom.failure, anomaly, run)
-            by_finding.setdefault(name, []).append(anomaly)
-        for name, own in by_finding.items():
-            first = earliest(own)
-            incident = Incident(
-                symptoms=(symptom,),
-                explanation=first.explanation,
-                triggers=triggers_of(first, faults),
-                suspects=tuple(described(fault, node_count) for fault in likeliest(first, faults)),
-                known_as=name or known.get(str(symptom.failure)),
-                accepted=reasons.get(name),
-            )
-            yield (symptom.is_outage and not symptom.signature, period_of(first)[1]), incident
+    for (symptom, name), anomalies in _by_acceptance(run, faults, accepted).items():
+        first = earliest(anomalies)
+        # One fault often breaks many keys. Their commonest triggers depend least on chance.
+        suspect = _prime_suspect(first, faults)
+        together = [item for item in anomalies if _prime_suspect(item, faults) == suspect]
+        incident = Incident(
+            symptoms=(symptom,),
+            explanation=first.explanation,
+            triggers=mode(triggers_of(item, faults, node_count) for item in together),
+            suspects=tuple(described(fault, node_count) for fault in likeliest(first, faults)),
+            known_as=name or known.get(str(symptom.failure)),
+            accepted=reasons.get(name),
+        )
+        yield (symptom.is_outage and not symptom.signature, period_of(first)[1]), incident
+
+
+def _by_acceptance(
+    run: RunResult, faults: Sequence[FaultLife], accepted: Sequence[KnownFinding]
+) -> Mapping[tuple[Symptom, str | None], Sequence[Anomaly]]:
+    """Return anomalies by their symptom, and by the name of the accepted finding, if any.
+
+    Once a fault has set an accepted finding off, its other anomalies need no trigger of their own.
+    """
+    from splitbrain.report.reason import Reasons  # noqa: PLC0415 - slow, and most runs are valid
+
+    reasons = Reasons(run.evidence, faults)
+    judged = [
+        (symptom, anomaly, accepted_as(accepted, symptom.failure, anomaly, run))
+        for symptom, anomalies in symptoms_of(run.verdicts).items()
+        for anomaly in map(reasons.narrowed, anomalies)
+    ]
+    set_off = {(name, _prime_suspect(anomaly, faults)) for _, anomaly, name in judged if name}
+    groups: dict[tuple[Symptom, str | None], list[Anomaly]] = {}
+    for symptom, anomaly, own_name in judged:
+        suspect = _prime_suspect(anomaly, faults)
+        active = [replace(it, triggers=()) for it in accepted if (it.name, suspect) in set_off]
+        name = own_name or accepted_as(active, symptom.failure, anomaly, run)
+        groups.setdefault((symptom, name), []).append(anomaly)
+    return groups
+
+
+def _prime_suspect(anomaly: Anomaly, faults: Sequence[FaultLife]) -> str | None:
+    return next((fault.id for fault in likeliest(anomaly, faults)), None)
 
 
 def _follows(later: Incident, first: Incident) -> bool:
@@ -96,6 +127,8 @@ def _follows(later: Incident, first: Incident) -> bool:
     if first.signature and later.symptoms[0].is_outage:
         return True
     if later.signature or all(symptom.signature for symptom in first.symptoms):
+        return bool(shared_triggers(first.triggers, later.triggers))
+    if Trigger.ISOLATED_READ in (*first.triggers, *later.triggers):
         return bool(shared_triggers(first.triggers, later.triggers))
     has_proof_of_damage = DAMAGE.issuperset(later.triggers)
     return not has_proof_of_damage or bool(shared_triggers(first.triggers, later.triggers))
@@ -118,4 +151,6 @@ def shared_triggers(left: Sequence[Trigger], right: Sequence[Trigger]) -> tuple[
 def _joined(first: Incident, later: Incident) -> Incident:
     symptoms = sorted((*first.symptoms, *later.symptoms), key=lambda symptom: symptom.rank)
     worst = first if symptoms[0] in first.symptoms else later
-    return replace(first, symptoms=tuple(symptoms), explanation=worst.explanation)
+    joined = replace(first, symptoms=tuple(symptoms), explanation=worst.explanation)
+    shared = shared_triggers(first.triggers, later.triggers)
+    return replace(joined, triggers=shared, suspects=worst.suspects) if shared else joined

@@ -56,7 +56,7 @@ class Scene:
 
     def suspects(self, anomaly: Anomaly) -> str:
         """Return the faults that most likely led to an anomaly; empty if none came before it."""
-        text = suspects_text(anomaly, self.faults, self.evidence.origin_ns)
+        text = suspects_text(self.reasons.narrowed(anomaly), self.faults, self.evidence.origin_ns)
         return self.glyphs.text(text, EXPLANATION_LIMIT)
 
     def context(self, anomaly: Anomaly) -> str:

@@ -10,7 +10,7 @@ caused another.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from math import inf
 
@@ -26,7 +26,7 @@ from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.leaders import Election, NodeRecords, elections
 from splitbrain.report.page.excerpt import is_long
 from splitbrain.report.page.fates import writes_of
-from splitbrain.report.page.losses import Written, disappearance
+from splitbrain.report.page.losses import ELEMENTS, Written, disappearance
 
 VALUE_LIMIT = 24
 TRANSACTION = "txn"
@@ -112,6 +112,17 @@ class Reasons:
             return steps[-1].node, steps[-1].time_ns
         nodes = (item.get("node") for item in anomaly.evidence if isinstance(item, dict))
         return next((node for node in nodes if isinstance(node, str)), None), None
+
+    def narrowed(self, anomaly: Anomaly) -> Anomaly:
+        """Return a loss with only the value's last sighting, and the first read without it.
+
+        Its own proof ends with a final read, which would make every later fault a suspect.
+        """
+        is_loss = anomaly.name in ELEMENTS
+        if is_loss and self._written and (rows := disappearance(self._written, anomaly)):
+            history = self._written.history
+            return replace(anomaly, operations=(history[rows[1]], history[rows[2]]))
+        return anomaly
 
     def _of_loss(self, anomaly: Anomaly) -> Sequence[Step]:
         """Return the faults between the last sighting of a value and the first read without it.

@@ -48,5 +48,5 @@ def test_nightly(example):
     assert any(project.folder.glob("store/known/*.json"))
 
     project.run(*hunt)
-    assert (findings("failure"), findings("skipped")) == ([], ["lost-element-outage"])
+    assert (findings("failure"), findings("skipped")) == ([], ["lost-element-full-crash"])
     assert "those users log in again" in (project.folder / "summary.md").read_text()

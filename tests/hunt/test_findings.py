@@ -157,6 +157,26 @@ def test_an_early_anomaly_does_not_hide_a_loss_in_a_later_power_cut():
     assert len(hunted([both]).findings) == 2
 
 
+def test_losses_in_a_crash_are_one_finding_whatever_else_happened(tmp_path):
+    faults = [("pause", ALL, 8, 11), ("kill", ALL, 12, 20), ("pause", "n1", 21, 30)]
+    runs = [
+        run(faults, missed("lost-element", 10, 40)),
+        run(faults, missed("lost-element", 10, 22, outcome=Outcome.INFO)),
+        run(faults[1:], missed("stale-read", 10, 22)),
+    ]
+    assert [finding.name for finding in hunted(runs).findings] == ["lost-element-full-crash"]
+    [accepted] = accept(runs[:1], tmp_path)
+    assert accepted.avoid == ("ends-process",)
+    assert hunted(runs, accepted=[accepted]).exit_code == VALID
+
+
+def test_the_last_power_cut_is_not_blamed_for_what_was_lost_before_it():
+    lost = missed("lost-write", 10, 22)
+    lost = replace(lost, operations=(*lost.operations, operation("n3", 90)))
+    [incident] = incidents_of(run([("partition", "n2", 8, 20), ("power", ALL, 70, 80)], lost))
+    assert incident.triggers == (Trigger.OUTAGE,)
+
+
 def test_shrinking_joins_findings_that_need_the_same():
     findings = hunted([LOCAL_READS[0], BAD_CATCH_UP]).findings
     _, second = findings
