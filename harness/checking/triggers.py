@@ -60,6 +60,17 @@ def triggers_of(
     return tuple(dict.fromkeys(_of_wrong_answer(anomaly, _nearest(suspects), node_count)))
 
 
+def rule_out_one_cause(left: Sequence[Trigger], right: Sequence[Trigger]) -> bool:
+    """Return whether only one of two anomalies is a read on an isolated node.
+
+    Such a read changes nothing, so it explains no other anomaly. A system that allows it shows it
+    in nearly every failover, where it would pass for any bug that needs one.
+    """
+    if not (left and right) or Trigger.ANY in (*left, *right):
+        return False
+    return (Trigger.ISOLATED_READ in left) != (Trigger.ISOLATED_READ in right)
+
+
 def _nearest(suspects: Sequence[Suspect]) -> Sequence[Suspect]:
     """Return the faults during an anomaly; if all are mild, also the last other one before it."""
     nearest = min((item.distance for item in suspects if item.effect not in MILD), default=inf)

@@ -23,10 +23,9 @@ from pathlib import Path
 
 from splitbrain.core.findings import NeededFault, Symptom, Trigger
 from splitbrain.core.run import Plan
-from splitbrain.hunt.incidents import Incident, shared_triggers
+from splitbrain.hunt.incidents import Incident, is_telling, shared_triggers
 from splitbrain.hunt.trial import StoredFailure
 from splitbrain.store.summary_file import HuntedFailure
-from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
 
 SUSPECTS_SHOWN = 3
 """More would not fit a line, and say little."""
@@ -261,12 +260,7 @@ def _have_one_cause(left: Finding, right: Finding) -> bool:
 
 
 def _share_telling_symptom(left: Finding, right: Finding) -> bool:
-    """Return whether both have a symptom that says more than "lost, stale or unavailable"."""
-    return any(
-        symptom.signature or not (symptom.is_outage or str(symptom.failure) in UNSYNCED)
-        for symptom in left.symptoms
-        if symptom in right.symptoms
-    )
+    return any(is_telling(symptom) for symptom in left.symptoms if symptom in right.symptoms)
 
 
 def _obscurity(occurrence: Occurrence) -> tuple[object, int]:

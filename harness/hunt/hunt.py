@@ -224,6 +224,7 @@ class Hunt(Search):
             store=self.store,
             time_limit_s=limit_s,
             pool=self._pool,
+            triggers=known.triggers,
         )
         self.say(f"{known.file.stem}: {result}")
         self.interrupted |= result.interrupted

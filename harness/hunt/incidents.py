@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from statistics import mode
 
 from splitbrain.checking.explained import accepted_as
-from splitbrain.checking.triggers import DAMAGE, triggers_of
+from splitbrain.checking.triggers import DAMAGE, rule_out_one_cause, triggers_of
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.findings import NeededFault, Symptom, Trigger, symptoms_of
@@ -25,6 +25,7 @@ from splitbrain.core.run import RunResult
 from splitbrain.core.suspects import described, earliest, likeliest, period_of
 from splitbrain.core.verdict import Anomaly
 from splitbrain.runs.failures import failures_of
+from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -128,8 +129,8 @@ def _follows(later: Incident, first: Incident) -> bool:
         return True
     if later.signature or all(symptom.signature for symptom in first.symptoms):
         return bool(shared_triggers(first.triggers, later.triggers))
-    if Trigger.ISOLATED_READ in (*first.triggers, *later.triggers):
-        return bool(shared_triggers(first.triggers, later.triggers))
+    if rule_out_one_cause(first.triggers, later.triggers) and not is_telling(later.symptoms[0]):
+        return False
     has_proof_of_damage = DAMAGE.issuperset(later.triggers)
     return not has_proof_of_damage or bool(shared_triggers(first.triggers, later.triggers))
 
@@ -137,6 +138,11 @@ def _follows(later: Incident, first: Incident) -> bool:
 def _closeness(later: Incident, first: Incident) -> tuple[bool, bool]:
     is_same_crash = bool(first.signature) and later.symptoms[0].is_outage
     return is_same_crash, bool(shared_triggers(first.triggers, later.triggers))
+
+
+def is_telling(symptom: Symptom) -> bool:
+    """Return whether a symptom says more than "lost, stale or unavailable"."""
+    return bool(symptom.signature) or not (symptom.is_outage or str(symptom.failure) in UNSYNCED)
 
 
 def shared_triggers(left: Sequence[Trigger], right: Sequence[Trigger]) -> tuple[Trigger, ...]:

@@ -310,7 +310,7 @@ def shrink_stored(
             time_limit_s=limit_s,
         )
     except UsageError as error:
-        return StoredFailure(plan=plan, path=path, why_not=str(error))
+        return StoredFailure(plan=plan, path=path, why_not=str(error).replace(str(path), "it"))
     except KeyboardInterrupt:
         return StoredFailure(plan=plan, path=path, why_not="interrupted", interrupted=True)
     assert shrunk.result.plan is not None

@@ -9,6 +9,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
+from splitbrain.core.findings import OUTAGES
 from splitbrain.core.verdict import Status
 from splitbrain.report.checker_table import STATUS_STYLES
 from splitbrain.report.commands import command_line, command_to_repeat
@@ -48,7 +49,8 @@ def entry_of(finding: HuntedFailure, runs: int) -> Entry:
 def _lines(finding: HuntedFailure) -> Iterator[str]:
     explanation = finding.explanation or next(iter(finding.reasons.values()), "")
     yield f"{finding.failure}: {explanation}".removesuffix(": ")
-    yield from (f"signature: {text}" for text in finding.signatures if text not in explanation)
+    if finding.anomaly not in OUTAGES:  # else the explanation has the message and the frames
+        yield from (f"with it: {text}" for text in finding.signatures if text not in explanation)
     if finding.also:
         yield f"also seen as {', '.join(finding.also)}"
     if finding.needs is not None:

@@ -12,14 +12,16 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checkers.every_run.stats import Stats
+from splitbrain.checking.triggers import rule_out_one_cause, triggers_of
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault_history import by_beginning, fault_lives
-from splitbrain.core.findings import NeededFault, Symptom, Tally, symptoms_of
+from splitbrain.core.findings import NeededFault, Symptom, Tally, Trigger, symptoms_of
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import Played
 from splitbrain.core.suspects import described, earliest, suspects_of
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.report.reason import Reasons
 from splitbrain.runs.deadline import stopping_runs_when, time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.prepare import prepare
@@ -69,14 +71,22 @@ def tally_of(attempts: Sequence[Attempt]) -> Tally:
     return Tally(sum(attempt.shown is not None for attempt in counted), len(counted))
 
 
-def attempt_of(symptom: Symptom, run: RunResult) -> Attempt:
-    """Return what a run says about the finding with this symptom."""
+def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = ()) -> Attempt:
+    """Return what a run says about the finding with this symptom and, if known, these triggers."""
     if run.interrupted or run.failure is not None:
         why = "it was stopped" if run.interrupted else f"the run failed: {run.failure}"
         return Attempt(path=run.path, why_not_counted=why, interrupted=run.interrupted)
     assert run.plan is not None
     symptoms = symptoms_of(run.verdicts)
-    names = _names_of(symptom, symptoms)
+    faults, node_count = fault_lives(run.evidence.faults), run.plan.node_count
+    names = [
+        name
+        for name in _names_of(symptom, symptoms)
+        if not all(
+            rule_out_one_cause(triggers, triggers_of(anomaly, faults, node_count))
+            for anomaly in symptoms[name]
+        )
+    ]
     shown = names[0] if names else None
     why_not_counted = _missed_fault(run.plan, run)
     if why_not_counted is None and shown is None:
@@ -112,7 +122,17 @@ def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
     if not names:
         return ()
     anomaly = earliest(symptoms[names[0]])
-    return [suspect.fault.id for suspect in suspects_of(anomaly, fault_lives(run.evidence.faults))]
+    faults = fault_lives(run.evidence.faults)
+    narrowed = Reasons(run.evidence, faults).narrowed(anomaly)
+    return [suspect.fault.id for suspect in suspects_of(narrowed, faults)]
+
+
+def triggers_in(run: RunResult, symptom: Symptom) -> Sequence[Trigger]:
+    """Return the triggers of a symptom's first anomaly in a run; none if it has no such anomaly."""
+    anomalies = symptoms_of(run.verdicts).get(symptom)
+    if not anomalies or run.plan is None:
+        return ()
+    return triggers_of(earliest(anomalies), fault_lives(run.evidence.faults), run.plan.node_count)
 
 
 def faults_of(run: RunResult) -> tuple[NeededFault, ...]:
@@ -192,6 +212,7 @@ class Attempts:
     """The runs that look for one finding: on a pool, or else one by one in this process."""
 
     symptom: Symptom
+    triggers: Sequence[Trigger] = ()
     store: Path
     pool: Pool | None
     left_s: Callable[[], float]
@@ -219,7 +240,8 @@ class Attempts:
 
     def start(self, plan: Plan) -> Run:
         """Begin a run. Setting its `is_stopped` ends it early."""
-        call = Call(_execute, plan, self.store, partial(attempt_of, self.symptom))
+        judge = partial(attempt_of, self.symptom, triggers=self.triggers)
+        call = Call(_execute, plan, self.store, judge)
         run = Run(call) if self.pool is None else self.pool.submit(call)
         self.under_way.append(run)
         return run
@@ -245,7 +267,7 @@ class Attempts:
             run.outcome = error
         else:
             self._was_interrupted |= result.interrupted and not self.is_over()
-            run.outcome = attempt_of(self.symptom, result)
+            run.outcome = attempt_of(self.symptom, result, self.triggers)
 
     def stop(self) -> None:
         """Stop the runs under way, and wait until they have healed, or for a second Ctrl-C."""
@@ -264,6 +286,7 @@ def attempting(
     time_limit_s: float,
     pool: Pool | None,
     workers: int | None,
+    triggers: Sequence[Trigger] = (),
 ) -> Iterator[Attempts]:
     """Provide runs on the cluster of a plan; those that are under way at the end are stopped.
 
@@ -279,6 +302,13 @@ def attempting(
     with collected_interrupts() as pressed, ExitStack() as stack:
         if pool is None and workers != 1 and not (kind.exists_once or kind.reproducible):
             pool = stack.enter_context(Pool([plan], store, workers))
-        attempts = Attempts(symptom=symptom, store=store, pool=pool, left_s=left_s, pressed=pressed)
+        attempts = Attempts(
+            symptom=symptom,
+            triggers=triggers,
+            store=store,
+            pool=pool,
+            left_s=left_s,
+            pressed=pressed,
+        )
         stack.callback(attempts.stop)
         yield attempts

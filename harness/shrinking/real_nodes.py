@@ -14,7 +14,14 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.run import Plan, RunResult, Shrunk
 from splitbrain.runs.prepare import prepare
-from splitbrain.shrinking.attempts import Attempt, attempting, faults_of, suspects_in, tally_of
+from splitbrain.shrinking.attempts import (
+    Attempt,
+    attempting,
+    faults_of,
+    suspects_in,
+    tally_of,
+    triggers_in,
+)
 from splitbrain.shrinking.excerpts import excerpts_of
 from splitbrain.shrinking.fault_search import LEAST_TRIES, NO_FAULTS, FaultSearch
 from splitbrain.store.needs_file import write_needs
@@ -43,7 +50,13 @@ def shrink_on_real_nodes(
     with (
         TemporaryDirectory(prefix="splitbrain-shrink-", ignore_cleanup_errors=True) as scratch,
         attempting(
-            plan, symptom, store=Path(scratch), time_limit_s=left_s, pool=pool, workers=workers
+            plan,
+            symptom,
+            store=Path(scratch),
+            time_limit_s=left_s,
+            pool=pool,
+            workers=workers,
+            triggers=triggers_in(stored, symptom),
         ) as attempts,
     ):
         search = FaultSearch(
@@ -93,7 +106,7 @@ def _delete(attempt: Attempt) -> None:
 def _not_repeated(stored: RunResult, search: FaultSearch) -> UsageError:
     ended, anomaly = search.ended, search.attempts.symptom.anomaly
     if not ended:
-        message = f"{stored.path} was not shrunk, since no run ended in time"
+        message = f"no run ended in time to shrink {stored.path}"
         return UsageError(message, advice="use `splitbrain shrink` with a higher --time-limit")
     if not tally_of(ended).runs:
         return UsageError(f"{stored.path} was not shrunk: {ended[-1].why_not_counted}")

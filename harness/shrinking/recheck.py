@@ -18,7 +18,7 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checkers.shared.phrases import counted
-from splitbrain.core.findings import Symptom, Tally
+from splitbrain.core.findings import Symptom, Tally, Trigger
 from splitbrain.core.run import Plan
 from splitbrain.shrinking.attempts import Attempt, Attempts, attempting, tally_of
 from splitbrain.shrinking.excerpts import TAIL_S
@@ -106,6 +106,7 @@ def recheck(
     time_limit_s: float | None = None,
     pool: Pool | None = None,
     workers: int | None = 1,
+    triggers: Sequence[Trigger] = (),
     say: Callable[[str], None] = lambda _: None,
 ) -> Recheck:
     """Run a plan until it shows a finding, or has passed often enough. Its runs are stored.
@@ -115,7 +116,13 @@ def recheck(
     """
     limit_s = math.inf if time_limit_s is None else time_limit_s
     with attempting(
-        plan, symptom, store=store, time_limit_s=limit_s, pool=pool, workers=workers
+        plan,
+        symptom,
+        store=store,
+        time_limit_s=limit_s,
+        pool=pool,
+        workers=workers,
+        triggers=triggers,
     ) as attempts:
         return repeat(plan, required_runs(plan, measured), attempts, say)
 

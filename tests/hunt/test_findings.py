@@ -33,6 +33,7 @@ from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.trial import StoredFailure, trial_result
 from splitbrain.report.hunt_ci_files import write_ci_files
 from splitbrain.report.many_runs import show_many_runs
+from splitbrain.shrinking.attempts import attempt_of, triggers_in
 from splitbrain.store.summary_file import SummaryFile
 from splitbrain.web.pages import campaign_page
 
@@ -175,6 +176,13 @@ def test_the_last_power_cut_is_not_blamed_for_what_was_lost_before_it():
     lost = replace(lost, operations=(*lost.operations, operation("n3", 90)))
     [incident] = incidents_of(run([("partition", "n2", 8, 20), ("power", ALL, 70, 80)], lost))
     assert incident.triggers == (Trigger.OUTAGE,)
+
+
+def test_shrinking_does_not_slip_to_reads_on_an_isolated_node():
+    lost = Symptom("linearizable", "lost-write")
+    triggers = triggers_in(LOST_IN_FAILOVER, lost)
+    assert attempt_of(lost, LOCAL_READS[0], triggers).shown is None
+    assert attempt_of(lost, BAD_CATCH_UP, triggers).shown.anomaly == "stale-read"
 
 
 def test_shrinking_joins_findings_that_need_the_same():
