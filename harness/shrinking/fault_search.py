@@ -95,9 +95,14 @@ class FaultSearch:
         return tally_of([tried.attempt for tried in self._runs_of(candidate) if tried.attempt])
 
     def has_ruled_out_less(self, runs: int) -> bool:
-        """Return whether the best candidate passed so often without each fault, and with kills."""
+        """Return whether the best candidate passed so often without each fault, and with kills.
+
+        runs: for one that always fails. A pass says less about a rare failure, so it takes more.
+        """
         assert self.best is not None
         best = self.best.candidate
+        tally = self.tally(best)
+        runs = min(MOST_TRIES, math.ceil(runs * max(1, tally.runs) / max(1, tally.failed)))
         lesser = [replace(best, faults=best.faults - {fault}) for fault in best.faults]
         lesser.append(replace(best, only_kills=True))
         return all(self.tally(candidate).runs >= runs for candidate in self._smaller_among(lesser))

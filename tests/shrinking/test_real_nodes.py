@@ -180,6 +180,14 @@ def test_untried_faults_are_not_called_needed():
     assert search.tally(NO_FAULTS) == Tally()
 
 
+def test_a_few_passes_rule_nothing_out_if_the_failure_is_rare():
+    cuts = itertools.count()
+    search, _ = searched(lambda plan: cuts_power(plan) and next(cuts) < 2, limit_s=90)
+    assert ids(search.best.plan) == ["power-21"]
+    assert search.tally(replace(search.best.candidate, only_kills=True)) == Tally(0, 2)
+    assert not search.has_ruled_out_less(runs=1)
+
+
 def test_a_run_under_way_is_stopped_at_the_time_limit():
     search, pool = searched(cuts_power, limit_s=3)
     pool.attempts.stop()
