@@ -106,7 +106,12 @@ def test_the_listed_files_are_those_of_a_run(reference: Path, stored: tuple[Path
     run, _ = stored
     files = {path.relative_to(run).as_posix() for path in run.rglob("*") if path.is_file()}
     named = {re.sub(r"n\d", "NODE", name).replace("/raft.", "/DAEMON.") for name in files}
-    assert named == listed - {"minimal.CHECKER.jsonl", "data/NODE/PATH", "machine.json"}
+    assert named == listed - {
+        "minimal.CHECKER.jsonl",
+        "data/NODE/PATH",
+        "machine.json",
+        "needs.json",
+    }
 
 
 def test_the_listed_fields_are_those_of_the_output(

@@ -117,11 +117,13 @@ def test_a_hunt_with_every_fault_spares_a_neighbour(project):
     for machine in MACHINES:
         project.run(*VAGRANT, "ssh", machine, "--", shlex.join(("sudo", "sh", "-c", NEIGHBOUR)))
     (project.folder / "undeclared.py").write_text(UNDECLARED)
-    system = ("--system", "undeclared.py:Undeclared", "--nodes", "3", "--rate", "15")
     missing = set(EVERY_FAULT)
     for _ in range(MOST_HUNTS):  # each goes on with the kinds that earlier ones had no time for
-        faults = ("--nemesis", ",".join(sorted(missing)))
-        hunt = project.run(*HUNT, *system, *faults, "--for", "4m", status=None)
+        # A disk fault hits all who write in a directory, so it needs a declared one.
+        system = "kv.py" if missing == {"disk"} else "undeclared.py:Undeclared"
+        given = ("--system", system, "--nemesis", ",".join(sorted(missing)))
+        limits = ("--nodes", "3", "--rate", "15", "--for", f"{20 * len(missing)}s")
+        hunt = project.run(*HUNT, *given, *limits, status=None)
         assert hunt.returncode in (0, 1, 2), hunt.stdout + hunt.stderr  # corruption may break kv
         missing -= faults_that_took_hold(project.folder / "store")
         if not missing:
