@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from splitbrain.checkers.every_run.crash_reports import Crash
-from splitbrain.checkers.every_run.crash_times import crash_time_text
+from splitbrain.checkers.every_run.crash_times import crash_time_text, exit_time_ns
 from splitbrain.checkers.every_run.daemon_exits import find_exits
 from splitbrain.checkers.every_run.log_messages import without_prefix
 from splitbrain.checkers.every_run.logs import Logs
@@ -14,6 +14,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives, nodes_hit
 from splitbrain.core.gaps import Gap, GapKind, recorded_gaps
 from splitbrain.core.history import OK_CODE, History
+from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Verdict, invalid
 
 
@@ -44,15 +45,21 @@ def _anomaly(name: str, gap: Gap, evidence: Evidence) -> Anomaly:
     what, _, last_lines = gap.text.partition(": ")
     explanation = gap.text
     crash = Crash(without_prefix(last_lines) or "exit without output")
+    where: dict[str, Value] = {"node": gap.node, "daemon": gap.daemon}
     for log in evidence.logs or ():
         if (log.node, log.daemon) == (gap.node, gap.daemon) and not log.is_cut:
-            ending = find_exits(log, has_died=True)[-1]
+            exits = find_exits(log, has_died=True)
+            ending = exits[-1]
+            # Each later start fails alike, so the first such exit is nearest to the cause.
+            alike = (it for it in exits if it.last_words.signature == ending.last_words.signature)
+            if (time_ns := exit_time_ns(evidence, log.node, next(alike))) is not None:
+                where["time_ns"] = time_ns
             crash = Logs().final_crash(log, evidence) or ending.last_words
             when = crash_time_text(evidence, log, ending.line, ending)
             explanation = f"{what}{when}: {crash.description}"
     return Anomaly(
         name=name,
         explanation=explanation,
-        evidence=({"node": gap.node, "daemon": gap.daemon},),
+        evidence=(where,),
         signature=crash.signature,
     )

@@ -12,7 +12,6 @@ all are returned, and further runs or experiments decide.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import combinations
 from math import inf
 
 from splitbrain.core.effects import STOPPING, Effect
@@ -41,8 +40,6 @@ _BY_EFFECT = {
 }
 DAMAGE = frozenset(_BY_EFFECT[effect] for effect in LASTING) | {Trigger.FULL_CRASH}
 """The triggers that can destroy data by themselves."""
-_COMPARED = 20
-"""Operations are compared in pairs, and the proof of a user's checker may have thousands."""
 _STALLED_NS, _STALLED_FACTOR = 400_000_000, 5
 """A write has waited for a retry or an election if it took so long, and so many times as long as
 the quickest operation of the proof. Hardly any system retries or elects sooner."""
@@ -101,8 +98,10 @@ def _of_wrong_answer(
         return
     outage = _kind_of_outage(anomaly.operations, faults)
     yield from (outage if trigger is Trigger.OUTAGE else trigger for trigger in triggers)
-    if outage is Trigger.INTERRUPTED_REQUEST or not DAMAGE.isdisjoint(triggers):
-        yield outage  # a power cut also stops its node, and late packets also stall requests
+    if outage is not Trigger.OUTAGE:
+        yield outage
+    if not DAMAGE.isdisjoint(triggers) and outage is not Trigger.LAGGING_NODE:
+        yield Trigger.OUTAGE  # a power cut or a disk error also stops its node
 
 
 def _of_fault(suspect: Suspect, node_count: int) -> Trigger:
@@ -115,11 +114,12 @@ def _of_fault(suspect: Suspect, node_count: int) -> Trigger:
 def _has_isolated_read(anomaly: Anomaly, fault: FaultLife) -> bool:
     """Return whether an isolated node answered a read, after another had gone on without it."""
     return any(
-        read.argument is None
-        and earlier.node != read.node
+        earlier.node != read.node
+        and earlier.start_ns < read.start_ns
         and _is_hit(read, read.node, [fault], _ISOLATING)
         and _is_hit(earlier, read.node, [fault], _ISOLATING)
-        for earlier, read in combinations(anomaly.operations[-_COMPARED:], 2)
+        for read in _last_reads(anomaly.operations)
+        for earlier in anomaly.operations
     )
 
 
@@ -127,13 +127,18 @@ def _kind_of_outage(operations: Sequence[Operation], faults: Sequence[FaultLife]
     writes = [item for item in operations if item.argument is not None]
     if not writes:
         return Trigger.OUTAGE
-    reads = [item for item in operations if item.argument is None]
-    if any(_has_missed(read.node, writes[-1], faults) for read in reads[:1]):
+    newer = writes[1:] or writes  # the first one is the old value that the read returned
+    if any(_has_missed(read.node, it, faults) for read in _last_reads(operations) for it in newer):
         return Trigger.LAGGING_NODE
     stalled_ns = max(_STALLED_NS, _STALLED_FACTOR * min(map(_duration_ns, operations)))
     if any(item.outcome is not Outcome.OK or _duration_ns(item) >= stalled_ns for item in writes):
         return Trigger.INTERRUPTED_REQUEST
     return Trigger.OUTAGE
+
+
+def _last_reads(operations: Sequence[Operation]) -> Sequence[Operation]:
+    """Return the reads that may be the wrong one. A proof ends with it, or with one more."""
+    return [item for item in operations if item.argument is None][-2:]
 
 
 def _duration_ns(operation: Operation) -> float:

@@ -4,7 +4,7 @@ Once a system has lost a write, later reads are stale, replicas differ, and a no
 contradiction. All of that is one incident. A later anomaly begins another one only on evidence:
 
 - It is a crash with another signature.
-- It is a crash, or follows a crash, and the two have no trigger in common.
+- It is a crash, or follows a crash, and the other has another trigger or is only a stale read.
 - It comes with damage, such as a power cut, that cannot have led to the earlier anomaly.
 - Only one of the two is a read on an isolated node, which changes nothing.
 - A known or accepted finding explains only one of the two.
@@ -23,9 +23,11 @@ from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.findings import NeededFault, Symptom, Trigger, symptoms_of
 from splitbrain.core.run import RunResult
 from splitbrain.core.suspects import described, earliest, likeliest, period_of
-from splitbrain.core.verdict import Anomaly
+from splitbrain.core.verdict import Anomaly, Severity, severity_of
 from splitbrain.runs.failures import failures_of
 from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
+
+_OF_READS = (Severity.STALE, Severity.ORDER)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,7 +70,7 @@ def incidents_of(run: RunResult, accepted: Sequence[KnownFinding] = ()) -> tuple
 
 def _one_per_symptom(
     run: RunResult, accepted: Sequence[KnownFinding]
-) -> Iterator[tuple[tuple[bool, float], Incident]]:
+) -> Iterator[tuple[tuple[bool, bool, float], Incident]]:
     """Yield an incident for each symptom, with a key that sorts causes before consequences."""
     assert run.plan is not None
     faults, node_count = fault_lives(run.evidence.faults), run.plan.node_count
@@ -87,7 +89,7 @@ def _one_per_symptom(
             known_as=name or known.get(str(symptom.failure)),
             accepted=reasons.get(name),
         )
-        yield (symptom.is_outage and not symptom.signature, period_of(first)[1]), incident
+        yield (symptom.is_outage, not symptom.signature, period_of(first)[1]), incident
 
 
 def _by_acceptance(
@@ -128,11 +130,19 @@ def _follows(later: Incident, first: Incident) -> bool:
     if first.signature and later.symptoms[0].is_outage:
         return True
     if later.signature or all(symptom.signature for symptom in first.symptoms):
-        return bool(shared_triggers(first.triggers, later.triggers))
+        others = [item for item in (*first.symptoms, *later.symptoms) if not item.signature]
+        return any(map(_shows_wrong_state, others)) and bool(
+            shared_triggers(first.triggers, later.triggers)
+        )
     if rule_out_one_cause(first.triggers, later.triggers) and not is_telling(later.symptoms[0]):
         return False
     has_proof_of_damage = DAMAGE.issuperset(later.triggers)
     return not has_proof_of_damage or bool(shared_triggers(first.triggers, later.triggers))
+
+
+def _shows_wrong_state(symptom: Symptom) -> bool:
+    """Return whether nodes hold wrong data, at which they may crash, and not just answer early."""
+    return is_telling(symptom) or severity_of(symptom.anomaly)[0] not in _OF_READS
 
 
 def _closeness(later: Incident, first: Incident) -> tuple[bool, bool]:

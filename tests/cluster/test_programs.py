@@ -57,7 +57,7 @@ def test_interrupt_ends_long_programs_and_their_children(
 
     class LibvirtHost:
         def command(self, argv: tuple[str, ...]) -> tuple[str, ...]:
-            return (str(slow / argv[0]), *argv[1:])
+            return ("env", f"PATH={slow}:{os.environ['PATH']}", *argv)
 
     def install() -> None:
         monkeypatch.setattr(packages, "_script", lambda _name: slow / "apt-get")

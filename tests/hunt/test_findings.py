@@ -152,6 +152,10 @@ def test_crashes_with_different_signatures_are_different_findings():
     assert {it.signature: it.seeds for it in hunted(runs).findings} == {"a": [0, 1], "b": [0]}
 
 
+def test_a_stale_read_does_not_swallow_a_crash_after_the_same_fault():
+    assert len(hunted([run(POWER, missed("stale-read", 10, 22), crash("torn", 21))]).findings) == 2
+
+
 def test_an_early_anomaly_does_not_hide_a_loss_in_a_later_power_cut():
     faults = [("pause", "n1", 10, 30), ("power", ALL, 52, 60)]
     both = run(faults, missed("stale-read", 15, 20), missed("lost-write", 50, 70))
