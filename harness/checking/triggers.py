@@ -96,7 +96,7 @@ def _of_wrong_answer(
     if is_loss(anomaly) and triggers[0] in DAMAGE:
         yield from (trigger for trigger in triggers if trigger in DAMAGE)
         return
-    outage = _kind_of_outage(anomaly.operations, faults)
+    outage = _kind_of_outage(anomaly, faults)
     yield from (outage if trigger is Trigger.OUTAGE else trigger for trigger in triggers)
     if outage is not Trigger.OUTAGE:
         yield outage
@@ -118,17 +118,18 @@ def _has_isolated_read(anomaly: Anomaly, fault: FaultLife) -> bool:
         and earlier.start_ns < read.start_ns
         and _is_hit(read, read.node, [fault], _ISOLATING)
         and _is_hit(earlier, read.node, [fault], _ISOLATING)
-        for read in _last_reads(anomaly.operations)
+        for read in _last_reads(anomaly)
         for earlier in anomaly.operations
     )
 
 
-def _kind_of_outage(operations: Sequence[Operation], faults: Sequence[FaultLife]) -> Trigger:
+def _kind_of_outage(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Trigger:
+    operations = anomaly.operations
     writes = [item for item in operations if item.argument is not None]
     if not writes:
         return Trigger.OUTAGE
     newer = writes[1:] or writes  # the first one is the old value that the read returned
-    if any(_has_missed(read.node, it, faults) for read in _last_reads(operations) for it in newer):
+    if any(_has_missed(read.node, it, faults) for read in _last_reads(anomaly) for it in newer):
         return Trigger.LAGGING_NODE
     stalled_ns = max(_STALLED_NS, _STALLED_FACTOR * min(map(_duration_ns, operations)))
     if any(item.outcome is not Outcome.OK or _duration_ns(item) >= stalled_ns for item in writes):
@@ -136,9 +137,13 @@ def _kind_of_outage(operations: Sequence[Operation], faults: Sequence[FaultLife]
     return Trigger.OUTAGE
 
 
-def _last_reads(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """Return the reads that may be the wrong one. A proof ends with it, or with one more."""
-    return [item for item in operations if item.argument is None][-2:]
+def _last_reads(anomaly: Anomaly) -> Sequence[Operation]:
+    """Return the reads that may be the wrong one, with which a proof ends.
+
+    A stale read may be followed by one more, which shows that the value was not lost.
+    """
+    reads = [item for item in anomaly.operations if item.argument is None]
+    return reads[-2:] if anomaly.name == "stale-read" else reads[-1:]
 
 
 def _duration_ns(operation: Operation) -> float:
