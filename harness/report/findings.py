@@ -50,7 +50,7 @@ def _lines(finding: HuntedFailure) -> Iterator[str]:
     explanation = finding.explanation or next(iter(finding.reasons.values()), "")
     yield f"{finding.failure}: {explanation}".removesuffix(": ")
     if finding.anomaly not in OUTAGES:  # else the explanation has the message and the frames
-        yield from (f"with it: {text}" for text in finding.signatures if text not in explanation)
+        yield from (f"signature: {text}" for text in finding.signatures if text not in explanation)
     if finding.also:
         yield f"also seen as {', '.join(finding.also)}"
     if finding.needs is not None:
