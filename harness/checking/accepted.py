@@ -51,7 +51,7 @@ class AcceptedFinding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     def covers(self, symptom: Symptom, triggers: Sequence[Trigger]) -> bool:
         """Return whether it is the finding that a hunt stored with this symptom and triggers."""
         return (
-            str(symptom.failure) in (*self.anomalies, *self._other_names())
+            symptom.anomaly in self._names()
             and symptom.signature in (None, *self.signatures)
             and not {Trigger.ANY, *triggers}.isdisjoint(self.triggers)
         )
@@ -64,10 +64,14 @@ class AcceptedFinding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
             claim=self.reason,
             source="",
             node_count=1,  # it may occur with any number of nodes
-            consequences=(*self.anomalies, *self._other_names()),
+            consequences=self._names(),
             triggers=self.triggers,
             signatures=self.signatures,
         )
+
+    def _names(self) -> tuple[str, ...]:
+        """Return its anomalies without their checkers, which differ from workload to workload."""
+        return tuple(name.partition(": ")[2] for name in (*self.anomalies, *self._other_names()))
 
     def _other_names(self) -> Sequence[str]:
         """Return what lost or stale data is called in other workloads.

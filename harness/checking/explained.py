@@ -167,7 +167,7 @@ def _has_options(options: Mapping[str, Value], finding: KnownFinding) -> bool:
 
 def _can_lead_to(finding: KnownFinding, failure: Failure, plan: Plan) -> bool:
     is_same = (failure.checker, plan.workload) == (finding.checker, finding.workload)
-    return str(failure) in finding.consequences or (
+    return not {str(failure), failure.anomaly}.isdisjoint(finding.consequences) or (
         is_same and failure.anomaly in finding.anomalies
     )
 

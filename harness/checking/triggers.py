@@ -19,7 +19,7 @@ from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.findings import OUTAGES, Trigger
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.suspects import LASTING, MILD, Suspect, is_loss, nodes_of, suspects_of
-from splitbrain.core.verdict import Anomaly
+from splitbrain.core.verdict import Anomaly, Severity, severity_of
 
 _ISOLATING = frozenset({Effect.CUTS_MESSAGES, Effect.PAUSES_PROCESS})
 """Under these a node keeps its memory, and so may believe that it still leads."""
@@ -88,7 +88,8 @@ def _of_wrong_answer(
 ) -> Iterator[Trigger]:
     faults = [suspect.fault for suspect in suspects]
     triggers = [_of_fault(suspect, node_count) for suspect in suspects]
-    if not is_loss(anomaly) and any(_has_isolated_read(anomaly, fault) for fault in faults):
+    may_be_old_data = severity_of(anomaly.name)[0] >= Severity.STALE and not is_loss(anomaly)
+    if may_be_old_data and any(_has_isolated_read(anomaly, fault) for fault in faults):
         if Trigger.CLOCK in triggers:
             yield Trigger.CLOCK
         yield Trigger.ISOLATED_READ
@@ -128,6 +129,8 @@ def _kind_of_outage(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Trigger:
     writes = [item for item in operations if item.argument is not None]
     if not writes:
         return Trigger.OUTAGE
+    if any(item.outcome is Outcome.FAIL for item in writes):
+        return Trigger.INTERRUPTED_REQUEST
     newer = writes[1:] or writes  # the first one is the old value that the read returned
     if any(_has_missed(read.node, it, faults) for read in _last_reads(anomaly) for it in newer):
         return Trigger.LAGGING_NODE

@@ -77,7 +77,7 @@ class KnownFinding(_KnownFailure):
     anomalies: tuple[str, ...] = ()
     """The accepted anomaly names."""
     consequences: tuple[str, ...] = ()
-    """What the same cause leads to in any workload, each as "checker: anomaly"."""
+    """What the same cause leads to in any workload, as "checker: anomaly" or for every checker."""
     caused_by: tuple[Cause, ...] = ()
     """All must have occurred before an anomaly. By default, what its own faults do."""
     triggers: tuple[Trigger, ...] = ()

@@ -260,7 +260,9 @@ def _have_one_cause(left: Finding, right: Finding) -> bool:
 
 
 def _share_telling_symptom(left: Finding, right: Finding) -> bool:
-    return any(is_telling(symptom) for symptom in left.symptoms if symptom in right.symptoms)
+    """A name means the same in every checker, so the checkers may differ."""
+    telling = {(item.anomaly, item.signature) for item in left.symptoms if is_telling(item)}
+    return any((item.anomaly, item.signature) in telling for item in right.symptoms)
 
 
 def _obscurity(occurrence: Occurrence) -> tuple[object, int]:

@@ -27,6 +27,7 @@ from splitbrain.core.verdict import Anomaly, Severity, severity_of
 from splitbrain.runs.failures import failures_of
 from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
 
+_LOST_OR_STALE = frozenset(failure.partition(": ")[2] for failure in UNSYNCED)
 _OF_READS = (Severity.STALE, Severity.ORDER)
 
 
@@ -134,7 +135,11 @@ def _follows(later: Incident, first: Incident) -> bool:
         return any(map(_shows_wrong_state, others)) and bool(
             shared_triggers(first.triggers, later.triggers)
         )
-    if rule_out_one_cause(first.triggers, later.triggers) and not is_telling(later.symptoms[0]):
+    # What went wrong inside the nodes has no operations to tell its trigger by.
+    is_seen_by_clients = severity_of(later.symptoms[0].anomaly)[0] is not Severity.UNRANKED
+    if rule_out_one_cause(first.triggers, later.triggers) and (
+        is_seen_by_clients or later.symptoms[0].is_outage
+    ):
         return False
     has_proof_of_damage = DAMAGE.issuperset(later.triggers)
     return not has_proof_of_damage or bool(shared_triggers(first.triggers, later.triggers))
@@ -152,7 +157,7 @@ def _closeness(later: Incident, first: Incident) -> tuple[bool, bool]:
 
 def is_telling(symptom: Symptom) -> bool:
     """Return whether a symptom says more than "lost, stale or unavailable"."""
-    return bool(symptom.signature) or not (symptom.is_outage or str(symptom.failure) in UNSYNCED)
+    return bool(symptom.signature) or not (symptom.is_outage or symptom.anomaly in _LOST_OR_STALE)
 
 
 def shared_triggers(left: Sequence[Trigger], right: Sequence[Trigger]) -> tuple[Trigger, ...]:

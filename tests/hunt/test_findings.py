@@ -156,6 +156,14 @@ def test_a_stale_read_does_not_swallow_a_crash_after_the_same_fault():
     assert len(hunted([run(POWER, missed("stale-read", 10, 22), crash("torn", 21))]).findings) == 2
 
 
+def test_a_refused_write_that_took_effect_is_one_finding_in_every_checker(tmp_path):
+    seen = missed("failed-write-observed", 15, 20, outcome=Outcome.FAIL)
+    first = run([("partition", "n1", 10, 30)], seen)
+    second = replace(run(POWER, seen), verdicts={"causal": invalid([seen])})
+    assert [it.seeds for it in hunted([first, second, *LOCAL_READS]).findings] == [[0, 1], [2, 3]]
+    assert hunted([second], accepted=accept([first], tmp_path)).exit_code == VALID
+
+
 def test_an_early_anomaly_does_not_hide_a_loss_in_a_later_power_cut():
     faults = [("pause", "n1", 10, 30), ("power", ALL, 52, 60)]
     both = run(faults, missed("stale-read", 15, 20), missed("lost-write", 50, 70))
