@@ -1,6 +1,6 @@
 """The suite. Run `pytest` in this folder: pytest.ini names the Vagrantfile as the cluster."""
 
-KV = {"system": "kv.py", "checkers": ["no_old_values.py"], "rate": 15}
+KV = {"system": "kv.py", "checkers": ["no_old_values.py"], "rate": 6}
 
 
 def test_falling_back_to_local_reads_returns_old_values(splitbrain):

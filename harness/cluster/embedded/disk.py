@@ -120,7 +120,8 @@ class Canary:
         self._token = secrets.token_hex(16)
 
     def write(self, host: Host) -> None:
-        host.run(("sh", "-c", 'echo "$2" > "$1"', "canary", _CANARY, self._token))
+        # A new file each time: ext4 writes a truncated file out as soon as it is closed.
+        host.run(("sh", "-c", 'rm -f "$1" && echo "$2" > "$1"', "canary", _CANARY, self._token))
 
     def survived(self, host: Host) -> bool:
         done = host.run(("cat", _CANARY), check=False)

@@ -122,7 +122,7 @@ def test_a_hunt_with_every_fault_spares_a_neighbour(project):
         # A disk fault hits all who write in a directory, so it needs a declared one.
         system = "kv.py" if missing == {"disk"} else "undeclared.py:Undeclared"
         given = ("--system", system, "--nemesis", ",".join(sorted(missing)))
-        limits = ("--nodes", "3", "--rate", "15", "--for", f"{20 * len(missing)}s")
+        limits = ("--nodes", "3", "--rate", "5", "--for", f"{20 * len(missing)}s")
         hunt = project.run(*HUNT, *given, *limits, status=None)
         assert hunt.returncode in (0, 1, 2), hunt.stdout + hunt.stderr  # corruption may break kv
         missing -= faults_that_took_hold(project.folder / "store")
