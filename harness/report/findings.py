@@ -51,8 +51,9 @@ def _lines(finding: HuntedFailure) -> Iterator[str]:
     yield f"{finding.failure}: {explanation}".removesuffix(": ")
     if finding.anomaly not in OUTAGES:  # else the explanation has the message and the frames
         yield from (f"signature: {text}" for text in finding.signatures if text not in explanation)
-    if finding.also:
-        yield f"also seen as {', '.join(finding.also)}"
+    other_names = {failure.rpartition(": ")[2] for failure in finding.also} - {finding.anomaly}
+    if other_names:
+        yield f"also seen as {', '.join(sorted(other_names))}"
     if finding.needs is not None:
         yield str(finding.needs)
     elif finding.suspects:
