@@ -33,5 +33,5 @@ def test_the_diagram_of_the_page(tmp_path, monkeypatch, capsys):
     capsys.readouterr()
     assert run_command(["show", "--diagram"]) == 0
     drawn = capsys.readouterr().out.splitlines()
-    lines = blocks("text")[1].splitlines()
+    lines = blocks("text")[-1].splitlines()
     assert [line for line in drawn if line in lines] == lines
