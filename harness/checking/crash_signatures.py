@@ -9,7 +9,7 @@ from splitbrain.core.verdict import Verdict
 
 
 def with_logged_signatures(verdicts: Mapping[str, Verdict]) -> Mapping[str, Verdict]:
-    """Give each daemon that stays down the signature of the `crash-in-log` that ended it.
+    """Return verdicts in which a daemon that stays down has the signature of its `crash-in-log`.
 
     Only the checker of logs knows which lines a system declares as alarming or ordinary.
     """

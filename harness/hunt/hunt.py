@@ -211,7 +211,7 @@ class Hunt(Search):
             self._recheck(known, waiting=len(self.known) - number)
 
     def _recheck(self, known: KnownFailure, waiting: int) -> None:
-        """Find out whether an earlier finding is still there. waiting: how many share the time."""
+        """Check whether an earlier finding is still there. waiting: how many share the time."""
         limit_s = None
         if self.limit_s is not None and not catalog.cluster_kind(known.plan.cluster).reproducible:
             share_s = (RECHECK_SHARE * self.limit_s - self.elapsed_s) / waiting
