@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import glob
 import json
 import os
 import subprocess
@@ -101,7 +102,8 @@ def begin():
 def networks():
     """Return the network namespaces of all threads."""
     found = set()
-    for path in Path("/proc").glob("[0-9]*/task/[0-9]*/ns/net"):
+    # Path.glob raises if a process ends meanwhile.
+    for path in map(Path, glob.glob("/proc/[0-9]*/task/[0-9]*/ns/net")):  # noqa: PTH207
         try:
             found.add(str(path.readlink()))
         except OSError:
