@@ -92,7 +92,7 @@ def find_exits(log: Log, *, has_died: bool) -> Sequence[Exit]:
 def _exit(output: Sequence[str], line: int, mark: re.Match[str] | None) -> Exit:
     """Return the exit after a process's output, whose last line has this number."""
     messages: list[int] = []
-    for index in reversed(range(len(output))):
+    for index in reversed(range(_length_without_usage(output))):
         if not is_part_of_stack(without_prefix(output[index]).removeprefix("# ")):
             messages.append(index)
         if len(messages) == LAST_MESSAGES:
@@ -106,6 +106,17 @@ def _exit(output: Sequence[str], line: int, mark: re.Match[str] | None) -> Exit:
         wall_ns=int(float(mark["time"]) * 1e9) if mark and mark["time"] else None,
         last_words=_last_words(output, messages, status),
     )
+
+
+def _length_without_usage(output: Sequence[str]) -> int:
+    """Return where the output ends without the usage that many programs print after an error."""
+    for index in reversed(range(max(1, len(output) - _REPORT_LINES), len(output))):
+        line = output[index].rstrip()
+        if line.lower().startswith("usage"):
+            return index if _ERROR.search(output[index - 1][:LINE_LIMIT]) else len(output)
+        if line and not (line[0].isspace() or line.endswith(":")):  # neither option nor heading
+            break
+    return len(output)
 
 
 def _last_words(output: Sequence[str], messages: Sequence[int], status: int | None) -> Crash:

@@ -188,3 +188,10 @@ def test_a_silent_segmentation_fault_counts_although_the_daemon_was_restarted(st
     text = f"serving\nsplitbrain: it ended by itself with status {status}\nserving\n"
     verdict = Logs().check(Evidence(logs=(Log(node="n1", daemon="db", text=text),)))
     assert [anomaly.signature for anomaly in verdict.anomalies] == signatures
+
+
+def test_the_usage_after_an_error_is_not_the_cause():
+    usage = "Usage:\n  kv [flags]\n\nFlags:\n  -d, --dir string   the data\n\n"
+    evidence = run_with(f"Error: cannot load segment 7\n{usage}{exited(1)}")
+    [signature] = signatures(recovery(evidence))
+    assert signature.endswith("cannot load segment N")
