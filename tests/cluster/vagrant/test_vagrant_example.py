@@ -105,7 +105,7 @@ def test_the_suite_passes_twice_on_the_same_machines(project):
     vagrantfile = (project.folder / "Vagrantfile").read_bytes()
     assert "3 passed" in project.run("pytest").stdout
     project.run(*VAGRANT, "ssh", "db2", "-c", "touch mine && sync")
-    project.run(*VAGRANT, "halt", "--force", "db2")
+    project.run(*VAGRANT, "halt", "db2")
     assert "3 passed" in project.run("pytest").stdout
     project.run(*VAGRANT, "ssh", "db2", "-c", "test -e mine -a ! -e /opt/kv -a ! -e /data/kv")
     assert (project.folder / "Vagrantfile").read_bytes() == vagrantfile
