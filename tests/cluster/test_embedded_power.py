@@ -207,7 +207,11 @@ os.replace("/var/lib/new", "/var/lib/old")
             told = [int(line.split()[1]) for line in _acknowledged(disks, "n1", log)]
             assert set(told) <= set(_numbers(disks, "n1"))
             assert len(told) >= 20
-            assert _numbers(disks, "n2")[:written] != list(range(1, written + 1))
+            # The restarted daemon counts from 1 again, behind what has survived.
+            length = len(_numbers(disks, "n2"))
+            wait_until(lambda: len(_numbers(disks, "n2")) > length, "the lazy one writes again")
+            numbers = _numbers(disks, "n2")
+            assert len(numbers) - numbers[-1] < written
         finally:
             disks.network.heal("cut")
             disks.clocks.heal("jump")
