@@ -51,6 +51,8 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     """The daemons that declared their data directories in the latest run."""
     on_lasting_hosts: bool = False
     """Whether the hosts outlive runs; `data_dirs` then has only what daemons have created."""
+    untrappable: Mapping[str, str] = {}
+    """Why no crash can be set at an operation, by its name; it is not in `file_operations`."""
 
     @property
     def stood_out(self) -> bool:
@@ -85,6 +87,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
             reason=other.reason or self.reason,
             declared=other.declared,
             on_lasting_hosts=self.on_lasting_hosts,
+            untrappable={**self.untrappable, **other.untrappable},
         )
 
 
