@@ -7,6 +7,7 @@ run stores has the same faults, with the times that they had.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import StrEnum
 from typing import Any, Literal
 
 import msgspec
@@ -54,6 +55,29 @@ class AwaitWrites(msgspec.Struct, frozen=True, tag="await-writes"):
 
     count: int
     within_s: Seconds
+    stall_s: Seconds | None = None
+    """If set, the scenario ends once no write has succeeded for so long."""
+
+
+class ProbeOutage(msgspec.Struct, frozen=True, tag="probe-outage"):
+    """Record how the system serves without the node that a fault holds down."""
+
+    fault: str
+    within_s: Seconds
+
+
+class Service(StrEnum):
+    """What clients get while a node is down."""
+
+    GOES_ON = "goes-on"
+    FAILS_OVER = "fails-over"
+    """Writes stop, and then everything works again."""
+    STOPS = "stops"
+    """No write succeeds."""
+    PARTIAL = "partial"
+    """Some writes succeed, but requests to other nodes keep failing."""
+    UNCLEAR = "unclear"
+    """Some requests to other nodes fail for a while."""
 
 
 class AwaitRecovery(msgspec.Struct, frozen=True, tag="await-recovery"):
@@ -76,7 +100,9 @@ class Heal(msgspec.Struct, frozen=True, tag="heal"):
     within_s: Seconds = 0.0
 
 
-Step = Inject | AwaitFault | AwaitFailover | AwaitWrites | AwaitRecovery | Sleep | Heal
+Step = (
+    Inject | AwaitFault | AwaitFailover | AwaitWrites | AwaitRecovery | ProbeOutage | Sleep | Heal
+)
 
 
 class Scenario(msgspec.Struct, frozen=True):
@@ -104,6 +130,8 @@ class Played(msgspec.Struct, kw_only=True):
     """For each failover, how long no write succeeded."""
     no_failovers: int = 0
     """How often the system did not serve without its leader."""
+    service_without: dict[str, Service] = {}
+    """What `ProbeOutage` has measured, by the node that was down."""
     restarts_s: list[float] = []
     writes: int = 0
     """How many succeeded."""

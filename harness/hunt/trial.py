@@ -78,6 +78,8 @@ class TrialResult:
     """Whether each kind of operation that was tried succeeded at least once."""
     real_s: float = 0.0
     """How long it took on real nodes."""
+    took_s: float = 0.0
+    """How long it took by the cluster's clock, which may be virtual."""
     load_s: float = 0.0
     """The part of that with the load."""
     played: Played = field(default_factory=Played)
@@ -228,13 +230,14 @@ def _hunted(
     kind = catalog.cluster_kind(plan.cluster)
     version = str(result.evidence.facts.get(VERSION, ""))
     known = {failure: one.name for one in result.known_findings for failure in one.failures}
-    phases = () if kind.reproducible else result.evidence.phases or ()
+    phases = result.evidence.phases or ()
     times_s = {phase.name: (phase.time_ns - phases[0][1].time_ns) / 1e9 for _, phase in phases}
     stats = [verdict.stats for verdict in result.verdicts.values()]
     return replace(
         trial,
         has_served=_has_served(result.evidence.history),
-        real_s=times_s.get("done", 0.0),
+        real_s=0.0 if kind.reproducible else times_s.get("done", 0.0),
+        took_s=times_s.get("done", 0.0),
         load_s=times_s.get("heal", 0.0) - times_s.get("main", 0.0),
         played=Played.of(result.evidence.facts),
         observed=observed_in(result.evidence),

@@ -18,11 +18,13 @@ from splitbrain.core.scenario import (
     Heal,
     Inject,
     Played,
+    ProbeOutage,
     Scenario,
     Sleep,
     Step,
 )
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
+from splitbrain.runtime.outage_probe import OutageProbe
 from splitbrain.runtime.service_watch import ServiceWatch
 
 T = TypeVar("T")
@@ -148,15 +150,35 @@ class ScenarioPlayer:
                 entry = scheduler.entry(fault)
                 yield from self._until(lambda: entry.state not in _BEGINNING, within_s)
                 return entry.active_s is not None
-            case AwaitWrites(count, within_s):
-                self.service.restart()
-                yield from self._until(lambda: self.service.writes >= count, within_s)
+            case AwaitWrites():
+                return (yield from self._await_writes(step))
+            case ProbeOutage():
+                yield from self._probe(step)
             case AwaitRecovery():
                 yield from self._await_recovery(self.has_exited_daemon)
                 return not self._has_outage
             case Sleep(s):
                 yield from self._until(lambda: False, s)
         return True
+
+    def _await_writes(self, step: AwaitWrites) -> Waiting[bool]:
+        """Wait for writes; return False if they stall, and the step does not allow for that."""
+        service, pace = self.service, self._scheduler.pace
+        service.restart()
+        deadline_s = self._now_s() + step.within_s * pace
+        writes, written_s = 0, self._now_s()
+        while service.writes < step.count and self._now_s() < deadline_s:
+            if service.writes > writes:
+                writes, written_s = service.writes, self._now_s()
+            if step.stall_s is not None and self._now_s() - written_s > step.stall_s * pace:
+                return False
+            yield
+        return True
+
+    def _probe(self, step: ProbeOutage) -> Waiting[None]:
+        down, pace = self._scheduler.entry(step.fault).nodes, self._scheduler.pace
+        probe = OutageProbe(service=self.service, until=self._until, now_s=self._now_s, pace=pace)
+        self.played.service_without[down[0]] = yield from probe.measure(down, step.within_s)
 
     def _await_failover(self, step: AwaitFailover) -> Waiting[bool]:
         service, pace, began_s = self.service, self._scheduler.pace, self._now_s()

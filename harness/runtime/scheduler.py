@@ -129,6 +129,8 @@ class VirtualScheduler(ActiveSchedule):
     def start(self) -> None:
         self.now_ns = lambda: self.world.now_ns
         self.poll_s, self.rest_s = VIRTUAL_POLL_S, VIRTUAL_REST_S
+        if self.progress is not None:  # a director looks as often as on real nodes
+            self.rest_s = POLL_S
         self.begin()
         self._look()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource
@@ -32,6 +33,37 @@ class _KindState:
 
 
 @dataclass(slots=True)
+class Sample:
+    """The requests of some time, except those to nodes that are down."""
+
+    down: Collection[str] = ()
+    is_open: bool = False
+    size: int = 0
+    failed: int = 0
+    pending: set[int] = field(default_factory=set)
+
+
+@dataclass(slots=True)
+class CalmService:
+    """How the system served between its first write and the first fault."""
+
+    is_over: bool = False
+    replies: int = 0
+    failures: int = 0
+    writes: int = 0
+    writing_s: float = 0.0
+
+    @property
+    def failed_share(self) -> float:
+        return self.failures / max(1, self.failures + self.replies)
+
+    @property
+    def write_gap_s(self) -> float:
+        """The mean time between two writes."""
+        return self.writing_s / max(1, self.writes)
+
+
+@dataclass(slots=True)
 class ServiceWatch:
     """Counts successes. Reads say little: a node that is cut off may go on answering them."""
 
@@ -45,6 +77,8 @@ class ServiceWatch:
     """All operations that began and succeeded while faults were active."""
     outage_s: float = 0.0
     """The longest time between two writes, since the latest fault began or during that."""
+    calm: CalmService = field(default_factory=CalmService)
+    _sample: Sample = field(default_factory=Sample)
     _offset: int = 0
     _index: int = 0
     _since: int = 0
@@ -62,6 +96,12 @@ class ServiceWatch:
         self.replies, self.writes, self._since = 0, 0, self._index
         for state in self._kinds.values():
             state.tried, state.is_answered = 0, False
+
+    def begin_sample(self, down: Collection[str]) -> Sample:
+        """Return a sample that the requests from now on join, for as long as it is open."""
+        self.look()
+        self._sample = Sample(down, is_open=True)
+        return self._sample
 
     @property
     def has_faults(self) -> bool:
@@ -93,6 +133,9 @@ class ServiceWatch:
             if isinstance(record, Invoke):
                 self._in_flight[self._index] = kind = kind_of(record.f, record.argument)
                 self._kinds[kind].tried += 1
+                if self._sample.is_open and record.node not in self._sample.down:
+                    self._sample.size += 1
+                    self._sample.pending.add(self._index)
             elif isinstance(record, Complete):
                 self._completed(record, self._in_flight.pop(record.invoke))
             elif isinstance(record, FaultEvent):
@@ -101,11 +144,18 @@ class ServiceWatch:
 
     def _completed(self, reply: Complete, kind: str) -> None:
         state = self._kinds[kind]
+        has_failed = reply.outcome in outage_outcomes(kind, marks_refusals=state.marks_refusals)
+        if reply.invoke in self._sample.pending:
+            self._sample.pending.remove(reply.invoke)
+            self._sample.failed += has_failed
+        if self.all_writes and not self.calm.is_over:
+            self.calm.failures += has_failed
+            self.calm.replies += not has_failed
         if reply.outcome == "ok":
             state.has_worked = True
             state.marks_refusals |= not reply.applied
             self._succeeded(reply, kind)
-        elif reply.outcome in outage_outcomes(kind, marks_refusals=state.marks_refusals):
+        elif has_failed:
             if not state.failures:
                 state.replies_before = self._all_replies
             state.failures += 1
@@ -122,6 +172,9 @@ class ServiceWatch:
             self.writes += reply.invoke >= self._since
             gap_s = (reply.time_ns - (self._written_ns or reply.time_ns)) / 1e9
             self.outage_s, self._written_ns = max(self.outage_s, gap_s), reply.time_ns
+            if not self.calm.is_over:
+                self.calm.writes += 1
+                self.calm.writing_s += gap_s
 
     def _changed(self, event: FaultEvent) -> None:
         if event.state in _UNDER_WAY:
@@ -129,7 +182,7 @@ class ServiceWatch:
         else:
             self._under_way.discard(event.fault)
         if event.state == FaultState.INJECTING:
-            self.outage_s = 0.0
+            self.outage_s, self.calm.is_over = 0.0, True
         elif event.state == FaultState.ACTIVE:
             self._active_since = self._active_since if self._active else self._index
             self._active.add(event.fault)
