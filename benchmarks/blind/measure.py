@@ -1,4 +1,4 @@
-"""Hunt each mistake of the store, and print which ones were found."""
+"""Hunt each mistake of the two stores, and print which ones were found."""
 
 from __future__ import annotations
 
@@ -16,12 +16,15 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from pathlib import Path
 
+from splitbrain.core.journal import FaultEvent, FaultState, RecordStream
 from splitbrain.releases.build_tool import go_folders
 
 HERE = Path(__file__).resolve().parent
 BUILD = HERE.parents[1] / "build/blind"
-TABLES = {"seen": "README.md", "unseen": "unseen.md"}
-CORRECT = "correct"
+TABLES = {"seen": "README.md", "unseen": "unseen.md", "roles": "roles.md"}
+CORRECT = ("correct", "roles-correct")
+LEADER = {"role": "data", "nodes": "leader"}
+TAKEOVER = re.compile(r"primary of epoch (\d+) at monotonic_ns=(\d+)")
 COLUMNS = ("mistake", "found", "seconds", "anomaly", "faults a minute", "runs with a verdict")
 
 
@@ -56,11 +59,31 @@ def result_of(output: str, exit_code: int) -> Result:
 
 
 def groups() -> dict[str, list[str]]:
-    """Return the names of the seen and the unseen mistakes."""
+    """Return the names of the mistakes of each table."""
     return {
         group: re.findall(r"^\| `([a-z-]+)` \|", (HERE / page).read_text(), re.MULTILINE)
         for group, page in TABLES.items()
     }
+
+
+def leader_hits(run: Path) -> list[bool]:
+    """Return for each fault that a run aimed at the leader whether it chose the true primary.
+
+    That is the node which had logged the highest epoch when the fault's nodes were chosen.
+    """
+    takeovers = [
+        (int(epoch), int(time_ns), log.parent.name)
+        for log in run.glob("logs/*/data.log")
+        for epoch, time_ns in TAKEOVER.findall(log.read_text(errors="replace"))
+    ]
+    hits = {}
+    for event in RecordStream((run / "journal").read_bytes()):
+        if not isinstance(event, FaultEvent) or event.state != FaultState.INJECTING:
+            continue
+        if event.resolved["fault"]["target"] == LEADER:
+            earlier = [node for _, time_ns, node in sorted(takeovers) if time_ns <= event.time_ns]
+            hits[event.fault] = event.resolved["nodes"] == earlier[-1:]
+    return list(hits.values())
 
 
 def main() -> int:
@@ -68,11 +91,14 @@ def main() -> int:
     given, grouped = _arguments(), groups()
     words = " ".join(given.names).replace(",", " ").split() or [*grouped]
     names = dict.fromkeys(name for word in words for name in grouped.get(word, [word]))
-    if unknown := {*names}.difference([CORRECT], *grouped.values()):
+    if unknown := {*names}.difference(CORRECT, *grouped.values()):
         sys.exit(f"there is no mistake {min(unknown)}: see {HERE / 'README.md'}")
     if not shutil.which(given.program):
         sys.exit(f"{given.program} is no program: name the splitbrain of an installation")
-    _build()
+    if any(map(_has_roles, names)):
+        _build("roles", "roles-server")
+    if not all(map(_has_roles, names)):
+        _build("store", "server")
     given.store.mkdir(parents=True, exist_ok=True)
     root = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%dT%H%M%S-"), dir=given.store))
     print(f"stores in {root}\n\n| {' | '.join(COLUMNS)} |\n|{'---|' * len(COLUMNS)}", flush=True)
@@ -91,17 +117,23 @@ def main() -> int:
         if done := [results[name] for name in members if name in results]:
             count = sum(bool(result.anomalies) for result in done)
             _print_row(f"**{group}**", f"{count} of {len(done)}", "", done)
-    found_count = sum(bool(results[name].anomalies) for name in results if name != CORRECT)
+    if any(map(_has_roles, names)):
+        _print_aim(root)
+    found_count = sum(bool(results[name].anomalies) for name in results if name not in CORRECT)
     if found_count < given.expect:
         sys.exit(f"found {found_count} mistakes, but --expect is {given.expect}")
-    is_accused = bool(results.get(CORRECT, Result()).anomalies)
+    is_accused = any(results[name].anomalies for name in CORRECT if name in results)
     return int(is_accused or any(result.error for result in results.values()))
 
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     own = str(Path(sys.executable).with_name("splitbrain"))
-    parser.add_argument("names", nargs="*", help="mistakes, seen, unseen or correct [seen unseen]")
+    parser.add_argument(
+        "names",
+        nargs="*",
+        help="mistakes, seen, unseen, roles, correct or roles-correct [all mistakes]",
+    )
     parser.add_argument("--for", dest="time", default="3m", help="of each hunt [3m]")
     parser.add_argument("--seed", type=int, default=1, help="of each hunt [1]")
     parser.add_argument("--expect", type=int, default=0, help="mistakes that must be found [0]")
@@ -112,20 +144,26 @@ def _arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def _build() -> None:
+def _has_roles(name: str) -> bool:
+    return name.startswith("roles-")
+
+
+def _build(source: str, program: str) -> None:
     go = shutil.which("go", path=os.pathsep.join(go_folders()))
     if go is None:
         sys.exit("the store needs Go: run `make install`")
-    command = [go, "build", "-buildvcs=false", "-ldflags=-s", "-o", BUILD / "server"]
+    command = [go, "build", "-buildvcs=false", "-ldflags=-s", "-o", BUILD / program]
     static = os.environ | {"CGO_ENABLED": "0"}
-    if subprocess.run(command, cwd=HERE / "store", env=static, check=False).returncode:
+    if subprocess.run(command, cwd=HERE / source, env=static, check=False).returncode:
         sys.exit("the store was not built: it needs Go 1.23 or later, and its modules")
 
 
 def _hunt(name: str, store: Path, given: argparse.Namespace) -> Result:
     store.mkdir()
+    system = HERE / ("roles_system.py" if _has_roles(name) else "system.py")
+    mistake = "correct" if name in CORRECT else name
     command = [
-        *(given.program, "hunt", "--system", HERE / "system.py", "--option", f"mistake={name}"),
+        *(given.program, "hunt", "--system", system, "--option", f"mistake={mistake}"),
         *("--for", given.time, "--fail-fast", "--no-shrink", "--seed", str(given.seed)),
         *("--store", store, "--json", *shlex.split(given.options)),
     ]
@@ -133,6 +171,16 @@ def _hunt(name: str, store: Path, given: argparse.Namespace) -> Result:
     with summary.open("wb") as output, (store / "hunt.log").open("wb") as log:
         done = subprocess.run(command, stdout=output, stderr=log, check=False)
     return result_of(summary.read_text(), done.returncode)
+
+
+def _print_aim(root: Path) -> None:
+    runs = {journal.resolve().parent for journal in root.glob("roles-*/*/*/journal")}
+    hits = [hit for run in runs for hit in leader_hits(run)]
+    if hits:
+        share = f"{sum(hits)} of {len(hits)} ({sum(hits) / len(hits):.0%})"
+        print(f"\nfaults for the leader of the role data that hit the primary: {share}")
+    else:
+        print("\nno fault was aimed at the leader of the role data")
 
 
 def _print_row(name: str, found: str, anomalies: str, results: list[Result]) -> None:

@@ -6,6 +6,7 @@ import runpy
 
 import pytest
 
+from splitbrain.core.journal import MAGIC, FaultEvent, FaultState, encode
 from splitbrain.core.verdict import Status
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
@@ -17,9 +18,31 @@ def measure(repository):
 
 def test_the_tables_list_each_mistake_once(measure, repository):
     source = (repository / "benchmarks/blind/store/mistakes.go").read_text()
-    seen, unseen = measure["groups"]().values()
+    seen, unseen, roles = measure["groups"]().values()
     assert sorted(seen + unseen) == sorted(re.findall(r'mistake\("(.+)"\)', source))
     assert len(seen) == 2 * len(unseen)
+    source = (repository / "benchmarks/blind/roles/mistakes.go").read_text()
+    assert roles == re.findall(r'mistake\("(.+)"\)', source)
+
+
+def test_a_fault_for_the_leader_must_hit_the_primary_of_its_time(measure, tmp_path):
+    for node, epoch, time_ns in [("n2", 1, 10), ("n3", 3, 30), ("n4", 2, 35)]:
+        log = tmp_path / "logs" / node / "data.log"
+        log.parent.mkdir(parents=True)
+        log.write_text(f"primary of epoch {epoch} at monotonic_ns={time_ns}\n")
+    journal = MAGIC
+    faults = [(20, "leader", "n2"), (25, "one", "n4"), (40, "leader", "n2"), (50, "leader", "n3")]
+    for time_ns, target, node in faults:
+        event = FaultEvent(
+            fault=f"kill-{time_ns}",
+            kind="kill",
+            state=FaultState.INJECTING,
+            time_ns=time_ns,
+            resolved={"fault": {"target": {"role": "data", "nodes": target}}, "nodes": [node]},
+        )
+        journal += encode(event)
+    (tmp_path / "journal").write_bytes(journal)
+    assert measure["leader_hits"](tmp_path) == [True, False, True]
 
 
 @pytest.mark.parametrize(("checker", "exit_code", "found"), [("set", 1, "lost"), ("", 255, "")])

@@ -1,0 +1,3 @@
+module blindroles
+
+go 1.23
