@@ -14,6 +14,10 @@ from splitbrain.core.value import Value
 OBSERVED = "observed"
 """The name of the fact that holds it."""
 
+_MOSTLY = 0.75
+"""The share of its calls that makes an operation one of the start. That of ordinary operations
+stays below it, even under frequent restarts."""
+
 
 class FileOperation(msgspec.Struct, frozen=True):
     """A call of a daemon on the files that match a pattern, as in `FileTrap`."""
@@ -24,7 +28,9 @@ class FileOperation(msgspec.Struct, frozen=True):
     count: int = 1
     """Calls in quick succession count as one."""
     at_start: bool = False
-    """Whether it was seen only just after the daemon had been restarted."""
+    """Whether it was seen mostly while the daemon was starting, so that a restart brings it."""
+    count_at_start: int | None = None
+    """How many of the calls came during a start, unless all or none did."""
 
     @property
     def name(self) -> str:
@@ -73,9 +79,9 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         alike: dict[tuple[str, str, str], list[FileOperation]] = {}
         for item in (*self.file_operations, *other.file_operations):
             alike.setdefault((item.daemon, item.call, item.files), []).append(item)
+        untrappable = {**self.untrappable, **other.untrappable}
         operations = [
-            FileOperation(*key, sum(one.count for one in same), all(one.at_start for one in same))
-            for key, same in sorted(alike.items())
+            _total(same) for _, same in sorted(alike.items()) if same[0].name not in untrappable
         ]
         return Observed(
             data_dirs={
@@ -87,13 +93,29 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
             reason=other.reason or self.reason,
             declared=other.declared,
             on_lasting_hosts=self.on_lasting_hosts,
-            untrappable={**self.untrappable, **other.untrappable},
+            untrappable=untrappable,
         )
 
 
 def observed_in(evidence: Evidence) -> Observed:
     """Return what a run has observed; nothing unless its plan `observes`."""
     return msgspec.convert(evidence.facts.get(OBSERVED, {}), Observed)
+
+
+def _total(same: list[FileOperation]) -> FileOperation:
+    count = count_at_start = 0
+    for operation in same:
+        count += operation.count
+        if operation.count_at_start is not None:
+            count_at_start += operation.count_at_start
+        elif operation.at_start:
+            count_at_start += operation.count
+    return msgspec.structs.replace(
+        same[0],
+        count=count,
+        at_start=count_at_start > _MOSTLY * count,
+        count_at_start=count_at_start if 0 < count_at_start < count else None,
+    )
 
 
 def _outermost(paths: set[str]) -> tuple[str, ...]:

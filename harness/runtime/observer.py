@@ -164,6 +164,9 @@ class Observer:
         general = partial(re.compile(rf"(?<![^\W_]){re.escape(node)}(?![^\W_])").sub, "{node}")
         found = {name: tuple(map(general, paths)) for name, paths in report["data_dirs"].items()}
         with self._lock:
-            self._known = self._known.merged(Observed(data_dirs=found, reason=report.get("reason")))
+            untrappable = report.get("untrappable", {})
+            self._known = self._known.merged(
+                Observed(data_dirs=found, reason=report.get("reason"), untrappable=untrappable)
+            )
             self._files[report.get("id")] = report.get("files", [])
         return report

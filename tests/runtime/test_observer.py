@@ -71,6 +71,11 @@ def test_without_observations_each_node_has_its_turn_and_a_declared_leader_wins(
         ("currentEpoch.tmp", "currentEpoch.tmp"),
         ("raft.db", "raft.db"),
         ("0017", "[0-9]*"),
+        ("log/0001-0017", "log/[0-9]*"),
+        ("tmp/3f2a9c1e-aaef-4bcd-beba-0123456789ab.part", "tmp/*.part"),
+        ("tmp/ff2a9c1e-aaef-4bcd-beba-0123456789ab", "tmp/[0-9a-f][0-9a-f]*"),
+        ("vote.kqZwab", "vote.*"),
+        ("vote.backup", "vote.backup"),
     ],
 )
 def test_numbers_and_random_parts_of_names_are_generalised(name: str, pattern: str) -> None:
@@ -96,8 +101,24 @@ def test_observations_add_up() -> None:
         data_dirs={"d": ("/a",)}, file_operations=(FileOperation("d", "rename", "a"),)
     )
     assert first.merged(second) == Observed(
-        data_dirs={"d": ("/a",)}, file_operations=(write, FileOperation("d", "rename", "a", 3))
+        data_dirs={"d": ("/a",)},
+        file_operations=(write, FileOperation("d", "rename", "a", 3, count_at_start=2)),
     )
+
+
+def test_an_operation_that_comes_mostly_during_starts_is_awaited_there() -> None:
+    known = Observed(file_operations=(FileOperation("d", "rename", "a"),))
+    restart = Observed(file_operations=(FileOperation("d", "rename", "a", at_start=True),))
+    for _ in range(4):
+        assert not known.file_operations[0].at_start
+        known = known.merged(restart)
+    assert known.file_operations[0].at_start
+
+
+def test_what_cannot_be_trapped_is_no_crash_point() -> None:
+    write, rename = FileOperation("d", "write", "a"), FileOperation("d", "rename", "a")
+    known = Observed(untrappable={"write a": "mmap"})
+    assert known.merged(Observed(file_operations=(write, rename))).file_operations == (rename,)
 
 
 def test_lasting_hosts_forget_old_guesses_and_need_a_declaration_for_disk_faults() -> None:
@@ -131,7 +152,8 @@ def test_the_hub_and_the_data_are_found_and_faults_act_on_them() -> None:
                 return cluster.host("n1").run(("cat", file), check=False).stdout
 
             report = "/run/splitbrain/observed.json"
-            assert any(output(report).count(b'"own"') == 3 for _ in tries(30))
+            rows = (b'"write", "wal/*.log"', b'"write", "own.new"', b'"rename", "own.new"')
+            assert any(all(row in output(report) for row in rows) for _ in tries(30))
             trap = FileTrap(**FileOperation("own", "write", "own.new").params(after=True))
             held = (cluster.data_files.trap("it", ["n1"], trap, 0)["n1"] for _ in tries(30))
             assert {"call": "write", "file": "own.new"} in held

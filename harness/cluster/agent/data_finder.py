@@ -18,6 +18,7 @@ from . import daemon_records, paths
 from .call_tracer import CallTracer
 from .data_names import alike, is_data
 from .file_calls import FileCalls
+from .open_files import open_for_writing
 
 _LIMIT_S, _AFTER_FIRST_S = 6, 2
 _SHARED = re.compile(
@@ -48,7 +49,7 @@ def find(names: Collection[str], logs: Collection[str]) -> None:
     calls, seen = FileCalls([]), Counter[object]()
     tracer = CallTracer(lambda: [p for n in names for p in daemon_records.pids(n)], lambda _: None)
     for thread, number, arguments in tracer.calls():
-        call = calls.describe(thread, number, arguments)
+        call = min(calls.changes(thread, number, arguments), key=seen.__getitem__, default=None)
         if call is None or call[1] == "delete" or seen[call] > 1:  # at first it may be empty
             continue
         seen[call] += 1
@@ -88,7 +89,5 @@ def _is_new(path: Path, since_s: float) -> bool:
 
 def _open_for_writing(names: Collection[str]) -> Iterator[tuple[str, str]]:
     for name, pid in [(n, p) for n in names for p in daemon_records.pids(n)]:
-        for link in Path(f"/proc/{pid}/fd").glob("*"):
-            with contextlib.suppress(OSError):
-                if int(link.name) > 2 and link.lstat().st_mode & 0o200:
-                    yield name, str(link.readlink())
+        for file in open_for_writing(pid).values():
+            yield name, file

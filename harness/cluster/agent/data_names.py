@@ -10,8 +10,10 @@ _NO_DATA = re.compile(r"/(dev|proc|sys|run|var/log)/|.*(\.pid|\.lock| \(deleted\
 _TEMPORARY = re.compile("(/var)?/tmp/")
 _LOG_LINE = re.compile(rb"(?!\{)[ -~]{0,40}(\d\d:\d\d:\d\d|DEBUG|INFO|WARN)")
 _VARYING = re.compile(
-    r"(?<=tmp)[^\W_]\w{5,}|(?<![^\W_])("  # after tmp, or a whole word:
-    r"[0-9a-f]*\d[0-9a-f]*|[a-f]{6,}"  # hexadecimal,
+    r"(?i:[0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12})"  # a UUID,
+    r"|(?<=[-.])(?=.*[A-Z])(?![A-Z]+$|[A-Z][a-z]+$)[^\W_]{6}$"  # the suffix of mkstemp,
+    r"|(?<=tmp)[^\W_]\w{5,}|(?<![^\W_])("  # after tmp, or a whole word:
+    r"[0-9a-f]*\d[0-9a-f]*|[a-f]{6,}|[0-9A-F]{8,}"  # hexadecimal,
     r"|(?=[^\W_]*(\d[^\W\d_]|[a-z][A-Z][a-z]?[A-Z]))[^\W_]{6,}"  # or random;
     r")(?![^\W_])|\d+|[\[?]"  # any number, and what patterns would misread
 )
@@ -21,7 +23,13 @@ def pattern_of(name: str) -> str:
     """Return a pattern for the files whose paths differ only in numbers and random parts."""
     pattern = re.sub(r"\*([-_.]?\*)+", "*", _VARYING.sub("*", name))
     pattern = re.sub(r"\*[^/]*/", "*/", pattern)  # such folders are renamed once they are complete
-    return "[0-9]*" if pattern == "*" and name[0].isdigit() else pattern
+    if pattern.rpartition("/")[2] == "*":  # alone it would match all other files too
+        file = name.rpartition("/")[2]
+        if re.fullmatch(r"\d[-_.\d]*|0[0-9A-F]+", file):
+            return pattern[:-1] + "[0-9]*"
+        if re.fullmatch(r"[0-9a-f]{2}[-_.0-9a-f]*", file):
+            return pattern[:-1] + "[0-9a-f][0-9a-f]*"
+    return pattern
 
 
 def is_data(file: Path, *, is_synced: bool) -> bool:
@@ -38,4 +46,7 @@ def is_data(file: Path, *, is_synced: bool) -> bool:
 
 def alike(file: Path) -> Path:
     """Return a pattern for a file and its likes in the same folder, such as its temporary copy."""
-    return file.with_name(pattern_of(file.stem).rstrip("*") + "*")
+    pattern = pattern_of(file.stem).rstrip("*")
+    if not pattern and file.name[0].isdigit():
+        pattern = "[0-9]"
+    return file.with_name(pattern + "*")

@@ -5,8 +5,11 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
+import struct
 from collections.abc import Callable, Sequence
 from pathlib import Path, PurePath
+
+from .async_calls import aio_requests, ring_requests
 
 MACHINES = ("x86_64", "aarch64")
 _CALLS = (
@@ -16,6 +19,11 @@ _CALLS = (
     ("writev", "write", "descriptor", 20, 66),
     ("pwritev", "write", "descriptor", 296, 70),
     ("pwritev2", "write", "descriptor", 328, 287),
+    ("sendfile", "write", "descriptor", 40, 71),
+    ("splice", "write", "third descriptor", 275, 76),
+    ("copy_file_range", "write", "third descriptor", 326, 285),
+    ("io_submit", "any", "AIO requests", 209, 2),
+    ("io_uring_enter", "any", "ring", 426, 426),
     ("fsync", "sync", "descriptor", 74, 82),
     ("fdatasync", "sync", "descriptor", 75, 83),
     ("msync", "sync", "address", 26, 227),
@@ -28,6 +36,7 @@ _CALLS = (
     ("unlink", "delete", "path", 87, None),
     ("unlinkat", "delete", "folder and path", 263, 35),
 )
+_BATCHES = {"AIO requests": aio_requests, "ring": ring_requests}
 _CURRENT_FOLDER, _PATH_BYTES, _STANDARD_ERROR = -100, 4096, 2
 
 
@@ -45,18 +54,23 @@ class FileCalls:
         self._folders = {_identity(Path(folder)) for folder in folders}
         self._below: dict[str, str | None] = {}
 
-    def describe(self, thread: int, number: int, given: list[int]) -> tuple[str, str, str] | None:
-        """Return the name and sort of a call, and its file below its folder; None for others."""
+    def changes(self, thread: int, number: int, given: list[int]) -> list[tuple[str, str, str]]:
+        """Return for each data file that a call changes the call's name, its sort and the file."""
         if number not in self._calls:
-            return None
+            return []
         name, sort, form = self._calls[number]
-        with contextlib.suppress(OSError, OverflowError):  # the call will fail as well
-            path = _path(Path(f"/proc/{thread}"), form, given)
-            if path.startswith("/") and path not in self._below:
-                self._below[path] = self._relative(thread, PurePath(path))
-            if (file := self._below.get(path)) is not None and self._accepts(path):
-                return name, sort, file
-        return None
+        process, changes = Path(f"/proc/{thread}"), []
+        with contextlib.suppress(OSError, OverflowError, struct.error):  # the call will fail too
+            if form in _BATCHES:
+                requests = list(_BATCHES[form](process, given))
+            else:
+                requests = [(sort, _path(process, form, given))]
+            for sort, path in requests:
+                if path.startswith("/") and path not in self._below:
+                    self._below[path] = self._relative(thread, PurePath(path))
+                if (file := self._below.get(path)) is not None and self._accepts(path):
+                    changes.append((name, sort, file))
+        return changes
 
     def _relative(self, thread: int, path: PurePath) -> str | None:
         if not self._folders:
@@ -74,6 +88,8 @@ def _identity(path: Path) -> tuple[int, int]:
 
 
 def _path(process: Path, form: str, given: list[int]) -> str:
+    if form == "third descriptor":
+        return _path(process, "descriptor", given[2:])
     first = ctypes.c_int(given[0]).value
     if form == "descriptor":
         return str((process / f"fd/{first}").readlink()) if first > _STANDARD_ERROR else ""

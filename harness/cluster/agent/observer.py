@@ -83,6 +83,7 @@ def _watch() -> None:
             sizes.setdefault(sender, []).append(size)
         report["heard"] = {socket.inet_ntoa(at): [len(its), sum(its)] for at, its in sizes.items()}
         report["files"] = [[*key[:3], count, key[3]] for key, count in files.counts.items()]
+        report["untrappable"] = files.untrappable
         paths.write_whole(_REPORT, json.dumps(report))
 
 

@@ -14,12 +14,12 @@ from typing import Any
 
 from .. import background, daemon_records, ownership, paths
 from ..call_tracer import CallTracer
+from ..data_names import pattern_of
 from ..file_calls import MACHINES, FileCalls
 from ..layers import short_name
 
 INTENT = "file-trap"
 _LEAST_KERNEL = [5, 3]
-_NUMBER = re.compile("[0-9a-f]*[0-9][0-9a-f]*")
 _LEARNING_S = 0.3
 """For so long no call is rare: the first of the frequent ones would seem so."""
 _RARE, _EVEN = 2, 10
@@ -79,7 +79,7 @@ class Choice:
         names = (file, file.rpartition("/")[2])
         if wanted["call"] not in ("any", sort) or not fnmatch.filter(names, wanted["files"]):
             return False
-        alike = (sort, _NUMBER.sub("#", file))
+        alike = (sort, pattern_of(file))
         self._seen[alike] += 1
         self._first_s = now_s if self._first_s is None else self._first_s
         passed_s = now_s - self._first_s
@@ -106,10 +106,11 @@ def _watch(wanted: dict[str, Any], result: Path) -> None:
 
     tracer = CallTracer(lambda: [pid for n in names for pid in daemon_records.pids(n)], refused)
     for thread, number, arguments in tracer.calls():
-        call = files.describe(thread, number, arguments)
-        if call is not None and choice.takes(call[1], call[2], time.monotonic()):
+        for name, sort, file in files.changes(thread, number, arguments):
+            if not choice.takes(sort, file, time.monotonic()):
+                continue
             if wanted["after"]:
                 tracer.complete(thread)
             tracer.hold(wanted["hold_ms"] / 1000)
-            paths.write_whole(result, json.dumps({"call": call[0], "file": call[2]}))
+            paths.write_whole(result, json.dumps({"call": name, "file": file}))
             tracer.freeze()  # until the controller's kill, which takes longer than many a hold

@@ -1,0 +1,138 @@
+"""A trap springs at each file operation that is observed, however the daemon writes."""
+
+from __future__ import annotations
+
+import random
+import string
+from collections.abc import Collection
+
+import pytest
+from one_daemon import output, running, under
+
+from splitbrain.cluster.agent.name_patterns import NamePatterns
+from splitbrain.cluster.agent.open_files import MAPPED, POLLED
+from splitbrain.cluster.embedded.cluster import Embedded
+from splitbrain.core.observed import Observed
+from splitbrain.core.polling import tries
+from splitbrain.core.run import Plan
+from splitbrain.runtime.observer import Observer
+
+PRELUDE = """
+import ctypes, itertools, mmap, os, struct, sys, time, uuid
+os.chdir(sys.argv[1])
+def call(*arguments):
+    return ctypes.CDLL(None).syscall(*map(ctypes.c_long, arguments))
+def turns():
+    print("ready", flush=True)
+    for turn in itertools.count():
+        yield turn
+        time.sleep(0.02)
+at, data = ctypes.addressof, ctypes.create_string_buffer(b"data")
+log = os.open("log", os.O_CREAT | os.O_RDWR)
+"""
+FOLDERS = """
+for folder in ("new", "objects", "trash"):
+    os.makedirs(folder, exist_ok=True)
+names = []
+for _ in turns():
+    names.append(uuid.uuid4())
+    os.mkdir(f"new/{names[-1]}")
+    with open(f"new/{names[-1]}/part", "w") as file:
+        file.write("data")
+    os.rename(f"new/{names[-1]}", f"objects/{names[-1]}")
+    if len(names) > 20:
+        os.rename(f"objects/{names.pop(0)}", f"trash/{uuid.uuid4()}")
+"""
+AIO = """
+setup, submit, collect = (206, 209, 208) if os.uname().machine == "x86_64" else (0, 2, 4)
+context, result = ctypes.c_long(), ctypes.create_string_buffer(32)
+if call(setup, 1, at(context)) < 0:
+    os.mkdir("unsupported")
+request = ctypes.create_string_buffer(struct.pack("=16xH2xIQQ24x", 1, log, at(data), 4))
+pointer = ctypes.c_long(at(request))
+for _ in turns():
+    call(submit, context.value, 1, at(pointer))
+    call(collect, context.value, 1, 1, at(result), 0)
+"""
+RING = """
+parameters = (ctypes.c_uint32 * 30)(0, 0, {flags})
+ring = call(425, 1, at(parameters))
+if ring < 0 or int(os.uname().release.split(".")[0]) < 6:
+    os.mkdir("unsupported")
+    list(turns())
+queues, requests = mmap.mmap(ring, 4096), mmap.mmap(ring, 64, offset=0x10000000)
+requests[:28] = struct.pack("=B3xiQQI", 23, log, 0, at(data), 4)
+request_tail, result_head = parameters[11], parameters[20]
+for turn in turns():
+    queues[request_tail : request_tail + 4] = struct.pack("I", turn + 1)
+    call(426, ring, 1, 1, 3, 0, 0)
+    queues[result_head : result_head + 4] = struct.pack("I", turn + 1)
+"""
+COPY = """
+os.write(log, b"data")
+copy = os.open("copy", os.O_CREAT | os.O_RDWR)
+for _ in turns():
+    os.copy_file_range(log, copy, 4, 0, 0)
+"""
+MAP = """
+os.ftruncate(log, 1)
+memory = mmap.mmap(log, 0)
+for turn in turns():
+    os.ftruncate(log, turn + 1)
+    memory = mmap.mmap(log, 0)
+    memory[turn] = 1
+"""
+HEX = "[0-9a-f][0-9a-f]*"
+
+
+def observe(cluster: Embedded, awaited: Collection[str]) -> Observed:
+    """Return the observations once the node has counted these operations."""
+    if "unsupported" in output(cluster, "ls /var/lib/own"):
+        pytest.skip("the kernel does not offer this way to write")
+    observer = Observer(Plan(system="own", workload="register", observes=True), cluster)
+    observer.begin({})
+    for _ in tries(30):
+        report = cluster.observe("n1", {"watches": True, "data_dirs": {}, "logs": []})
+        counted = {f"{call} {files}" for _, call, files, n, _ in report.get("files", ()) if n > 2}
+        if counted.issuperset(awaited):
+            break
+    return observer.end()
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize(
+    ("program", "names"),
+    [
+        (FOLDERS, {"write new/*/part", f"rename new/{HEX}", f"rename objects/{HEX}"}),
+        (AIO, {"write log"}),
+        (RING.format(flags=0), {"write log"}),
+        (COPY, {"write copy"}),
+    ],
+    ids=["folders", "io_submit", "io_uring", "copy_file_range"],
+)
+def test_each_observed_operation_springs_a_trap(program: str, names: set[str]) -> None:
+    with running(PRELUDE + program) as cluster:
+        operations = observe(cluster, names).file_operations
+        assert {operation.name for operation in operations} == names
+        for operation in operations:
+            with under(cluster, "file-crash", call=operation.call, files=operation.files) as proof:
+                assert proof["held"]["n1"]
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize(
+    ("program", "reason"), [(MAP, MAPPED), (RING.format(flags=2), POLLED)], ids=["mmap", "SQPOLL"]
+)
+def test_writes_without_a_system_call_are_named_and_not_offered(program: str, reason: str) -> None:
+    with running(PRELUDE + program) as cluster:
+        observed = observe(cluster, {"write log"})
+    assert observed.untrappable == {"write log": reason}
+    assert not observed.file_operations
+
+
+@pytest.mark.parametrize("form", ["keys/{}/meta", "state.{}", "blobs/{}.bin"])
+def test_a_word_that_keeps_changing_becomes_a_star(form: str) -> None:
+    rng, patterns = random.Random(1), NamePatterns()
+    words = ["".join(rng.choices(string.ascii_lowercase, k=5)) for _ in range(50)]
+    added = [patterns.add(path) for path in ("wal/1.log", "vote", *map(form.format, words))]
+    assert set(map(patterns.widest, added)) == {"wal/*.log", "vote", form.format("*")}
