@@ -58,8 +58,8 @@ from splitbrain.runs import client_process
 from splitbrain.runs.fault_validation import naming_fault, require_faults, require_resolved
 from splitbrain.runs.local_files import mount_files, mounts_left_out, use_home, with_release
 from splitbrain.runs.upgrade_releases import with_upgrades
+from splitbrain.runtime.episode_player import Overtime
 from splitbrain.runtime.experiment import Experiment
-from splitbrain.runtime.fault_progress import Overtime
 from splitbrain.runtime.testbed import left_out, make_testbed, require_allowed
 from splitbrain.workloads.derived import Names, NewKeys, Replayed
 from splitbrain.workloads.readers import WithReaders, own_timeouts, reader_count

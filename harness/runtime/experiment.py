@@ -14,7 +14,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.core.workload import BringsClients, Load, Workload
-from splitbrain.runtime.fault_progress import Overtime
+from splitbrain.runtime.episode_player import Overtime
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

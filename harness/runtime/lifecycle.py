@@ -48,15 +48,15 @@ from splitbrain.runtime.conditions import Watch, watch_for
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.daemon_watch import DaemonWatch
 from splitbrain.runtime.data_needs import without_data
+from splitbrain.runtime.episode_player import EpisodePlayer, without_time_limit
 from splitbrain.runtime.experiment import Experiment, RunOutcome
-from splitbrain.runtime.fault_progress import FaultProgress, without_time_limit
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
 from splitbrain.runtime.fetcher import Fetcher
 from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts, Specs
 from splitbrain.runtime.interpreter import RealTimeInterpreter
 from splitbrain.runtime.observer import Observer
+from splitbrain.runtime.pacer import Pacer
 from splitbrain.runtime.progress import ProgressReporter
-from splitbrain.runtime.recovery_wait import RecoveryWait
 from splitbrain.runtime.replica_reader import ReplicaReader
 from splitbrain.runtime.run_journal import RunJournal
 from splitbrain.runtime.scenario_player import ScenarioPlayer
@@ -354,7 +354,8 @@ class Lifecycle:
     def _main(self, load: Load) -> float:
         """Perform the load with its faults; return for how long it went on after its time limit."""
         assert self._interpreter is not None
-        progress = self._player(load) if self._plan.plays_scenarios else self._fault_progress(load)
+        played = Played(left_out={**self._left_out})
+        pacer = self._pacer(load, played)
         self._observer.begin(self._specs)
         if isinstance(self._interpreter, RealTimeInterpreter):
             own, pace = self._experiment.own_timeouts, self._cluster.topology.pace
@@ -365,7 +366,7 @@ class Lifecycle:
             nemeses=self._nemeses,
             schedule=self._fixed_faults(),
             pace=self._cluster.topology.pace,
-            progress=progress,
+            progress=pacer,
             journal=self._journal,
             seed=self._plan.seed,
             watch_for=self._watch_for,
@@ -377,21 +378,19 @@ class Lifecycle:
         scheduler.start()
         try:
             generator = self._workload.main(load)
-            if progress is not None:
+            if pacer is not None:
                 generator = without_time_limit(generator, load.time_limit_s)
-                self._interpreter.goes_on = lambda: progress.goes_on(scheduler.elapsed_s())
-            self._perform(
-                generator, load.time_limit_s, lambda: bool(progress and progress.has_given_up)
-            )
+                self._interpreter.goes_on = lambda: pacer.goes_on(scheduler.elapsed_s())
+            self._perform(generator, load.time_limit_s, lambda: bool(pacer and pacer.has_given_up))
         finally:
             self._is_loading, self._interpreter.goes_on = False, None
             scheduler.stop()
             self._phase("heal")
             self._heal()
             self._healed_s = self._now_s()
-            if progress is not None:
-                self._record_progress(progress, scheduler.faults())
-        return 0.0 if progress is None else progress.overtime_s
+            if pacer is not None:
+                self._record_pacing(pacer, played, scheduler.faults())
+        return 0.0 if pacer is None else pacer.overtime_s
 
     def _fixed_faults(self) -> Schedule:
         """Return the faults that are known before the load; episodes are added during it."""
@@ -399,56 +398,57 @@ class Lifecycle:
         overtime = self._experiment.overtime
         return Schedule() if overtime and overtime.replaces_schedule else self._schedule
 
-    def _fault_progress(self, load: Load) -> FaultProgress | None:
-        overtime, pace = self._experiment.overtime, self._cluster.topology.pace
+    def _pacer(self, load: Load, played: Played) -> Pacer | None:
+        """Return the pacer with its player; None if the faults and the load have fixed times."""
+        overtime = self._experiment.overtime
+        pacer = Pacer(
+            service=ServiceWatch(self._run.follow_journal()),
+            time_limit_s=load.time_limit_s,
+            pace=self._cluster.topology.pace,
+            recovery_bound_s=self._recovery_bound_s(),
+            outage_proof_s=self._outage_proof_s(),
+            has_down_daemon=self._has_down_daemon,
+        )
+        if self._plan.plays_scenarios:
+            pacer.follow(self._scenario_player(pacer, played))
+            return pacer
         if overtime is None:
             return None
-        recovery = None
-        if self._plan.awaits_recovery and self._experiment.own_clients is None:
-            recovery = RecoveryWait(
-                service=ServiceWatch(self._run.follow_journal()),
-                limit_s=self._outage_proof_s(),
-                has_down_daemon=self._has_down_daemon,
-            )
-        return FaultProgress(
+        player = EpisodePlayer(
+            pacer,
             overtime,
-            overtime.episodes([*self._nemeses.values()], pace),
-            time_limit_s=load.time_limit_s,
-            pace=pace,
+            overtime.episodes([*self._nemeses.values()], pacer.pace),
             concurrency=load.concurrency,
             succeeded=lambda: self._counts()["ok"],
-            recovery=recovery,
         )
+        awaits = self._plan.awaits_recovery and self._experiment.own_clients is None
+        pacer.follow(player, awaits_stalled_kind=awaits)
+        return pacer
 
-    def _player(self, load: Load) -> ScenarioPlayer:
+    def _scenario_player(self, pacer: Pacer, played: Played) -> ScenarioPlayer:
         overtime, facts = self._experiment.overtime, self._system.facts
         primaries, topology = self._abilities.primaries, self._cluster.topology
         return ScenarioPlayer(
             scenarios=self._plan.scenarios,
-            service=ServiceWatch(self._run.follow_journal()),
-            time_limit_s=load.time_limit_s,
+            pacer=pacer,
             failover_s=failover_s(facts, recovery_bound_s(facts)),
-            recovery_bound_s=self._recovery_bound_s(),
-            outage_proof_s=self._outage_proof_s(),
             floor=overtime.floor if overtime else None,
             leaders=self._timing.leaders(lambda: primaries(topology)) if primaries else tuple,
-            has_down_daemon=self._has_down_daemon,
             has_exited_daemon=self._daemons.has_exited if self._daemons else bool,
-            played=Played(left_out={**self._left_out}),
+            played=played,
         )
 
-    def _record_progress(
-        self, progress: FaultProgress | ScenarioPlayer, schedule: Schedule
-    ) -> None:
+    def _record_pacing(self, pacer: Pacer, played: Played, schedule: Schedule) -> None:
         """Store the faults with the times that they had, and by how much the load was longer."""
         self._store_schedule(schedule)
-        if progress.reason is not None:
-            text = f"the load went on for {progress.overtime_s:g} s more: {progress.reason}"
+        if pacer.overtime_reason is not None:
+            text = f"the load went on for {pacer.overtime_s:g} s more: {pacer.overtime_reason}"
             self._records.note("info", text)
             self._monitor.message(text)
-            self._measured[OVERTIME] = progress.overtime_s
-        if isinstance(progress, ScenarioPlayer):
-            self._measured[PLAYED] = progress.played.to_value()
+            self._measured[OVERTIME] = pacer.overtime_s
+        if self._plan.plays_scenarios:
+            played.writes = pacer.service.all_writes
+            self._measured[PLAYED] = played.to_value()
         self._run.write_json("facts.json", self._facts())
 
     def _perform(

@@ -8,11 +8,11 @@ verdict rests on it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Generator
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from splitbrain.core.scenario import Service
-from splitbrain.runtime.service_watch import ServiceWatch
+from splitbrain.runtime.pacer import Pacer, Waiting
 
 SAMPLE_SIZE = 60
 """With so many requests, a dead shard among five hardly ever goes unnoticed."""
@@ -28,30 +28,26 @@ MOST_CONFIRMATIONS = 3
 """A workload may pass to keys of a healthy shard, so each bad sample needs one more good one."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class OutageProbe:
     """Its methods yield whenever they have to wait. Times are for plain hardware."""
 
-    service: ServiceWatch
-    until: Callable[[Callable[[], bool], float], Generator[None, None, bool]]
-    """Waits for a condition for at most so long, and returns whether it holds."""
-    now_s: Callable[[], float]
-    pace: float
+    pacer: Pacer
 
-    def measure(self, down: Collection[str], within_s: float) -> Generator[None, None, Service]:
+    def measure(self, down: Collection[str], within_s: float) -> Waiting[Service]:
         """Return how the system serves without these nodes, which have just gone down."""
-        service = self.service
-        deadline_s = self.now_s() + within_s * self.pace
+        service, pace = self.pacer.service, self.pacer.pace
+        deadline_s = self.pacer.now_s() + within_s * pace
         service.restart()
-        if not (yield from self.until(lambda: service.writes > 0, within_s)):
+        if not (yield from self.pacer.until(lambda: service.writes > 0, within_s)):
             return Service.STOPS
-        least_stall_s = max(LEAST_STALL_S * self.pace, STALL_IN_WRITES * service.calm.write_gap_s)
+        least_stall_s = max(LEAST_STALL_S * pace, STALL_IN_WRITES * service.calm.write_gap_s)
         has_stalled = service.outage_s >= least_stall_s
         bad_samples = good_in_a_row = 0
         while good_in_a_row <= min(bad_samples, MOST_CONFIRMATIONS):
             if (yield from self._serves_fully(down)):
                 good_in_a_row += 1
-            elif self.now_s() > deadline_s and bad_samples:
+            elif self.pacer.now_s() > deadline_s and bad_samples:
                 return Service.PARTIAL
             else:
                 bad_samples, good_in_a_row = bad_samples + 1, 0
@@ -59,10 +55,10 @@ class OutageProbe:
             return Service.FAILS_OVER
         return Service.UNCLEAR if bad_samples else Service.GOES_ON
 
-    def _serves_fully(self, down: Collection[str]) -> Generator[None, None, bool]:
-        sample = self.service.begin_sample(down)
-        yield from self.until(lambda: sample.size >= SAMPLE_SIZE, SAMPLE_S)
+    def _serves_fully(self, down: Collection[str]) -> Waiting[bool]:
+        sample = self.pacer.service.begin_sample(down)
+        yield from self.pacer.until(lambda: sample.size >= SAMPLE_SIZE, SAMPLE_S)
         sample.is_open = False
-        yield from self.until(lambda: not sample.pending, SAMPLE_S)
-        tolerated = self.service.calm.failed_share + TOLERATED_FAILURES
+        yield from self.pacer.until(lambda: not sample.pending, SAMPLE_S)
+        tolerated = self.pacer.service.calm.failed_share + TOLERATED_FAILURES
         return sample.size > 0 and sample.failed + len(sample.pending) <= tolerated * sample.size

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 from splitbrain.core.episode import Episode
 from splitbrain.core.evidence import OVERTIME
@@ -13,7 +14,9 @@ from splitbrain.core.verdict import Status
 from splitbrain.generators import time_limit
 from splitbrain.generators.base import DONE
 from splitbrain.runs.simulate import simulate
-from splitbrain.runtime.fault_progress import FaultProgress, Overtime, without_time_limit
+from splitbrain.runtime.episode_player import EpisodePlayer, Overtime, without_time_limit
+from splitbrain.runtime.pacer import Pacer
+from splitbrain.runtime.service_watch import ServiceWatch
 
 SHORT = Plan(
     system="raft",
@@ -67,33 +70,71 @@ class TwoKinds:
         return None
 
 
+def paced(episodes, succeeded, **options) -> Pacer:
+    pacer = Pacer(
+        service=ServiceWatch(lambda offset: ([], offset)),
+        time_limit_s=30,
+        pace=5,
+        recovery_bound_s=50,
+        outage_proof_s=60,
+        has_down_daemon=lambda: False,
+    )
+    overtime = Overtime(
+        episodes=lambda *_: episodes, replaces_schedule=True, failover_s=2, floor=0, optional=()
+    )
+    player = EpisodePlayer(pacer, overtime, episodes, concurrency=1, succeeded=succeeded)
+    pacer.follow(player, **options)
+    return pacer
+
+
+def step(pacer: Pacer, now_s: float) -> list[Fault]:
+    """Stand in for the scheduler, and return the faults that it is given."""
+    added = []
+
+    def add(schedule):
+        for fault in schedule:
+            added.append(fault)
+            pacer.changed(fault, FaultState.PLANNED)
+
+    pacer.direct(SimpleNamespace(elapsed_s=lambda: now_s, add=add, faults=tuple))
+    return added
+
+
+def test_the_wait_for_a_stalled_kind_ends_when_a_daemon_is_down(monkeypatch):
+    monkeypatch.setattr(ServiceWatch, "stalled_kind", lambda _: "write")
+    down = []
+    pacer = paced((), lambda: 0, awaits_stalled_kind=True)
+    pacer.has_down_daemon = lambda: bool(down)
+    for now_s in (30, 32, 34):
+        step(pacer, now_s)
+        assert pacer.goes_on(now_s)
+    down.append("n1")
+    step(pacer, 36)
+    assert not pacer.goes_on(36)
+    assert (pacer.overtime_s, pacer.overtime_reason) == (4, "no write had succeeded again")
+
+
 def test_an_episode_waits_for_a_slow_fault_and_the_load_for_the_episode():
     succeeded = [0]
-    overtime = Overtime(
-        episodes=lambda *_: TwoKinds(), replaces_schedule=True, failover_s=2, floor=0, optional=()
-    )
-    progress = FaultProgress(
-        overtime, TwoKinds(), time_limit_s=30, pace=5, concurrency=1, succeeded=lambda: succeeded[0]
-    )
-    assert not progress.next_faults(0)
-    assert not progress.goes_on(30)  # nothing has ever succeeded
+    pacer = paced(TwoKinds(), lambda: succeeded[0])
+    assert not step(pacer, 0)
+    assert not pacer.goes_on(30)  # nothing has ever succeeded
     succeeded[0] += 1
-    (power,) = progress.next_faults(1)
-    for state in (FaultState.PLANNED, FaultState.ACTIVE, FaultState.HEALING):
-        progress.changed(power, state)
-    assert not progress.next_faults(45)
-    progress.changed(power, FaultState.HEALED)
-    assert not progress.next_faults(46)
-    assert not progress.next_faults(48)  # the system has not answered again
+    (power,) = step(pacer, 1)
+    for state in (FaultState.ACTIVE, FaultState.HEALING):
+        pacer.changed(power, state)
+    assert not step(pacer, 45)
+    pacer.changed(power, FaultState.HEALED)
+    assert not step(pacer, 46)
+    assert not step(pacer, 48)  # the system has not answered again
     succeeded[0] += 1
-    (clock,) = progress.next_faults(49)
+    (clock,) = step(pacer, 49)
     assert clock.start == At(49)
-    for state in (FaultState.PLANNED, FaultState.ACTIVE):
-        progress.changed(clock, state)
-    assert progress.goes_on(50)
-    assert not progress.goes_on(30 * 5 + 12 * 2 * 5)
-    progress.changed(clock, FaultState.HEALING)
-    assert not progress.goes_on(54)
+    pacer.changed(clock, FaultState.ACTIVE)
+    assert pacer.goes_on(50)
+    assert not pacer.goes_on(30 * 5 + 12 * 2 * 5)
+    pacer.changed(clock, FaultState.HEALING)
+    assert not pacer.goes_on(54)
 
 
 def test_only_the_time_limit_of_the_whole_load_is_lifted():

@@ -23,7 +23,7 @@ from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare
-from splitbrain.runtime.fault_progress import without_time_limit
+from splitbrain.runtime.episode_player import without_time_limit
 
 STATES = {"db1": "running", "db2": "poweroff", "web": "not_created"}
 # It answers with the file that is named like the command, in the folder where it runs.

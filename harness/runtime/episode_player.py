@@ -1,13 +1,14 @@
-"""Starts each episode when the one before is over, and prolongs a load that tested too little.
+"""Starts each episode when the one before is over, then spare ones if too little was tested.
 
 It counts what the checkers `stats` and `faults` will require, and errs on the side of going on.
+These counts decide which faults a seed gets, so they must stay as they were released.
 """
 
 from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from splitbrain.core.episode import Episode, Episodes
@@ -15,15 +16,13 @@ from splitbrain.core.fault import Fault, Nemesis, Schedule
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import FaultState
 from splitbrain.generators.limits import TimeLimit
-from splitbrain.runtime.fault_scheduler import ActiveSchedule
-from splitbrain.runtime.recovery_wait import RecoveryWait
+from splitbrain.runtime.pacer import OVER, Pacer, Waiting
 
 OVERTIME = 12.0
 """By how many failovers the load may exceed its time limit, multiplied by the pace."""
 RECOVERY = 2.0
 """For how many failovers the next episode waits for an operation to succeed."""
 SPARES = 3
-_OVER = (FaultState.HEALED, FaultState.MISSED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,29 +40,23 @@ class Overtime:
     """The kinds that need not take hold."""
 
 
-class FaultProgress:
-    """The scheduler calls `changed` and `direct`; the interpreter calls `goes_on`."""
-
-    has_given_up = False
+class EpisodePlayer:
+    """The `Player` of a run with drawn or given faults."""
 
     def __init__(
         self,
+        pacer: Pacer,
         overtime: Overtime,
         episodes: Episodes,
         *,
-        time_limit_s: float,
-        pace: float,
         concurrency: int,
         succeeded: Callable[[], int],
-        recovery: RecoveryWait | None = None,
     ) -> None:
         """succeeded: returns how many operations have succeeded so far."""
-        self._overtime, self._episodes, self._succeeded = overtime, episodes, succeeded
-        self._recovery = recovery
-        self._limit_s, self._concurrency = time_limit_s, concurrency
-        self._failover_s = overtime.failover_s * pace
-        self._bound_s = time_limit_s * max(1.0, pace) + OVERTIME * self._failover_s
-        self._ahead: Iterator[Episode] = iter(episodes if overtime.replaces_schedule else ())
+        self._pacer, self._overtime, self._episodes = pacer, overtime, episodes
+        self._concurrency, self._succeeded = concurrency, succeeded
+        self._failover_s = overtime.failover_s * pacer.pace
+        self._ahead = iter(episodes if overtime.replaces_schedule else ())
         self._next = next(self._ahead, None)
         self._planned: Counter[str] = Counter()
         self._held: Counter[str] = Counter()
@@ -75,11 +68,8 @@ class FaultProgress:
         self._spares: Counter[str | None] = Counter()
         self._before = self._at_calm = self._at_start = succeeded()
         self._during = 0
-        self._calm_s: float | None = None
+        self._calm_s = 0.0
         self._lack: str | None = None
-        self.reason: str | None = None
-        """Why the load went on after its time limit, if it did."""
-        self.overtime_s = 0.0
 
     def changed(self, fault: Fault, state: FaultState) -> None:
         """Take note of a step of a fault."""
@@ -95,61 +85,64 @@ class FaultProgress:
             self._during = self._succeeded_during() if self._active == {fault.id} else self._during
             self._active.discard(fault.id)
             self._awaited.discard(fault.id)
-        if state in _OVER:
+        if state in OVER:
             self._open.discard(fault.id)
         self._lack = self._lacking()  # the next step of the scheduler may take long
 
-    def direct(self, scheduler: ActiveSchedule) -> None:
-        if self._recovery is not None:
-            self._recovery.direct(scheduler)
-            if self._recovery.has_begun:
-                return
-        scheduler.add(Schedule(tuple(self.next_faults(scheduler.elapsed_s()))))
+    def unfinished(self) -> str | None:
+        """Return what was tested too little; nothing for a system that never answered."""
+        return self._lack if self._succeeded() > self._before else None
 
-    def next_faults(self, now_s: float) -> Sequence[Fault]:
-        """Return the faults to add to the schedule now."""
-        faults = () if self._open else self._due(now_s)
-        self._lack = self._lacking()
-        return faults
+    def latest_end_s(self) -> float:
+        return self._pacer.time_limit_s * max(1.0, self._pacer.pace) + OVERTIME * self._failover_s
 
-    def goes_on(self, now_s: float) -> bool:
-        """Return whether the load is to go on; not for a system that never answered."""
-        if self._succeeded() == self._before:
-            return False
-        lack = self._lack if now_s < self._bound_s else None
-        if self._recovery is not None and (lack is None or self._recovery.has_begun):
-            kind = self._recovery.awaited(now_s)
-            lack = None if kind is None else f"no {kind} had succeeded again"
-        if lack is None:
-            return False
-        self.reason = self.reason or lack
-        self.overtime_s = math.ceil(max(0.1, now_s - self._limit_s) * 10) / 10
-        return True
-
-    def _due(self, now_s: float) -> Sequence[Fault]:
-        if self._calm_s is None:
-            self._calm_s, self._at_calm = now_s, self._succeeded()
-        episode, wanted = self._next, self._wanted_spares()
-        if episode is not None and not episode.is_required:
-            start_s = max(now_s, self._calm_s + episode.quiet_s)
-            if start_s + episode.length_s / 2 > self._limit_s:
-                episode = self._next = None
-        if episode is None and wanted:
-            episode = self._episodes.spare(self._spares.total() + 1, wanted[0])
-            if episode is None:
-                self._spares[wanted[0]] = SPARES
-        if episode is None or not self._has_rested(now_s - self._calm_s - episode.quiet_s):
-            return ()
-        self._calm_s = None
-        if episode is not self._next:
-            self._spares[wanted[0]] += 1
-        else:
+    def play(self) -> Waiting[None]:
+        yield from self._await_calm()
+        while (episode := self._next) is not None:
+            while self._fits(episode) and not self._has_rested(episode):
+                yield
+            if not self._fits(episode):
+                break
             self._next = next(self._ahead, None)
-        faults = episode.at(now_s, math.inf if episode.is_required else self._limit_s)
-        self._awaited |= {faults[0].id} if episode.is_required else set()
-        return faults
+            yield from self._play(episode)
+        while wanted := self._wanted_spares():
+            yield from self._play_spare(wanted[0])
 
-    def _has_rested(self, late_s: float) -> bool:
+    def _play_spare(self, kind: str | None) -> Waiting[None]:
+        episode = self._episodes.spare(self._spares.total() + 1, kind)
+        if episode is None:
+            self._spares[kind] = SPARES
+            self._lack = self._lacking()
+            yield
+            return
+        while not self._has_rested(episode):
+            yield
+        self._spares[kind] += 1
+        yield from self._play(episode)
+
+    def _play(self, episode: Episode) -> Waiting[None]:
+        end_s = math.inf if episode.is_required else self._pacer.time_limit_s
+        faults = episode.at(self._pacer.now_s(), end_s)
+        if episode.is_required:
+            self._awaited.add(faults[0].id)
+        self._pacer.scheduler.add(Schedule(faults))
+        yield from self._await_calm()
+
+    def _await_calm(self) -> Waiting[None]:
+        """Wait until all faults are over."""
+        self._lack = self._lacking()
+        while self._open:
+            yield
+            self._lack = self._lacking()
+        self._calm_s, self._at_calm = self._pacer.now_s(), self._succeeded()
+
+    def _fits(self, episode: Episode) -> bool:
+        """Return whether an episode is required, or half of it would be within the time limit."""
+        start_s = max(self._pacer.now_s(), self._calm_s + episode.quiet_s)
+        return episode.is_required or start_s + episode.length_s / 2 <= self._pacer.time_limit_s
+
+    def _has_rested(self, episode: Episode) -> bool:
+        late_s = self._pacer.now_s() - self._calm_s - episode.quiet_s
         has_answered = self._succeeded() > self._at_calm
         return late_s >= (0.0 if has_answered else RECOVERY * self._failover_s)
 
