@@ -17,7 +17,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.value import from_canonical, quoted
-from splitbrain.formats.imported import Imported
+from splitbrain.formats.imported import Imported, Topic
 from splitbrain.formats.operation_names import FINAL, RETURNING
 from splitbrain.formats.pairing import renumbered
 
@@ -59,12 +59,11 @@ def with_meanings(imported: Imported, options: CheckOptions) -> Imported:
         notes.append(f"the result {quoted(str(options.missing))} means that there was nothing")
     if options.failed_cas == "dropped" and imported.format == final_reads.WITHOUT_MARKS:
         history = _as_failed(history, history.is_f("cas") & ~history.applied)
-    kept = [*imported.assumptions]
     if options.written == "completed":
-        kept = [line for line in kept if not line.endswith("the invoked value is used")]
+        imported = imported.not_assuming(Topic.WRITTEN_VALUE)
     if options.fields.keys() >= imported.ignored.keys() - {VALUE, FINAL}:
-        kept = [line for line in kept if not line.startswith("ignored fields")]
-    return replace(imported, history=history, assumptions=(*kept, *notes))
+        imported = imported.not_assuming(Topic.IGNORED_FIELDS)
+    return replace(imported, history=history).assuming(*notes)
 
 
 def field_named(imported: Imported, name: str) -> Column:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from splitbrain.core.value import Value, quoted
 from splitbrain.formats.etcd_revisions import Answer
+from splitbrain.formats.imported import Assumption, Topic
 from splitbrain.formats.operation_names import COMPLETED, FINAL
 
 EVENT_FIELDS = (
@@ -151,15 +152,16 @@ class SeenFields:
         """Record which of an event's fields are not read and may describe its operation."""
         self.unread.update(name for name in names if name not in _UNREMARKABLE)
 
-    def notes(self) -> Iterator[str]:
+    def notes(self) -> Iterator[Assumption | str]:
         """Yield one line for each decision about them."""
         if self.keys:
             yield f"{' and '.join(sorted(self.keys))} read as the key of an operation"
         yield from sorted(self.others)
         if unread := sorted(self.unread - {FINAL, COMPLETED}):
-            yield (
+            yield Assumption(
+                Topic.IGNORED_FIELDS,
                 f"ignored fields: {', '.join(map(quoted, unread))} (call the one that "
-                "names what an operation is on `key`)"
+                "names what an operation is on `key`)",
             )
 
 

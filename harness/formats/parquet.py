@@ -9,7 +9,7 @@ from splitbrain.core.columns import coded
 from splitbrain.core.parquet import read_parquet, unknown_columns, unknown_values
 from splitbrain.core.value import quoted_value
 from splitbrain.formats.field_names import SeenFields
-from splitbrain.formats.imported import HELD_AT_FIRST, Imported
+from splitbrain.formats.imported import HELD_AT_FIRST, Assumption, Imported, Topic
 from splitbrain.formats.lines import refuse
 
 
@@ -22,10 +22,10 @@ def parquet_history(path: Path, seen: SeenFields) -> Imported:
     if seen.label is not None:
         history = replace(history, node=coded(map(seen.label, unknown_values(path))))
     initial = facts.get("initial")
+    held = Assumption(Topic.INITIAL_VALUE, f"{HELD_AT_FIRST} {quoted_value(initial)}")
     return Imported(
         history=history,
         format="parquet",
-        assumptions=(f"{HELD_AT_FIRST} {quoted_value(initial)}", *seen.notes()),
         facts={**facts, "initial": initial},
         tells_initial="initial" in facts,
-    )
+    ).assuming(held, *seen.notes())

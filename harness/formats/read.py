@@ -16,7 +16,7 @@ from splitbrain.formats.etcd_revisions import contradictions
 from splitbrain.formats.field_names import SeenFields
 from splitbrain.formats.header import read_header, without_first_writes
 from splitbrain.formats.ignored_fields import IgnoredFields, Labels
-from splitbrain.formats.imported import HELD_AT_FIRST, Imported
+from splitbrain.formats.imported import HELD_AT_FIRST, Assumption, Imported, Topic
 from splitbrain.formats.kafka import FACTS, KAFKA, as_logs
 from splitbrain.formats.known_formats import DBCOP, KNOWN, Format, read_with
 from splitbrain.formats.operation_names import ALIASES, COMPLETED, FINAL, FINAL_READS, FOR_OWN_CODE
@@ -118,7 +118,8 @@ def _joined(
         return None
     notes = dict.fromkeys(line for part in parts for line in part.assumptions)
     joined = f"{len(paths)} files are one history: their events are ordered by time"
-    return replace(parts[0], history=history, assumptions=(joined, *notes))
+    topics = {line: topic for part in parts for line, topic in part.topics.items()}
+    return replace(parts[0], history=history, assumptions=(joined, *notes), topics=topics)
 
 
 def _read(path: Path, failed_cas: str | None, seen: SeenFields, labels: Labels | None) -> Imported:
@@ -155,17 +156,16 @@ def _read(path: Path, failed_cas: str | None, seen: SeenFields, labels: Labels |
     return Imported(
         history=history,
         format=form.name,
-        assumptions=(
-            *_assumptions(paired, decided, facts["initial"]),
-            *_about_events(paired, seen),
-            *seen.notes(),
-            *((BY_TIME,) if is_by_time and not seen.by_time else ()),
-            *(() if logs is None else (KAFKA,)),
-            *form.notes,
-        ),
         facts=facts,
         checkers=header.checkers if header else (),
         tells_initial=header is not None or "initial" in form.facts,
+    ).assuming(
+        *_assumptions(paired, decided, facts["initial"]),
+        *_about_events(paired, seen),
+        *seen.notes(),
+        *((BY_TIME,) if is_by_time and not seen.by_time else ()),
+        *(() if logs is None else (KAFKA,)),
+        *form.notes,
     )
 
 
@@ -191,11 +191,11 @@ def _paired(
     return replace(paired, is_timed=not is_untimed)
 
 
-def _assumptions(paired: Paired, failed_cas: str, initial: Value) -> Iterator[str]:
+def _assumptions(paired: Paired, failed_cas: str, initial: Value) -> Iterator[Assumption | str]:
     held = "an empty text" if initial == "" else quoted_value(initial)
     if paired.history.functions == (TRANSACTION,):
         held = f"{held}, and every list is empty"
-    yield f"{HELD_AT_FIRST} {held}"
+    yield Assumption(Topic.INITIAL_VALUE, f"{HELD_AT_FIRST} {held}")
     if not paired.is_timed:
         yield "the file has no real-time order: transactions are judged by what they read"
     if paired.refused:
@@ -207,9 +207,10 @@ def _assumptions(paired: Paired, failed_cas: str, initial: Value) -> Iterator[st
     if paired.tupled:
         yield f"values are [key value], as of independent keys: {_many(paired.tupled, 'key')}"
     if paired.changed:
-        yield (
+        yield Assumption(
+            Topic.WRITTEN_VALUE,
             f"{_many(paired.changed, 'operation')} completed with another value than invoked with: "
-            "the invoked value is used"
+            "the invoked value is used",
         )
     if paired.aliases:
         names = " and ".join(paired.aliases)

@@ -12,6 +12,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from splitbrain.checking.meanings import with_meanings
+from splitbrain.checking.options import CheckOptions
 from splitbrain.formats import read_history, read_logs_of_clients
 
 ROWS = [(1, 30, "b"), (0, 10, "a"), (2, 50, None)]
@@ -59,6 +61,26 @@ def test_values_follow_their_operations(tmp_path, name):
     assert list(imported.ignored) == ["shard"]
     assert values(imported, "shard") == ["a", "b", None]
     assert any(line.startswith("ignored fields: shard (") for line in imported.assumptions)
+
+
+def test_options_withdraw_the_assumptions_of_each_file(tmp_path):
+    paths = [tmp_path / "a.jsonl", tmp_path / "b.jsonl"]
+    paths[0].write_text(json_lines(events(ROWS[:1])))
+    invoked, completed = events(ROWS[1:2])
+    paths[1].write_text(json_lines([invoked | {"zone": 1}, completed | {"value": 2}]))
+    imported = read_logs_of_clients(paths)
+
+    def withdrawn(**options):
+        kept = with_meanings(imported, CheckOptions(**options)).assumptions
+        return [line.split(":")[0] for line in imported.assumptions if line not in kept]
+
+    assert not withdrawn(fields={"shard": "key"})
+    assert withdrawn(fields={"shard": "key", "zone": "ignored"}) == ["ignored fields"] * 2
+    assert withdrawn(written="completed") == [
+        "1 operation completed with another value than invoked with"
+    ]
+    lines = imported.beginning_with(1, "").beginning_with(2, "").assumptions
+    assert [line[-1] for line in lines if "every key holds" in line] == ["2"]
 
 
 def test_values_of_standard_input(monkeypatch):
