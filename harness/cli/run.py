@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -48,7 +48,6 @@ from splitbrain.core.exit_code import FAILED, UNKNOWN, worst_code
 from splitbrain.core.run import ALL_DRAWINGS
 
 if TYPE_CHECKING:
-    from splitbrain.cli.keeping import Keeping
     from splitbrain.core.run import Plan, RunResult
     from splitbrain.runs.plan import PlanOptions
     from splitbrain.runs.replay import RepeatedRun
@@ -272,6 +271,8 @@ def run(
     keeping = Keeping(keep_data, hold_s)
     if hold_s and is_own:
         keeping.fork()
+    from splitbrain.cli.run_series import RunSeries  # noqa: PLC0415
+
     plan = make_plan(options, base)
     kind.precheck(lambda line: click.echo(line, err=True))
     fetch_releases(plan)
@@ -284,20 +285,10 @@ def run(
             repeated, repetitions = None, 0
         if repeated is not None and repetitions is None:
             repetitions = 0  # this run is itself a repetition
+        series = RunSeries(store, keeping, repeated, repetitions, stop_on_violation)
         if in_parallel:
-            from splitbrain.cli.parallel_runs import ParallelRuns  # noqa: PLC0415
-
-            runs = ParallelRuns(keeping, repeated, repetitions, stop_on_violation)
-            return runs.show(plans, store, results, workers, dask)
-        return _run_in_turn(
-            plans,
-            store,
-            repeated,
-            results,
-            keeping=keeping,
-            repetitions=repetitions,
-            stop_on_violation=stop_on_violation,
-        )
+            return series.in_parallel(plans, results, workers, dask)
+        return series.in_turn(plans, results)
 
 
 def _repeated(source: Path, store: Path, *, trust: bool) -> RepeatedRun:
@@ -365,53 +356,6 @@ def _base_plan(repeated: RepeatedRun | None, finding: str | None) -> Plan | None
         raise UsageError("--replay and --finding cannot be combined")
     seed = int.from_bytes(os.urandom(4), "big")
     return catalog.plan_of_finding(catalog.finding(finding), seed=seed)
-
-
-def _run_in_turn(
-    plans: Sequence[Plan],
-    store: Path,
-    repeated: RepeatedRun | None,
-    results: Results,
-    *,
-    keeping: Keeping,
-    repetitions: int | None,
-    stop_on_violation: bool,
-) -> int:
-    """Execute plans one after the other, and show each; the first whose hosts are held is the last.
-
-    repeated: the run that is replayed. repetitions: as for `with_repetitions`.
-    """
-    from splitbrain.report.live import LiveReport  # noqa: PLC0415
-    from splitbrain.runs.execute import execute  # noqa: PLC0415
-    from splitbrain.runs.prepare import prepare  # noqa: PLC0415
-    from splitbrain.runs.repeat import with_repetitions  # noqa: PLC0415
-
-    as_json = results.as_json
-    for plan in plans:
-        with ExitStack() as up:
-            with LiveReport(console(stderr=as_json), quiet=as_json) as report:
-                prepared = prepare(plan)
-                hosts = up.enter_context(keeping.hosts(prepared.experiment.cluster))
-                result = execute(
-                    plan,
-                    store=store,
-                    monitor=report,
-                    prepared=prepared,
-                    stop_on_violation=stop_on_violation,
-                    hosts=hosts,
-                )
-                if repeated is not None:
-                    result = repeated.compared(result)
-                result = keeping.with_data(result, hosts)
-                result, is_interrupted = with_repetitions(result, repetitions, report)
-            if hosts is not None and keeping.holds(result, hosts):
-                results.add(result)
-                keeping.hold(result, hosts, code := results.finish())
-                return code
-        results.add(result)
-        if is_interrupted or result.interrupted or result.refused:
-            break
-    return results.finish()
 
 
 @contextmanager

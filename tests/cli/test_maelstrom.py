@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from command_line import run_cli
 
+from splitbrain.cli.run_series import RunSeries
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
 from splitbrain.runs.prepare import prepare
@@ -35,7 +36,7 @@ def plan_of(monkeypatch: pytest.MonkeyPatch):
     plans, command = [], importlib.import_module("splitbrain.cli.run")
     monkeypatch.setattr(command, "prepare_machine", lambda *_: None)
     monkeypatch.setattr(command, "enter_network", lambda *_: None)
-    monkeypatch.setattr(command, "_run_in_turn", lambda found, *_, **__: plans.extend(found) or 0)
+    monkeypatch.setattr(RunSeries, "in_turn", lambda _, found, __: plans.extend(found) or 0)
 
     def plan_of(options: str) -> Plan:
         done = run_cli("maelstrom", "test", "--bin", "node", *options.split())

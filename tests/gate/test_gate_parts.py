@@ -14,7 +14,7 @@ from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Status, invalid, unknown, valid
 from splitbrain.gate import task_lists
 from splitbrain.gate.command import Progress
-from splitbrain.gate.engine import in_turns, seconds_left
+from splitbrain.gate.engine import in_turns, run_alone, seconds_left
 from splitbrain.gate.outcome import Outcome, outcome_of, run_until_conclusive
 from splitbrain.gate.results import StoredOutcomes
 from splitbrain.gate.summary import bug_rows, done_columns, pair_rows, unfinished
@@ -326,3 +326,20 @@ def test_columns_without_outcomes_are_left_out() -> None:
     names, lines = done_columns(("bug", "directed", "drawn", "embedded"), rows)
     assert names == ["bug", "directed", "embedded"]
     assert lines == [["a", "1/1", "not done"], ["b", "not done", "found"]]
+
+
+def test_runs_on_hosts_end_with_the_first_success_and_at_ctrl_c(tmp_path, monkeypatch):
+    def run(task, seed):
+        if task.name == "stopped":
+            raise KeyboardInterrupt
+        return Outcome(status="valid" if seed else "unknown", real_s=1.0)
+
+    monkeypatch.setattr(Task, "run", run)
+    plan = Plan(system="raft", workload="register")
+    tasks = [
+        Task(kind=Kind.EMBEDDED, name=name, plan=plan, seeds=4, once=True)
+        for name in ("first", "stopped", "never")
+    ]
+    with pytest.raises(KeyboardInterrupt):
+        run_alone(tasks, StoredOutcomes(tmp_path, "sources", tasks), float("inf"), lambda: None)
+    assert [[*task.outcomes] for task in tasks] == [[0, 1], [], []]

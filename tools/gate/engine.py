@@ -8,7 +8,8 @@ from dataclasses import replace
 from itertools import takewhile
 from statistics import fmean
 
-from splitbrain.executors import open_executor, run_calls
+from splitbrain.executors import Executor, open_executor, run_calls
+from splitbrain.executors.executor import SerialExecutor
 from splitbrain.gate.outcome import Outcome
 from splitbrain.gate.results import StoredOutcomes
 from splitbrain.gate.task import Kind, Task
@@ -26,14 +27,8 @@ def run_alone(
     tasks: Sequence[Task], results: StoredOutcomes, deadline_s: float, report: Callable[[], None]
 ) -> None:
     """Execute runs one after the other, until the deadline."""
-    for task in tasks:
-        for seed in task.remaining:
-            if time.monotonic() >= deadline_s:
-                return
-            if task.is_over:
-                break
-            results.add(task, seed, _run(task, seed))
-            report()
+    runs = ((task, seed) for task in tasks for seed in task.remaining if not task.is_over)
+    _run_all(SerialExecutor(), runs, results, deadline_s, report)
 
 
 def run_in_parallel(
@@ -50,19 +45,31 @@ def run_in_parallel(
     Raises: KeyboardInterrupt after Ctrl-C, once the current runs have completed, HarnessError if
     every worker that tried a run died, UsageError for an unusable cluster.
     """
-    runs = takewhile(lambda _: time.monotonic() < deadline_s, in_turns(tasks))
-    calls = ((replace(task, recorded={}), seed) for task, seed in runs)  # small enough to send
     with (
         collected_interrupts() as pressed,
         open_executor(workers=max(1, jobs), dask=dask) as executor,
     ):
-        for ended in run_calls(executor, _run, calls, pressed=pressed):
-            for job in ended:
-                task, seed = job.given
-                results.add(task, seed, job.result())
-            report()
+        _run_all(executor, in_turns(tasks), results, deadline_s, report, pressed=pressed)
     if pressed:
         raise KeyboardInterrupt
+
+
+def _run_all(
+    executor: Executor,
+    runs: Iterator[tuple[Task, int]],
+    results: StoredOutcomes,
+    deadline_s: float,
+    report: Callable[[], None],
+    *,
+    pressed: Sequence[int] = (),
+) -> None:
+    in_time = takewhile(lambda _: time.monotonic() < deadline_s, runs)
+    calls = ((replace(task, recorded={}), seed) for task, seed in in_time)  # small enough to send
+    for ended in run_calls(executor, _run, calls, pressed=pressed):
+        for job in ended:
+            task, seed = job.given
+            results.add(task, seed, job.result())
+        report()
 
 
 def in_turns(tasks: Sequence[Task]) -> Iterator[tuple[Task, int]]:
