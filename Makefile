@@ -29,6 +29,7 @@
 ##
 ## make gate                finds every planted bug, and nothing in correct systems: docs/development/gate.md
 ## make gate-ci             a short gate: 2 seeds a pair, 1 a bug, eight minutes
+## make planner             the planner of hunts beside random schedules, in the simulator: benchmarks/planner.md
 ## make findings            reproduces known findings on real databases: docs/findings.md
 ## make recall              hunts releases with publicly known bugs: docs/recall.md; six hours: ONLY=etcd
 ## make blind               hunts 24 mistakes of two stores that the hunt does not know; an hour: ONLY=seen
@@ -62,6 +63,7 @@ RELEASE ?=
 FINDINGS ?=
 RECALL ?=
 BLIND ?=
+PLANNER ?=
 # A part of the tests of test-slow, -vagrant, -containers, -kubernetes or -replay: tests/tiers.py
 TIER ?=
 OF_TIER := $(if $(TIER),--tier $(TIER))
@@ -121,6 +123,10 @@ gate: install
 # Bugs on embedded hosts may be left out, and runs of correct systems, but none of their workloads.
 gate-ci:
 	@$(MAKE) gate SEEDS=2 BUGS=1 DRAWN=0 GATE='--embedded 90 --limit 480 --partly embedded,correct'
+
+.PHONY: planner
+planner: install
+	$(BIN)/python -m splitbrain.gate.planner $(if $(ONLY),--only '$(ONLY)') $(PLANNER)
 
 # Three seeds each, a quarter of an hour. ONLY: findings or systems, separated by commas.
 # RELEASE: of the single database in ONLY; it is fetched.

@@ -59,6 +59,11 @@ _VARIED: Mapping[str, Mapping[str, tuple[float, float]]] = {
     "loss": {"loss": (0.05, 1.0)},
 }
 """Wider ranges, for faults that may be harsh."""
+_PARTIAL: Mapping[str, Mapping[str, tuple[float, float]]] = {
+    "loss": {"loss": (0.1, 0.4)},
+    "reorder": {"reorder": (0.3, 0.7), "delay_ms": (20.0, 300.0)},
+}
+"""Ranges in which most writes reach one replica long before another, and still succeed."""
 SHAPES = (*_RANDOM, "mixed")
 Milliseconds = Annotated[float, msgspec.Meta(ge=0, le=60_000)]
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
@@ -143,7 +148,15 @@ class Packets(ShapedFault[PacketParameters]):
         return rng.choice(({"shape": "hold"}, late, self.random_parameters(rng, shape)), 3)
 
     def mild(self, rng: Keyed) -> Mapping[str, Value]:
-        return {"shape": "delay", "delay_ms": round(rng.log_uniform(4, 30), 1)}
+        """Delay all packets, in half of the cases unevenly, so that some overtake others."""
+        delay_ms = round(rng.log_uniform(4, 30), 1)
+        jitter_ms = rng.choice((0.0, delay_ms / 2), 1)
+        return {"shape": "delay", "delay_ms": delay_ms, "jitter_ms": jitter_ms}
+
+    def partial(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value]:
+        """Lose packets, or let some overtake others."""
+        shape = rng.choice(("loss", "loss", "reorder"))
+        return _parameters(rng, shape, _PARTIAL[shape])
 
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         parameters, nodes = self.read_parameters(fault), nodes_of(fault, view)

@@ -117,6 +117,15 @@ class Partition(NodeFault[PartitionParameters]):
         grudge: Value = {node: [peer for peer in nodes if peer != node] for node in nodes}
         return {"grudge": grudge} if len(nodes) > 1 else None
 
+    def partial(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value]:
+        """Cut a node off in one direction, or cut only some links among all nodes."""
+        nodes = rng.shuffled(context.nodes)
+        if target != "all":
+            return {"shape": "one-way"}
+        if len(nodes) < 3:
+            return {"grudge": {nodes[0]: [nodes[-1]]}}
+        return {"shape": rng.child("shape").choice(("majorities-ring", "bridge"))}
+
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         """Decide which nodes drop whose packets.
 

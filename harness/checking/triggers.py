@@ -57,6 +57,11 @@ def triggers_of(
     return tuple(dict.fromkeys(_of_wrong_answer(anomaly, _nearest(suspects), node_count)))
 
 
+def effects_behind(trigger: Trigger) -> Sequence[Effect]:
+    """Return the effects of faults that give an anomaly this trigger by themselves."""
+    return [effect for effect, its_trigger in _BY_EFFECT.items() if its_trigger is trigger]
+
+
 def rule_out_one_cause(left: Sequence[Trigger], right: Sequence[Trigger]) -> bool:
     """Return whether only one of two anomalies is a read on an isolated node.
 

@@ -273,7 +273,7 @@ def run(
         keeping.fork()
     from splitbrain.cli.run_series import RunSeries  # noqa: PLC0415
 
-    plan = make_plan(options, base)
+    plan = make_plan(options, base) if base else _with_learned(make_plan(options), store)
     kind.precheck(lambda line: click.echo(line, err=True))
     fetch_releases(plan)
     with _naming_file(options.schedule or options.resolved):
@@ -289,6 +289,18 @@ def run(
         if in_parallel:
             return series.in_parallel(plans, results, workers, dask)
         return series.in_turn(plans, results)
+
+
+def _with_learned(plan: Plan, store: Path) -> Plan:
+    """Return a plan with what hunts have learned about its system, and say what that is."""
+    if not any(store.glob("*-hunt")):  # the planner takes long to import
+        return plan
+    from splitbrain.hunt.learned import with_learned  # noqa: PLC0415
+
+    plan, used = with_learned(plan, store)
+    if used:
+        say(f"from hunts in {store}: {'; '.join(used)}", 0)
+    return plan
 
 
 def _repeated(source: Path, store: Path, *, trust: bool) -> RepeatedRun:

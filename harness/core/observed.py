@@ -59,6 +59,8 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the hosts outlive runs; `data_dirs` then has only what daemons have created."""
     untrappable: Mapping[str, str] = {}
     """Why no crash can be set at an operation, by its name; it is not in `file_operations`."""
+    daemons: Mapping[str, tuple[str, ...]] = {}
+    """The names of each role's daemons."""
 
     @property
     def stood_out(self) -> bool:
@@ -94,6 +96,7 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
             declared=other.declared,
             on_lasting_hosts=self.on_lasting_hosts,
             untrappable=untrappable,
+            daemons={**self.daemons, **other.daemons},
         )
 
 

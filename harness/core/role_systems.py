@@ -95,11 +95,23 @@ def parts_of(system: object) -> Mapping[str, System]:
     return system.parts if isinstance(system, WithRoleSystems) else {}
 
 
-def leading_roles(system: object, roles: Roles) -> frozenset[str]:
-    """Return the roles whose leader can be found; the system's only own one need not say so."""
+def reports_leader(system: object) -> bool:
+    """Return whether a system has `primaries` for its own nodes."""
+    return bool(abilities_of(getattr(system, "__wrapped__", system)).primaries)
+
+
+def leading_roles(system: object, roles: Roles, *, guesses: bool = False) -> frozenset[str]:
+    """Return the roles whose leader can be found; the system's only own one need not say so.
+
+    guesses: whether the run guesses leaders that the system does not report. If no role says that
+    it has one, any with several nodes may.
+    """
     parts = parts_of(system)
     found = {role for role, part in parts.items() if abilities_of(part).primaries}
-    if abilities_of(getattr(system, "__wrapped__", system)).primaries:
-        own = [name for name in roles if name not in parts]
-        found |= {name for name in own if roles[name].leader or len(own) == 1}
+    own = [name for name in roles if name not in parts]
+    declared = {name for name in own if roles[name].leader or len(own) == 1}
+    if reports_leader(system):
+        found |= declared
+    elif guesses:
+        found |= declared or {name for name in own if roles[name].count > 1}
     return frozenset(found)

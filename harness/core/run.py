@@ -77,6 +77,8 @@ class Plan:
     """Inferred ones, by the name of a daemon that declares none. {node} stands for the node's name;
     a last part with * for some files of a directory that has others too. Hosts that outlive the run
     ignore them."""
+    failover_s: float | None = None
+    """As hunts have measured it, for a system that declares none. Random faults outlast it."""
     seed: int = 0
     bug: str | None = None
     checkers: tuple[str, ...] = ()

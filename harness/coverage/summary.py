@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from enum import StrEnum
 
 import msgspec
 
@@ -54,6 +55,14 @@ def of_goals(runs: Sequence[tuple[int, Mapping[str, bool]]]) -> CoverageSummary:
     return CoverageSummary(runs=len(runs), goals=reached)
 
 
+class Group(StrEnum):
+    """The parts of the table of situations."""
+
+    STATE = "state"
+    PAIR = "pair"
+    CRASH_POINT = "crash-point"
+
+
 class Covered(msgspec.Struct, frozen=True):
     """How often a situation came about, in runs with a verdict."""
 
@@ -61,6 +70,13 @@ class Covered(msgspec.Struct, frozen=True):
     node: str
     state: str
     count: int
+    group: Group | None = None
+
+    def __post_init__(self) -> None:
+        if self.group is None:  # in summaries of release 0.4.0 only the wording tells
+            by_word = {"with": Group.PAIR, "at": Group.CRASH_POINT}
+            group = by_word.get(self.state.partition(" ")[0], Group.STATE)
+            msgspec.structs.force_setattr(self, "group", group)
 
 
 class Tested(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -17,17 +17,25 @@ from splitbrain.core.observed import Observed
 from splitbrain.core.run import Plan
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
+from splitbrain.hunt.design import VOTES, Design, majority_of
+from splitbrain.hunt.earlier_tables import situation_of_label
+from splitbrain.hunt.situations import Situation
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.store.reading import read_json_file
 from splitbrain.store.run_directory import RunDirectory, family_of
 
 _RECENT = 25
+"""So many measured times are kept: enough for a median, and few enough to follow a change."""
 
 
 class Experience(msgspec.Struct, kw_only=True):
     """Counts have only what took hold, in runs with a verdict."""
 
+    covered: list[tuple[Situation, int]] = []
     situations: dict[str, int] = {}
+    """The counts of release 0.4.0, by label. Reading moves them to `covered`."""
+    surveys: dict[str, list[Design]] = {}
+    """The latest results for each role; under "" for a system without roles."""
     kinds: dict[str, int] = {}
     effects: dict[str, frozenset[Effect]] = {}
     """What each kind did in the last hunt that had it; its nemesis may have been edited since."""
@@ -42,7 +50,27 @@ class Experience(msgspec.Struct, kw_only=True):
     """Of clients, times the nodes: the measure for how rare a file operation is. Runs that were too
     short to replace any file do not count."""
 
-    def add(self, result: TrialResult) -> None:
+    def __post_init__(self) -> None:
+        counts = self.count_by_situation()
+        for label in [*self.situations]:
+            if (situation := situation_of_label(label)) is not None:
+                counts[situation] += self.situations.pop(label)
+        self.covered = [*counts.items()]
+
+    def count_by_situation(self) -> Counter[Situation]:
+        return Counter(dict(self.covered))
+
+    def surveys_of(self, role: str | None) -> Sequence[Design]:
+        return self.surveys.get(role or "", [])
+
+    def design_of(self, role: str | None) -> Design:
+        return majority_of(self.surveys_of(role))
+
+    def add_survey(self, role: str | None, design: Design) -> None:
+        self.surveys[role or ""] = [*self.surveys_of(role), design][-VOTES:]
+
+    def add(self, result: TrialResult, came_about: Iterable[Situation]) -> None:
+        self.covered = [*(self.count_by_situation() + Counter(came_about)).items()]
         played = result.played
         self.observed = self.observed.merged(result.observed)
         self.failovers_s = [*self.failovers_s, *played.failovers_s][-_RECENT:]
@@ -51,9 +79,7 @@ class Experience(msgspec.Struct, kw_only=True):
             self.writes += played.writes * result.plan.node_count
         self.no_failovers += played.no_failovers
         if result.status is not Status.UNKNOWN:
-            held = (result.plan.scenarios[at] for at, has in played.took_hold.items() if has)
-            self.situations = _added(self.situations, (one.situation for one in held))
-            self.kinds = _added(self.kinds, Counter(result.faults).elements())
+            self.kinds = dict(Counter(self.kinds) + Counter(result.faults))
             self.failovers += len(played.failovers_s)
 
     @classmethod
@@ -73,7 +99,3 @@ def file_of(store: Path, plan: Plan) -> Path:
     tested = canonical([plan.system, plan.cluster, plan.release, plan.home, {**plan.options}])
     digest = hashlib.blake2b(tested.encode(), digest_size=4).hexdigest()
     return family_of(store, replace(plan, workload="hunt")) / f"situations-{digest}.json"
-
-
-def _added(counts: dict[str, int], names: Iterable[str]) -> dict[str, int]:
-    return dict(Counter(counts) + Counter(names))

@@ -11,11 +11,12 @@ from splitbrain.core.abilities import abilities_of
 from splitbrain.core.effects import TRANSIENT, Effect, declared_effects
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Aims, At, DrawContext, Fault, Nemesis, Schedule, Varies, in_role
-from splitbrain.core.observed import Observed
+from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Inject
 from splitbrain.core.value import Value
+from splitbrain.hunt.design import Design
 from splitbrain.nemeses.by_role import contexts_for
 from splitbrain.nemeses.corruption import Corruption
 from splitbrain.nemeses.even_schedule import checked
@@ -23,9 +24,15 @@ from splitbrain.runs.prepare import draw_context, prepare
 from splitbrain.runtime.experiment import Experiment
 from splitbrain.runtime.testbed import make_testbed
 
-LEADER, FOLLOWER, ALL, SINGLE, ANY = "leader", "follower", "all", "single node", "any"
-"""Whom a fault hits. With `ANY` its nemesis decides that."""
-_TARGETS = {LEADER: "leader", FOLLOWER: "one-follower", ALL: "all", SINGLE: "one"}
+# Whom a fault hits. Stores keep these values, and those of the effects below.
+LEADER, FOLLOWER, ALL = "leader", "follower", "all"
+ONE = "one node"
+"""A random node, where there is no leader."""
+SINGLE = "single node"
+"""The only node of the cluster, or of a role."""
+ANY = "any"
+"""The nodes that the nemesis chooses."""
+_TARGETS = {LEADER: "leader", FOLLOWER: "one-follower", ALL: "all"}
 
 CRASH, POWER_CUT, PAUSE, PARTITION = "crash", "power cut", "pause", "partition"
 CLOCK, PACKETS, DISK, ADMIN = "clock skew", "late packets", "disk fault", "admin command"
@@ -64,6 +71,11 @@ class FaultKind:
     testbed: Testbed
     requested: str
     """What names it in a plan."""
+    is_built_in: bool = True
+    design: Design = Design()
+    """The design of its role."""
+    operations: Sequence[FileOperation] = ()
+    """The file operations of its role at which a crash can be set."""
     recorded: frozenset[Effect] = frozenset()
     """What its faults did in earlier runs, if it declares no effects."""
 
@@ -73,7 +85,7 @@ class FaultKind:
 
     @cached_property
     def effects(self) -> frozenset[Effect]:
-        """Those that its nemesis declares, or else those that were recorded."""
+        """The effects that its nemesis declares, or else the recorded ones."""
         return self.recorded or declared_effects(self.nemesis)
 
     @cached_property
@@ -104,23 +116,61 @@ class FaultKind:
         """Whether its nodes are back by the time that it has taken hold."""
         return Effect.REBOOTS in self.effects or self.runs_alone
 
+    @property
+    def has_leader(self) -> bool:
+        return "primaries" in self.context.powers and self.design.may_have_leader
+
+    @property
+    def has_spare_node(self) -> bool:
+        """Whether the system can be expected to go on while one of these nodes is away."""
+        return len(self.context.nodes) >= 3 and self.design.may_lag
+
+    @property
+    def can_deliver_partly(self) -> bool:
+        return hasattr(self.nemesis, "partial") and len(self.testbed.nodes) > 1
+
     @cached_property
     def victims(self) -> Sequence[str]:
         """Whom it can be aimed at."""
-        wanted = (LEADER, FOLLOWER, ALL) if len(self.context.nodes) > 1 else (SINGLE,)
+        if len(self.context.nodes) == 1:
+            wanted = [SINGLE]
+        else:
+            wanted = [LEADER, FOLLOWER, ALL] if self.has_leader else [ONE, ALL]
         return [who for who in wanted if self.aimed(who, Keyed.of(0)) is not None] or [ANY]
 
-    def target(self, who: str) -> str:
-        has_leader = "primaries" in self.context.powers
-        return _TARGETS.get(who, "one") if has_leader or who == ALL else "one"
+    def nearest_to(self, who: str) -> str:
+        """Return `who`, or else other nodes that it can be aimed at."""
+        return who if who in self.victims else self.victims[0]
+
+    def target(self, who: str, rng: Keyed) -> Value:
+        """Return the target of a fault. A fixed primary is named, so that nothing is guessed."""
+        nodes, primary = self.context.nodes, self.design.primary
+        if primary in nodes and who == LEADER:
+            return [primary]
+        if primary in nodes and who == FOLLOWER:
+            return [rng.choice([node for node in nodes if node != primary])]
+        return in_role(self.role, self._target_name(who))
+
+    def _target_name(self, who: str) -> str:
+        return _TARGETS.get(who, "one") if self.has_leader or who == ALL else "one"
 
     def aimed(self, who: str, rng: Keyed) -> Inject | None:
         """Return a fault with random parameters, and no id yet; None if there is none for them."""
-        target = self.target(who)
-        for fault in (one for n in range(_DRAWS) for one in self._draw(target, rng.child(n))):
-            if (fault.target == target or who in (ANY, SINGLE)) and not self._is_refused(fault):
-                return Inject("", self.name, in_role(self.role, fault.target), fault.params)
+        name = self._target_name(who)
+        for attempt in range(_DRAWS):
+            for fault in self._draw(name, rng.child(attempt)):
+                if self._is_refused(fault):
+                    continue
+                if fault.target == name:
+                    return Inject("", self.name, self.target(who, rng), fault.params)
+                if who in (ANY, SINGLE):
+                    return Inject("", self.name, in_role(self.role, fault.target), fault.params)
         return None
+
+    def partial(self, who: str, rng: Keyed) -> Mapping[str, Value] | None:
+        """Return parameters under which only some messages arrive, if it has such."""
+        partial = getattr(self.nemesis, "partial", None)
+        return partial(self._target_name(who), rng, self.context) if callable(partial) else None
 
     def mild(self, rng: Keyed) -> Mapping[str, Value] | None:
         """Return parameters under which a system just works more slowly, if it has such."""
@@ -171,13 +221,13 @@ class FaultKind:
 
 def experiment_of(plan: Plan) -> Experiment:
     """Return what a plan names, without drawing faults. Raises: as `prepare`."""
-    return prepare(replace(plan, schedule=Schedule(()))).experiment
+    return prepare(replace(plan, schedule=Schedule(()), observes=True)).experiment
 
 
 def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
     """Return the kinds that the system has the means for, once for each role that they may hit."""
     plan, system, cluster = experiment.plan, experiment.system, experiment.cluster
-    context = draw_context(replace(plan, observes=True), system, cluster)
+    context = draw_context(plan, system, cluster)
     context, testbed = replace(context, failover_s=failover_s), make_testbed(system, cluster)
     names, optional = catalog.expanded(plan.nemeses)
     requested = {catalog.nemesis(name).kind: name for name in names if name not in optional}
@@ -198,12 +248,32 @@ def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
     # Scenarios are set up with the first kind of an effect, which a user's must not displace.
     own = {kind for kind, name in requested.items() if not catalog.is_builtin("nemesis", name)}
     nemeses.sort(key=lambda nemesis: nemesis.kind in own)
-    found = []
+    kinds = []
     for nemesis in nemeses:
         name = requested.get(nemesis.kind, f"{nemesis.kind}?")
-        roles = contexts_for(nemesis.kind, context).items() if context.roles else [(None, context)]
-        found += [FaultKind(nemesis, within, role, testbed, name) for role, within in roles]
-    return found
+        for role, within in _contexts(nemesis, context, cluster.topology.client_nodes).items():
+            kinds.append(FaultKind(nemesis, within, role, testbed, name, nemesis.kind not in own))
+    return kinds
+
+
+def _contexts(
+    nemesis: Nemesis, context: DrawContext, client_nodes: Sequence[str]
+) -> Mapping[str | None, DrawContext]:
+    """Return the context for each role that a nemesis is to hit, the busiest role first."""
+    if not context.roles:
+        return {None: context}
+    contexts = contexts_for(nemesis.kind, context)
+    serving = [role for role in contexts if contexts[role].nodes[0] in client_nodes]
+    roles = [*contexts]
+    if Effect.BREAKS_REQUESTS in declared_effects(nemesis) and nemesis.kind not in context.aims:
+        roles = serving or roles
+    roles.sort(key=lambda role: (len(contexts[role].nodes) == 1, role not in serving))
+    return {role: contexts[role] for role in roles}
+
+
+def of_role(kinds: Sequence[FaultKind], role: str | None) -> list[FaultKind]:
+    """Return the kinds that hit the nodes of a role."""
+    return [kind for kind in kinds if kind.role == role]
 
 
 def with_recorded(
@@ -221,8 +291,8 @@ def with_recorded(
 def plainest(kinds: Sequence[FaultKind], *effects: str) -> list[FaultKind]:
     """Return for each of these effects the first kind that has it at once, on any node."""
     usable = [kind for kind in kinds if not kind.is_trap and kind.victims != [ANY]]
-    found = (next((kind for kind in usable if kind.effect == one), None) for one in effects)
-    return [kind for kind in found if kind is not None]
+    first_by_effect = {kind.effect: kind for kind in reversed(usable)}
+    return [first_by_effect[effect] for effect in effects if effect in first_by_effect]
 
 
 def effect_names(effects: Iterable[Effect]) -> Sequence[str]:

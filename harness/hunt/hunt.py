@@ -90,7 +90,7 @@ class Hunt(Search):
 
     chooser: Chooser
     seed: int
-    """That of the first run."""
+    """The seed of the first run."""
     coverage: Coverage = field(default_factory=Coverage)
     limit_s: float | None = None
     fail_fast: bool = False
@@ -273,7 +273,8 @@ class Hunt(Search):
             self.faults.update(result.faults)
         self.chooser.learn(result, len(self.coverage.add(result.plan.seed, result.coverage)))
         self.interrupted |= result.interrupted and not self.stops_runs()
-        self._real_s += [result.real_s] * (result.real_s > 0)
+        if result.real_s > 0:
+            self._real_s.append(result.real_s)
         if result.unsettled is not None and not result.failures:
             reason = UnknownReason("", result.unsettled)
             self.unsettled.setdefault(reason, []).append(result.plan.seed)
@@ -423,15 +424,17 @@ class Hunt(Search):
         limit = "" if self.limit_s is None else f" of {clock_text(self.limit_s)}"
         shrinking = sum(not (new.kept or new.why_not_shrunk) for new in self.findings)
         goals = len(self.coverage.goal_names)
+        findings = count_text(len(self.findings), "finding")
         parts = [
             clock_text(self.elapsed_s) + limit,
             count_text(self.runs, "run"),
-            count_text(len(self.findings), "finding")
-            + f" ({shrinking} to shrink)" * bool(shrinking),
+            f"{findings} ({shrinking} to shrink)" if shrinking else findings,
             count_text(self.faults.total(), "fault"),
-            *[count_text(len(self.coverage), "behaviour")] * bool(self.runs and not self._real_s),
-            *[f"{self.coverage.goals_reached} of {goals} goals"] * bool(goals),
         ]
+        if self.runs and not self._real_s:
+            parts.append(count_text(len(self.coverage), "behaviour"))
+        if goals:
+            parts.append(f"{self.coverage.goals_reached} of {goals} goals")
         return "; ".join(parts)
 
     def summary(self) -> HuntSummary:

@@ -1,45 +1,69 @@
-"""The loads that the runs of a hunt on real nodes have in turn."""
+"""The loads that the runs of a hunt take turns with."""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections import Counter
+from dataclasses import dataclass, replace
 
+from splitbrain.hunt.weights import Weights
 from splitbrain.hunt.workload_turns import ACCUMULATING, CATCHING_UP, TRANSACTIONS
 
 
-class RunLoad(NamedTuple):
-    """By default it is light, which leaves room for more clusters."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunLoad:
+    """What the clients of a run do."""
 
     mostly_writes: bool = False
     is_heavy: bool = False
     """It has the cluster's full rate."""
     has_one_key: bool = False
-    """All clients use the same key at a time, so that they race."""
     lags_far: bool = False
-    """A follower misses most of it."""
     is_single: bool = False
-    """It is on a single node, whose losses no other repairs, and whose writes cost least."""
     is_gentle: bool = False
-    """It has transactions, and no fault stops them: their races need many operations."""
+    """No fault stops a node."""
     workloads: tuple[str, ...] = ()
-    """Those that it prefers."""
+    """The workloads that it prefers."""
 
 
-LIGHT, _WRITES = RunLoad(), RunLoad(mostly_writes=True)
-_HEAVY = _WRITES._replace(is_heavy=True)
-_GENTLE = RunLoad(is_heavy=True, is_gentle=True, workloads=(TRANSACTIONS,))
-_FAR = _HEAVY._replace(lags_far=True, workloads=CATCHING_UP)
-_SINGLE = _HEAVY._replace(is_single=True, workloads=ACCUMULATING)
-_IN_TURN = (
-    *(LIGHT, _WRITES, _SINGLE, _WRITES, _GENTLE, _HEAVY, _SINGLE, _WRITES),
-    *(LIGHT, _FAR, LIGHT, _SINGLE, _HEAVY, _WRITES, LIGHT, _FAR),
-    *(_GENTLE, _WRITES, _SINGLE, _FAR, LIGHT, _HEAVY, LIGHT, _FAR),
-)
+LIGHT = RunLoad()
+"""Most bugs need few operations, and a light load leaves room for more clusters."""
+WRITING = RunLoad(mostly_writes=True)
+"""Faults meet more writes that are half done."""
+HEAVY = replace(WRITING, is_heavy=True)
+"""Logs grow quickly, so that there are snapshots and compactions."""
+FAR_BEHIND = replace(HEAVY, lags_far=True, workloads=CATCHING_UP)
+"""A follower misses most of the load, and then needs a snapshot."""
+SINGLE_NODE = replace(HEAVY, is_single=True, workloads=ACCUMULATING)
+"""No other node repairs what this one loses."""
+RACING_TRANSACTIONS = RunLoad(is_heavy=True, is_gentle=True, workloads=(TRANSACTIONS,))
+"""Races between transactions need many operations, and no outage."""
+ONE_KEY = RunLoad(is_heavy=True, has_one_key=True)
+"""A system that fails over slowly serves little under faults, so its first run looks for races."""
+
 SLOW_FAILOVER_S = 5.0
+"""With a slower failover, most of a run with faults is an outage."""
+FIRST_FAR_RUN = 10
+"""Such a run spends most of a minute on one fault, so the quick situations come first."""
 
 
-def load_of(number: int, failover_s: float) -> RunLoad:
-    """Return that of a run, from 1. A slow system serves little, so its races come first."""
+def load_of(number: int, failover_s: float, weights: Weights) -> RunLoad:
+    """Return the load of a run, counted from 1: the one that is furthest behind its share."""
     if failover_s > SLOW_FAILOVER_S and number == 1:
-        return RunLoad(is_heavy=True, has_one_key=True)
-    return _IN_TURN[(number - 1) % len(_IN_TURN)]
+        return ONE_KEY
+    shares = {
+        LIGHT: weights.light_runs,
+        WRITING: weights.writing_runs,
+        SINGLE_NODE: weights.single_node_runs,
+        HEAVY: weights.heavy_runs,
+        FAR_BEHIND: weights.far_behind_runs,
+        RACING_TRANSACTIONS: weights.transaction_runs,
+    }
+    turns: Counter[RunLoad] = Counter()
+    chosen = LIGHT
+    for run in range((number - 1) % round(sum(shares.values())) + 1):
+        allowed = [load for load, share in shares.items() if share > 0]
+        if run + 1 < FIRST_FAR_RUN:
+            allowed = [load for load in allowed if not load.lags_far]
+        chosen = min(allowed, key=lambda load: (turns[load] + 0.5) / shares[load])
+        turns[chosen] += 1
+    return chosen

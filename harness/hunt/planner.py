@@ -1,37 +1,53 @@
-"""Chooses the runs of a hunt on real nodes, by what the earlier ones have shown and covered.
+"""Chooses the runs of a hunt, by what the earlier ones have shown and covered.
 
-Nothing here may know about a particular bug, system or version.
+The problem: a run on real nodes takes many seconds, so a hunt has time for a few hundred faults.
+Most bugs need a fault at a rare moment, such as a crash of a node that is catching up. Faults at
+random times spend nearly all of that budget on a cluster that is serving quietly, or is down.
+
+The method: list the moments that matter, bring each about on purpose, and count what really
+happened. The planner knows nothing about the system at first, and learns while it tests:
+
+1. `knowledge.py` holds what runs have shown: the design of the system (`design.py`), how long a
+   failover takes (`times.py`), which files the daemons write, and which faults take hold.
+2. `situations.py` derives from that a table of what can happen: an effect, whom it hits, and the
+   state that they are in. `weights.py` gives each its share.
+3. For each run, this module picks a load (`loads.py`), a workload (`workload_turns.py`), options
+   (`seeded_plan.py`), and the kinds of fault. It mostly leaves out what a finding needs
+   (`repeats.py`), since a frequent bug hides the rare ones.
+4. `scenario_chooser.py` takes the situations that are furthest behind their shares, and
+   `scenario_writer.py` writes the steps to each.
+5. The run plays as many as it has time for. A situation counts only if its faults took hold, and
+   the run had a verdict.
+
+All of this only aims faults: a wrong guess wastes time, and cannot change a verdict. Nothing here
+may know about a particular bug, system or version. `make planner` measures a change.
 """
 
 from __future__ import annotations
 
 import math
-from collections import Counter, deque
-from collections.abc import Collection, Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
-from statistics import fmean, median
 
 from splitbrain import catalog
 from splitbrain.checking.client_fit import unfit_reason
+from splitbrain.checking.triggers import effects_behind
 from splitbrain.core.effects import Effect
-from splitbrain.core.episode import FAILOVER
 from splitbrain.core.errors import UsageError
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Scenario
-from splitbrain.core.system import recovery_bound_s
-from splitbrain.core.value import Value, canonical
+from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.summary import Tested
-from splitbrain.hunt.dealer import Dealer
-from splitbrain.hunt.experience import Experience, file_of
+from splitbrain.hunt.experience import file_of
 from splitbrain.hunt.fault_kinds import (
     ADMIN,
     CLOCK,
     CORRUPTION,
     CRASH,
-    DISK,
     PAUSE,
     POWER_CUT,
     REQUESTS,
@@ -40,46 +56,46 @@ from splitbrain.hunt.fault_kinds import (
     FaultKind,
     effect_names,
     experiment_of,
-    kinds_of,
-    with_recorded,
 )
+from splitbrain.hunt.knowledge import Knowledge
 from splitbrain.hunt.loads import LIGHT, RunLoad, load_of
 from splitbrain.hunt.repeats import Repeats
-from splitbrain.hunt.scenario_writer import Times
+from splitbrain.hunt.scenario_chooser import ScenarioChooser
 from splitbrain.hunt.seeded_plan import plan_of_seed, with_parameter
 from splitbrain.hunt.single_node import SingleNode
+from splitbrain.hunt.situations import Situation, State
 from splitbrain.hunt.tested import tested
+from splitbrain.hunt.times import RunCosts, Times
 from splitbrain.hunt.trial import TrialResult
+from splitbrain.hunt.weights import USUAL_WEIGHTS, Weights
 from splitbrain.hunt.workload_turns import REGISTER, TRANSACTIONS, WorkloadTurns
 from splitbrain.runs.prepare import failover_of
 
-LOAD_PER_OVERHEAD, LOAD_FAILOVERS = 4.0, 5.0
-"""A load lasts at least so many times what else a run takes, and so many failovers."""
-BEYOND_OVERHEAD_S = 35.0
-"""It exceeds the rest by no more than this, or a slow system would get few workloads and loads."""
-LONGEST_SHARE, SHORTEST_S = 0.25, 4.0
-"""A load lasts at most this share of the hunt, and at least so long."""
-SINGLE_FAILOVER_S = 2.0
-"""Waits are measured in failovers, of which a single node has none."""
-LIGHT_RATE = 0.1
-"""The rate of a light load, as a share of the cluster's."""
+LIGHT_RATE_HZ = 150.0
+"""At this rate a fault usually meets an operation, and several clusters fit on a core."""
 FEW_CLIENTS = 12
 """Enough for a light load, and for one key: with more, the search for an order takes minutes."""
-DAMAGING_SHARES: Mapping[str, float] = {POWER_CUT: 0.65, CLOCK: 0.65, DISK: 0.5, CORRUPTION: 0.15}
-DAMAGING_SHARE = 0.35
-"""The shares of runs with effects that may leave damage, which would hide what others do."""
+CLIENTS_PER_NODE = 3
+"""One only reads, one outwaits faults, and one gives up and tries again."""
+LEAST_TIMEOUT_S = 1.0
+"""With less, operations would time out just because the machine is busy."""
+SINGLE_FAILOVER_S = 2.0
+"""Waits are measured in failovers, of which a single node has none."""
 SMALL_RUNS = 16
 """So many runs have the usual nodes and parameters: most bugs need no others."""
-ATTEMPTS = 2
+KIND_ATTEMPTS = 2
 """After so many runs in vain, a kind that has never taken hold no longer comes first."""
+SPARE_SCENARIOS, MOST_SCENARIOS = 8, 2000
+"""A run must not run out of scenarios if some end at once, but its plan must stay readable."""
 _GENTLE = (REQUESTS, ADMIN, STRESS)
-_MOST_SCENARIOS = 2000
+"""The effects that stop no node."""
 
 
 class Planner:
-    """The `Chooser` for real nodes.
+    """The `Chooser` that plans situations.
 
-    plans: one for each workload. fixed: as for `plan_of_seed`. avoided: effects for few runs only.
+    plans: one for each workload. fixed: as for `plan_of_seed`. limit_s: the length of the hunt.
+    avoided: the effects that accepted findings need.
     """
 
     def __init__(
@@ -89,38 +105,31 @@ class Planner:
         fixed: Collection[str] = (),
         limit_s: float | None = None,
         avoided: Collection[Effect] = (),
+        *,
+        weights: Weights = USUAL_WEIGHTS,
     ) -> None:
         first = plans[0]
         self._plans = {plan.workload: plan for plan in plans}
         self._cluster = catalog.cluster_kind(first.cluster)
         self._fixed = {*fixed, "drawing", "interval_s"}
-        self._fixed |= set() if self._cluster.is_local else {"node_count"}
-        self._limit_s = limit_s or math.inf
-        ready = {plan.workload: experiment_of(plan) for plan in plans}
-        self._usual = ready[first.workload]
-        self._kinds = kinds_of(self._usual, failover_of(self._usual.system))
-        self._kinds_by_set_up: dict[str, Sequence[FaultKind]] = {}
-        self._file = file_of(store, first)
-        self.experience = Experience.read(self._file)
-        self._kinds = with_recorded(self._kinds, self.experience.effects)
-        self._effects: dict[str, frozenset[Effect]] = {}
-        """What each kind of fault has done in this hunt."""
-        functions = {name: one.vocabulary.functions for name, one in ready.items()}
+        if not (self._cluster.is_local or self._cluster.is_simulated):
+            self._fixed.add("node_count")
+        self._limit_s, self._weights = limit_s or math.inf, weights
+        experiments = {plan.workload: experiment_of(plan) for plan in plans}
+        self._usual = experiments[first.workload]
+        self._known = Knowledge(self._usual, file_of(store, first))
+        self.experience = self._known.experience
+        functions = {name: ready.vocabulary.functions for name, ready in experiments.items()}
         self._turns = WorkloadTurns(functions, self.experience.turns)
-        self._earlier = sum(self.experience.situations.values())
-        self._repeats = Repeats(frozenset(effect_names(avoided)))
-        self._judged: set[str] = set()
-        """The workloads that have had a verdict."""
-        self._misses: Counter[str] = Counter()
-        """By situation, and by kind."""
-        self._left_out: dict[str, str] = {}
+        self._repeats = Repeats(frozenset(effect_names(avoided)), weights.avoided_share)
+        self._costs = RunCosts()
+        self._judged_workloads: set[str] = set()
         self._under_way: dict[int, Plan] = {}
-        self._overheads_s = {is_single: deque[float](maxlen=7) for is_single in (False, True)}
-        self._scenarios_s: deque[float] = deque(maxlen=40)
-        self._write_shares: deque[float] = deque(maxlen=8)
-        """The successful writes of runs, as shares of their rates."""
+        self._situation_by_name: dict[str, Situation] = {}
+        kinds = self._known.usual_kinds()
+        self._has_faults = bool(kinds)
         has_choice = first.node_count > 1 and "node_count" not in self._fixed
-        has_crashes = any(kind.effect == CRASH for kind in self._kinds)
+        has_crashes = any(kind.effect == CRASH for kind in kinds)
         self._single = SingleNode(has_choice and has_crashes and not self._usual.roles)
 
     def plan_of(self, seed: int, left_s: float | None = None) -> Plan:
@@ -130,51 +139,37 @@ class Planner:
 
     def counts(self, result: TrialResult) -> bool:
         is_own = self._under_way.pop(result.plan.seed, None) is not None
-        return not (is_own and self._is_single(result.plan)) or self._single.counts(result)
+        if is_own and self._is_single(result.plan):
+            return self._single.counts(result)
+        return True
 
     def learn(self, result: TrialResult, new: int) -> None:
-        plan, played = result.plan, result.played
-        self.experience.add(result)
-        self._learn_effects(result)
-        self.experience.write(self._file)
-        self._overheads_s[self._is_single(plan)].append(result.real_s - result.load_s)
-        self._write_shares.append(played.writes / max(1.0, result.load_s) / (plan.rate_hz or 1))
-        self._scenarios_s.extend(played.took_s.values())
-        if not self._is_single(plan):
-            self._left_out |= played.left_out
+        workload = result.plan.workload
+        self._known.add(result, self._situation_by_name)
+        self._costs.add(result)
         unfit = unfit_reason(result.run.verdicts) if result.run else None
-        if unfit is not None and plan.workload not in self._judged:
-            self._turns.unfit[plan.workload] = unfit
-        is_judged = result.status is not Status.UNKNOWN
-        self._judged |= {plan.workload} if is_judged else set()
-        missed = [
-            plan.scenarios[at] for at, has in played.took_hold.items() if not (has and is_judged)
-        ]
-        self._misses.update(one.situation for one in missed)
-        self._misses.update({step.kind for one in missed for step in one.injects})
-        traits = {plan.workload, *(one.effect for one in self._kinds if one.name in result.faults)}
-        failures = [result.findings.get(failure, failure) for failure in result.failures]
-        self._repeats.add(
-            traits | ({SINGLE} if self._is_single(plan) else set()), dict.fromkeys(failures)
-        )
+        if unfit is not None and workload not in self._judged_workloads:
+            self._turns.unfit[workload] = unfit
+        if result.status is not Status.UNKNOWN:
+            self._judged_workloads.add(workload)
+        self._learn_failures(result)
 
     def tested(self) -> Tested:
-        waiting = [name for name in self._plans if name not in self._judged]
-        return tested(
-            self._usual,
-            self._kinds,
-            self.experience,
-            self._left_out,
-            waiting,
-            earlier=self._earlier,
-            unfit=self._turns.unfit,
-        )
+        waiting = [name for name in self._plans if name not in self._judged_workloads]
+        return tested(self._known, self._weights, waiting, self._turns.unfit)
 
-    def _learn_effects(self, result: TrialResult) -> None:
-        for kind, effects in result.effects.items():
-            self._effects[kind] = effects.union(self._effects.get(kind, ()))
-        self.experience.effects |= self._effects
-        self._kinds = with_recorded(self._kinds, self.experience.effects)
+    def _learn_failures(self, result: TrialResult) -> None:
+        kinds = [kind for kind in self._known.usual_kinds() if kind.name in result.faults]
+        traits = {result.plan.workload, *(kind.effect for kind in kinds)}
+        if self._is_single(result.plan):
+            traits.add(SINGLE)
+        failures = [result.findings.get(failure, failure) for failure in result.failures]
+        self._repeats.add(traits, dict.fromkeys(failures))
+        # Crashes and partitions set up most situations, so one suspicion does not rule them out.
+        dispensable = {kind.effect for kind in kinds if kind.may_damage}
+        for incident in result.incidents:
+            suspects = effect_names(effects_behind(incident.triggers[0]))
+            self._repeats.needed |= dispensable.intersection(suspects)
 
     def _is_single(self, plan: Plan) -> bool:
         return plan.node_count == 1 < self._usual.plan.node_count
@@ -182,37 +177,56 @@ class Planner:
     def _planned(self, seed: int, left_s: float) -> Plan:
         rng, number = Keyed.of(seed, "planner"), self._turns.runs.total() + 1
         avoided = self._repeats.avoided(rng.child("avoided"))
-        load = load_of(number, failover_of(self._usual.system))
-        if (load.is_gentle and TRANSACTIONS not in self._plans) or (
-            load.is_single and (SINGLE in avoided or not self._single.is_tried)
-        ):
-            load = LIGHT
-        preferred = load.workloads if number > 1 else (REGISTER,)
+        load = self._load_of(number, avoided)
+        survey_with = None
+        if number > 1 and not (load.is_heavy or CRASH in avoided or self._is_surveying()):
+            usable = [kind for kind in self._known.usual_kinds() if self._known.may_work(kind)]
+            survey_with = self._known.take_survey(usable)
+        # Registers have the strictest checker, and spread over all shards.
+        preferred = (REGISTER,) if number == 1 or survey_with else load.workloads
         workload = self._turns.take(rng, avoided, preferred, is_heavy=load.is_heavy)
-        plan, times = self._varied(self._plans[workload], seed, number, load), self._times()
+        plan = self._varied(workload, seed, number, load, is_survey=survey_with is not None)
+        times = self._known.times()
         if load.is_single:
             times = replace(times, failover_s=min(times.failover_s, SINGLE_FAILOVER_S))
-        plan = self._with_load(plan, times, left_s, is_heavy=load.is_heavy or not self._kinds)
-        writes_hz = max(1.0, (plan.rate_hz or 1) * median(self._write_shares or [0.0]))
-        times = replace(times, writes_hz=writes_hz)
+        plan = self._with_load(plan, times, left_s, is_heavy=load.is_heavy or not self._has_faults)
+        times = replace(times, writes_hz=self._costs.writes_hz(plan.rate_hz))
         try:
-            kinds = self._kinds_for(plan, times)
+            kinds = self._allowed(self._known.kinds_for(plan, times.failover_s), load, avoided)
         except UsageError:
             return plan  # its run says why it cannot start
-        kinds = [kind for kind in kinds if self._may_work(kind)] or kinds
-        if load.is_single:
-            kinds = [*filter(self._single.allows, kinds)] or kinds
-        elif load.is_gentle:
-            kinds = [kind for kind in kinds if kind.effect in _GENTLE] or kinds
-        kinds = [kind for kind in kinds if kind.effect not in avoided] or kinds
-        return self._with_faults(plan, kinds, times, rng, load) if kinds else plan
+        if not kinds:
+            return plan
+        return self._with_faults(plan, kinds, times, load, survey_with)
 
-    def _varied(self, base: Plan, seed: int, number: int, load: RunLoad) -> Plan:
-        fixed = self._fixed | ({"rate_hz", "time_limit_s"} if load.is_heavy else set())
-        fixed |= {"options"} if load.is_gentle else set()
+    def _load_of(self, number: int, avoided: Collection[str]) -> RunLoad:
+        load = load_of(number, failover_of(self._usual.system), self._weights)
+        if load.is_gentle and TRANSACTIONS not in self._plans:
+            return LIGHT
+        if load.is_single and (SINGLE in avoided or not self._single.is_tried):
+            return LIGHT
+        return load
+
+    def _is_surveying(self) -> bool:
+        openings = (plan.scenarios[0] for plan in self._under_way.values() if plan.scenarios)
+        return any(self._situation_of(opening).state is State.SURVEY for opening in openings)
+
+    def _situation_of(self, scenario: Scenario) -> Situation:
+        return self._situation_by_name[scenario.situation]
+
+    def _varied(
+        self, workload: str, seed: int, number: int, load: RunLoad, *, is_survey: bool
+    ) -> Plan:
+        """Return a plan with the nodes, options and parameters of a run."""
+        base, fixed = self._plans[workload], {*self._fixed}
+        if load.is_heavy:
+            fixed |= {"rate_hz", "time_limit_s"}
+        if load.is_heavy or is_survey or number <= SMALL_RUNS:
+            fixed.add("node_count")
+        if load.is_gentle or is_survey:
+            fixed |= {"options", "parameters"}
         # The defaults show most: a variant may lack compare-and-set, or compactions.
-        is_early = number <= SMALL_RUNS and not load.lags_far
-        if load.is_gentle or is_early or self._turns.runs[base.workload] == 1:
+        if self._turns.runs[workload] == 1 or (number <= SMALL_RUNS and not load.lags_far):
             fixed.add("parameters")
         if load.mostly_writes:
             base = with_parameter(base, "reads", 1)
@@ -220,127 +234,124 @@ class Planner:
             base = with_parameter(base, "concurrent_keys", 1)
         # Some bugs need several options together.
         plan = plan_of_seed(base, seed, fixed, all_options=load.lags_far or number % 2 == 1)
-        if load.is_single or ((load.is_heavy or number <= SMALL_RUNS) and not self._usual.roles):
-            return replace(plan, node_count=1 if load.is_single else base.node_count)
-        return plan
-
-    def _kinds_for(self, plan: Plan, times: Times) -> Sequence[FaultKind]:
-        """What a system survives depends on its options and nodes; finding that out is slow."""
-        key = canonical([plan.node_count, {**plan.options}, round(2 * math.log2(times.failover_s))])
-        if key not in self._kinds_by_set_up:
-            self._kinds_by_set_up[key] = kinds_of(experiment_of(plan), times.failover_s)
-        return with_recorded(self._kinds_by_set_up[key], self.experience.effects)
-
-    def _times(self) -> Times:
-        system, known = self._usual.system, self.experience
-        usual_s, bound_s = failover_of(system), recovery_bound_s(system.facts)
-        limit_s = 2 * usual_s + 2 if FAILOVER in system.facts else bound_s
-        if known.failovers_s and FAILOVER not in system.facts:
-            usual_s = median(known.failovers_s)
-            limit_s = min(limit_s, 1.5 * max(known.failovers_s) + 3)
-        elif known.no_failovers >= ATTEMPTS and not known.failovers_s:
-            usual_s, limit_s = min(usual_s, 1.0), min(usual_s, 2.0)
-        return Times(
-            failover_s=round(max(0.3, usual_s), 3),
-            failover_limit_s=round(limit_s, 3),
-            restart_s=round(max(0.1, median(known.restarts_s or [usual_s])), 3),
-            observed_writes=known.writes,
-        )
+        return replace(plan, node_count=1) if load.is_single else plan
 
     def _with_load(self, plan: Plan, times: Times, left_s: float, *, is_heavy: bool) -> Plan:
-        load_s, rate_hz = plan.time_limit_s, plan.rate_hz
+        """Return a plan with the length, rate, clients and timeouts of its load."""
+        load_s, rate_hz, full_hz = plan.time_limit_s, plan.rate_hz, self._cluster.hunt_rate_hz
         if "time_limit_s" not in self._fixed:
-            overhead_s = median(self._overheads_s[self._is_single(plan)] or [0.0])
-            # The last scenario and the last crash come after the time limit.
-            overtime_s = 2 * max(self._scenario_s(times), times.failover_s)
-            worth_s = min(LOAD_PER_OVERHEAD * overhead_s, overhead_s + BEYOND_OVERHEAD_S)
-            worth_s = max(worth_s, LOAD_FAILOVERS * times.failover_s)
-            load_s = max(load_s, min(worth_s, LONGEST_SHARE * self._limit_s))
-            load_s = max(SHORTEST_S, min(load_s, left_s - overhead_s - overtime_s))
-        if rate_hz and self._cluster.hunt_rate_hz and not (is_heavy or "rate_hz" in self._fixed):
-            rate_hz = round(rate_hz * LIGHT_RATE, 1)
-        has_one_key = plan.parameters.get("concurrent_keys") == 1
-        clients = (
-            plan.concurrency if is_heavy and not has_one_key else min(plan.concurrency, FEW_CLIENTS)
-        )
+            load_s = self._costs.load_s(
+                load_s, times, node_count=plan.node_count, hunt_s=self._limit_s, left_s=left_s
+            )
+        if rate_hz and full_hz and not (is_heavy or "rate_hz" in self._fixed):
+            rate_hz = round(rate_hz * min(1.0, LIGHT_RATE_HZ / full_hz), 1)
+        clients = plan.concurrency
+        if not is_heavy or plan.parameters.get("concurrent_keys") == 1:
+            clients = min(clients, FEW_CLIENTS)
         # Writers that hang at the old leader must come back soon, or nobody notices the new one.
         timeout_s = plan.operation_timeout_s
         if self.experience.failovers_s and not is_heavy and self._usual.own_clients is None:
-            timeout_s = min(timeout_s, max(1.0, times.failover_s / 2))
+            timeout_s = min(timeout_s, max(LEAST_TIMEOUT_S, times.failover_s / 2))
+        longest_scenario_s = 4 * times.failover_s + 2
         return replace(
             plan,
-            time_limit_s=round(load_s, 1),
+            time_limit_s=load_s,
+            overtime=plan.overtime or self._cluster.is_simulated,
             rate_hz=rate_hz,
-            concurrency=max(clients, 3 * plan.node_count),
+            concurrency=max(clients, CLIENTS_PER_NODE * plan.node_count),
             operation_timeout_s=timeout_s,
             reader_timeout_s=timeout_s / 2,
-            patient_timeout_s=round(timeout_s + 4 * times.failover_s + 2, 1),
+            patient_timeout_s=round(timeout_s + longest_scenario_s, 1),
             observes=True,
             data_dirs=self.experience.observed.data_dirs,
         )
 
-    def _scenario_s(self, times: Times) -> float:
-        """Return how long a scenario takes on average."""
-        return max(0.3, fmean(self._scenarios_s or [1 + times.failover_s / 2]))
-
-    def _may_work(self, kind: FaultKind) -> bool:
-        is_left_out = kind.name in self._left_out and not self.experience.kinds.get(kind.name)
-        return not (is_left_out or kind.lacks_files(self.experience.observed))
+    def _allowed(
+        self, kinds: Sequence[FaultKind], load: RunLoad, avoided: Collection[str]
+    ) -> Sequence[FaultKind]:
+        """Narrow the kinds down for a run. A rule that would leave none is ignored."""
+        kinds = [kind for kind in kinds if self._known.may_work(kind)] or kinds
+        if load.is_single:
+            kinds = [
+                replace(kind, operations=self._single.operations(kind.operations))
+                for kind in kinds
+                if self._single.allows(kind)
+            ] or kinds
+        elif load.is_gentle:
+            kinds = [kind for kind in kinds if kind.effect in _GENTLE] or kinds
+        return [kind for kind in kinds if kind.effect not in avoided] or kinds
 
     def _with_faults(
-        self, plan: Plan, kinds: Sequence[FaultKind], times: Times, rng: Keyed, load: RunLoad
+        self,
+        plan: Plan,
+        kinds: Sequence[FaultKind],
+        times: Times,
+        load: RunLoad,
+        survey_with: FaultKind | None,
     ) -> Plan:
-        each_s = self._scenario_s(times)
+        """Return a plan with its scenarios, and the nemeses and disks that they need."""
+        rng, scenario_s = Keyed.of(plan.seed, "planner"), self._costs.scenario_s(times)
         expected = [
             scenario
             for other in self._under_way.values()
-            for scenario in other.scenarios[: math.ceil(other.time_limit_s / each_s)]
+            for scenario in other.scenarios[: math.ceil(other.time_limit_s / scenario_s)]
         ]
-        had = Counter(self.experience.kinds) + Counter(_kinds_in(expected))
-        had.update(kind.name for kind in kinds if self._misses[kind.name] >= ATTEMPTS)
-        kinds = _for_one_run(kinds, had, rng.child("kinds"))
-        operations = self.experience.observed.file_operations
-        dealer = Dealer(
-            kinds=kinds,
-            operations=self._single.operations(operations) if load.is_single else operations,
+        count_by_kind = Counter(self.experience.kinds) + Counter(_kinds_in(expected))
+        vain_runs = self._known.vain_runs
+        count_by_kind.update(name for name in vain_runs if vain_runs[name] >= KIND_ATTEMPTS)
+        chooser = ScenarioChooser(
+            kinds=self._rationed(kinds, count_by_kind, rng.child("kinds")),
             times=times,
-            rng=rng.child("dealer"),
-            situations=Counter(self.experience.situations)
-            + Counter(one.situation for one in expected),
-            misses=self._misses,
-            had=had,
             load=load,
-            may_cut_power=self._turns.runs[plan.workload] > 1,
+            weights=self._weights,
+            rng=rng.child("scenarios"),
+            count_by_situation=self._known.count_by_situation()
+            + Counter(map(self._situation_of, expected)),
+            count_by_kind=count_by_kind,
+            misses=self._known.misses,
+            # What a power cut loses would hide all else that a workload's first run shows.
+            may_end_with_power_cut=self._turns.runs[plan.workload] > 1,
+            survey_with=survey_with,
+            situation_by_name=self._situation_by_name,
         )
-        count = min(_MOST_SCENARIOS, 8 + round(2 * plan.time_limit_s / min(each_s, 2.0)))
-        scenarios = dealer.deal(count)
-        used, options = {*_kinds_in(scenarios)}, dict[str, Value]()
-        for name in used:
-            options |= self._cluster.options_for(name)
-        if any(kind.effect == POWER_CUT and kind.name in used for kind in kinds):
-            options |= self._cluster.options_for("power")
+        # Twice as many as are expected to fit, and at least one for each second.
+        count = SPARE_SCENARIOS + round(plan.time_limit_s * max(1.0, 2 / scenario_s))
+        scenarios = chooser.choose(min(MOST_SCENARIOS, count))
+        names = {*_kinds_in(scenarios)}
+        used = [kind for kind in kinds if kind.name in names]
+        options: dict[str, Value] = {}
+        for kind in used:
+            options |= self._cluster.options_for(kind.name)
+            if kind.effect == POWER_CUT:
+                options |= self._cluster.options_for("power")
         return replace(
             plan,
             scenarios=scenarios,
-            nemeses=(*dict.fromkeys(kind.requested for kind in kinds if kind.name in used),),
+            nemeses=tuple(dict.fromkeys(kind.requested for kind in used)),
             cluster_options={**options, **plan.cluster_options},
         )
+
+    def _rationed(
+        self, kinds: Sequence[FaultKind], count_by_kind: Counter[str], rng: Keyed
+    ) -> Sequence[FaultKind]:
+        """Return the kinds that leave no damage, those that have not come yet, and some others."""
+        weights = self._weights
+        shares = dict.fromkeys((POWER_CUT, CLOCK), weights.power_cut_share)
+        shares[CORRUPTION] = weights.corruption_share
+
+        def is_drawn(kind: FaultKind) -> bool:
+            if not (kind.may_damage and count_by_kind[kind.name]):
+                return True
+            share = shares.get(kind.effect, weights.damage_share)
+            return rng.child(kind.effect).uniform(0, 1) < share
+
+        drawn = [*filter(is_drawn, kinds)] or kinds
+        others = [kind for kind in drawn if kind.effect != CORRUPTION]
+        if len(others) == len(drawn) or not all(count_by_kind[kind.name] for kind in others):
+            return others
+        # With damaged files on one node the others must lose nothing, but the leader is to change.
+        return [kind for kind in kinds if kind.effect in (CORRUPTION, PAUSE) or kind.is_clean_stop]
 
 
 def _kinds_in(scenarios: Sequence[Scenario]) -> list[str]:
     return [step.kind for scenario in scenarios for step in scenario.injects]
-
-
-def _for_one_run(kinds: Sequence[FaultKind], had: Counter[str], rng: Keyed) -> Sequence[FaultKind]:
-    """Return the kinds that leave no damage, those that have not come yet, and some others."""
-
-    def is_drawn(kind: FaultKind) -> bool:
-        share = DAMAGING_SHARES.get(kind.effect, DAMAGING_SHARE) if kind.may_damage else 1.0
-        return not had[kind.name] or rng.child(kind.effect).uniform(0, 1) < share
-
-    drawn = [*filter(is_drawn, kinds)] or kinds
-    others = [kind for kind in drawn if kind.effect != CORRUPTION]
-    if len(others) == len(drawn) or not all(had[kind.name] for kind in others):
-        return others
-    # With damaged files on one node the others must lose nothing, but the leader is to change.
-    return [kind for kind in kinds if kind.effect in (CORRUPTION, PAUSE) or kind.is_clean_stop]

@@ -77,7 +77,8 @@ def _for_this_machine(plan: Plan, options: PlanOptions) -> Plan:
     workload = catalog.workload(plan.workload)
     is_apart = abilities_of(system).driver_may_crash
     is_apart = is_apart and not share_memory(system, workload, workload.vocabulary)
-    usual_nodes = catalog.node_count_of(plan.cluster) or min(plan.node_count, HOSTS)
+    most_nodes = abilities_of(system).usual_nodes or HOSTS
+    usual_nodes = catalog.node_count_of(plan.cluster) or min(plan.node_count, most_nodes)
     return replace(
         plan,
         client_processes=options.client_processes or (2 if is_apart else 1),

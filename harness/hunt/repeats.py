@@ -7,17 +7,16 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 
 from splitbrain.core.randomness import Keyed
-
-AVOIDED_SHARE = 0.8
-"""The other runs may still have the cause, and show another failure that needs it too."""
+from splitbrain.hunt.weights import USUAL_WEIGHTS
 
 
 @dataclass(slots=True)
 class Repeats:
     """Finds what the runs with a failure have in common: a workload, an effect, a single node."""
 
-    accepted: frozenset[str] = frozenset()
-    """The effects that accepted findings need, which are avoided from the first run on."""
+    needed: frozenset[str] = frozenset()
+    """The effects that findings need, or are suspected to: these are avoided without a repeat."""
+    share: float = USUAL_WEIGHTS.avoided_share
     _runs: Counter[str] = field(default_factory=Counter)
     _common: dict[Hashable, set[str]] = field(default_factory=dict)
     _failed: Counter[Hashable] = field(default_factory=Counter)
@@ -37,7 +36,5 @@ class Repeats:
             if traits and self._failed[failure] > 1
         }
         return {
-            trait
-            for trait in rarest | self.accepted
-            if rng.child(trait).uniform(0, 1) < AVOIDED_SHARE
+            trait for trait in rarest | self.needed if rng.child(trait).uniform(0, 1) < self.share
         }

@@ -1,4 +1,12 @@
-"""Writes the steps that bring a situation about."""
+"""Writes the steps that bring one situation about.
+
+A state such as "just elected" lasts for moments, at a time that nobody knows beforehand. So a
+scenario waits for what the system does: a fault takes hold, another node serves, so many writes
+succeed. Only the short pauses between these events are random. They are drawn evenly in their
+logarithm, since the window of a bug may be ten milliseconds or a second long.
+
+There is one method for each `State`. Faults that are left are healed when the scenario ends.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +25,7 @@ from splitbrain.core.scenario import (
     AwaitWrites,
     Heal,
     Inject,
+    ProbeOutage,
     Scenario,
     Sleep,
     Step,
@@ -32,152 +41,170 @@ from splitbrain.hunt.fault_kinds import (
     FOLLOWER,
     LEADER,
     MEMBERS,
+    ONE,
     PACKETS,
     PARTITION,
     PAUSE,
     REQUESTS,
     SINGLE,
     FaultKind,
+    of_role,
     plainest,
 )
-from splitbrain.hunt.loads import RunLoad
-from splitbrain.hunt.situations import (
-    CATCHING_UP,
-    ELECTED,
-    ELECTION,
-    FAR_BEHIND,
-    LAGGING,
-    SERVING,
-    SILENCING,
-    STARTING,
-    Situation,
-)
+from splitbrain.hunt.situations import SILENCING, Situation, State
+from splitbrain.hunt.times import Times
 
-INJECT_S, TRAP_S = 3.0, 2.5
-"""How long a fault may take to take hold, beyond a failover, and a trap to spring."""
+INJECT_S = 3.0
+"""How long a fault may take to take hold on a busy machine, once there is a leader to hit."""
+TRAP_S = 2.5
+"""How long a crash point is awaited beyond the time in which its operation is expected."""
+LONGEST_TRAP_S = 15.0
+"""The node's own limit for that. It is longer, so that the scenario decides when to give up."""
 RARE_S = 8.0
-"""A file operation that comes less often is hardly worth waiting for."""
+"""In the time for a file operation that comes less often, several other faults can be tried."""
 SNAPSHOT_WRITES = 1000
-"""A heavy load waits for so many if no snapshot is known to come sooner."""
+"""Logs are commonly kept for 1,000 to 10,000 entries. A heavy load waits for the former."""
 FAR_WRITES, FAR_S = (6000, 6000, 11_000), 45.0
-"""A follower that is far behind has missed so many writes, or those of so long a time. Logs are
-commonly kept for 1,000 to 10,000 entries."""
-_LONGEST_TRAP_S = 15.0
-_DAMAGES = 3
+"""A follower that is far behind has missed more than 5,000 or 10,000, if that takes no longer."""
+SOME_WRITES = 20
+"""After so many writes, each node that is up has stored some."""
+DAMAGES = 3
+"""So many files are damaged, since most places in a file are never read again."""
+REPETITIONS = (3, 4, 6)
+"""How often a crash is repeated: enough to meet a recovery from a recovery."""
+BURST_FAULTS, BURST_WIDTH = 10, 3
+"""A burst has so many faults, and so many at a time. With more, nothing would be served."""
+
+# The shortest and the longest pause, in seconds.
+INSTANT = (0.02, 0.5)
+"""Less than most timeouts, so that the other nodes have not reacted yet."""
+SOME_REQUESTS = (0.3, 1.0)
+"""Each node gets some requests."""
+MANY_REQUESTS = (1.0, 4.0)
+"""For faults that hit only a few of the requests."""
+CATCH_UP = (0.1, 2.0)
+"""A node that has returned is receiving what it lacks, or has just received it."""
+RECONNECTION = (4.0, 7.0)
+"""After a long outage, peers and clients back off for seconds before they connect again."""
+FILLING = (3.0, 10.0)
+"""The files get enough data to be worth damaging."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Times:
-    """How long things take in the system, on plain hardware."""
-
-    failover_s: float
-    failover_limit_s: float
-    """After this time none is expected any more."""
-    restart_s: float
-    writes_hz: float = 1.0
-    """As expected in this run."""
-    observed_writes: int = 0
-    """During so many writes file operations have been counted."""
-
-    def every(self, operation: FileOperation) -> float:
-        """Return the expected number of writes from one such operation on a node to the next."""
-        return 0.0 if operation.at_start else self.observed_writes / max(1, operation.count)
-
-    def every_s(self, operation: FileOperation) -> float:
-        return self.every(operation) / self.writes_hz
-
-
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class ScenarioWriter:
-    """Writes one scenario. kinds: those of its role. numbers: for the ids of the run's faults."""
+    """Writes one scenario, in which `kind` has the effect of `situation`."""
 
-    kinds: Sequence[FaultKind]
-    operations: Sequence[FileOperation]
+    situation: Situation
+    kind: FaultKind
+    all_kinds: Sequence[FaultKind]
+    """The kinds of the run, with which the state is set up."""
     times: Times
-    load: RunLoad
+    is_heavy: bool
     rng: Keyed
-    numbers: Iterator[int]
+    fault_numbers: Iterator[int]
+    """For the ids of faults, which are unique in the run."""
     _steps: list[Step] = field(default_factory=list)
-    _silenced: set[str] = field(default_factory=set)
+    _silencing: set[str] = field(default_factory=set)
+    """The faults whose nodes take no part at all."""
     _draws: int = 0
 
-    def write(self, situation: Situation, kind: FaultKind) -> Scenario:
-        """Return the scenario in which a kind has the situation's effect."""
-        if kind.effect == CORRUPTION and situation.who == FOLLOWER:
-            self._damage(kind)
-        elif situation.beside is not None:
-            self._beside(kind, situation, plainest(self.kinds, situation.beside)[0])
-        else:
-            by_state = {
-                SERVING: self._serving,
-                ELECTED: self._elected,
-                LAGGING: self._lagging,
-                CATCHING_UP: self._catching_up,
-                FAR_BEHIND: self._far_behind,
-                STARTING: self._starting,
-                ELECTION: self._election,
-            }
-            by_state[situation.state](kind, situation.who)
-        return Scenario(situation.name, (*self._steps,), needs_failover=situation.state == ELECTED)
+    def write(self) -> Scenario:
+        """Return the scenario of a situation that is no crash point."""
+        by_state = {
+            State.SERVING: self._serving,
+            State.ELECTED: self._elected,
+            State.ELECTION: self._election,
+            State.LAGGING: self._lagging,
+            State.CATCHING_UP: self._catching_up,
+            State.FAR_BEHIND: self._far_behind,
+            State.STARTING: self._starting,
+            State.PARTIAL: self._partial,
+            State.REPEATED: self._repeated,
+            State.OVERLAPPING: self._overlapping,
+            State.SURVEY: self._survey,
+            State.BESIDE: self._beside,
+            State.ROLE_AWAY: self._role_away,
+        }
+        state = self.situation.state
+        by_state[state](self.kind, self.situation.who)
+        return Scenario(self.situation.name, (*self._steps,), needs_failover=state is State.ELECTED)
 
-    def last(self, situation: Situation, kind: FaultKind, target: Value) -> Scenario:
-        self._inject(kind, situation.who, target)
-        return Scenario(situation.name, (*self._steps,), "last")
+    def throughout(self, params: Mapping[str, Value]) -> Scenario:
+        """Return a fault of all nodes that stays for the whole load."""
+        fault = self._begin(self.kind, in_role(self.kind.role, "all"), params)
+        return Scenario(
+            self.situation.name, (*self._steps, AwaitFault(fault, INJECT_S)), "throughout"
+        )
 
-    def crash_point(
-        self, situation: Situation, kind: FaultKind, operation: FileOperation, misses: int
-    ) -> Scenario:
-        """Return a crash at a file operation. One that does not come by itself is provoked."""
-        rng, is_single = self._rng(), situation.who == SINGLE
-        every_s = self.times.every_s(operation)
-        wait_s = TRAP_S + min(RARE_S, 2 * every_s) + self.times.restart_s * operation.at_start
-        params = operation.params(after=not rng.integer(3), wait_s=_LONGEST_TRAP_S)
+    def last(self, target: Value) -> Scenario:
+        """Return a fault that comes when the time of the load is over."""
+        self._inject(self.kind, self.situation.who, target)
+        return Scenario(self.situation.name, (*self._steps,), "last")
+
+    def crash_point(self, operation: FileOperation, misses: int) -> Scenario:
+        """Return a crash at a file operation. After each miss it is provoked in another way."""
+        kind, times, rng = self.kind, self.times, self._rng()
+        every_s = times.every_s(operation)
+        params = operation.params(after=not rng.integer(3), wait_s=LONGEST_TRAP_S)
+        # While one thread is held, others may acknowledge what it has not written.
         params["hold_ms"] = round(rng.log_uniform(10, 200, 1))
-        can_provoke = len(kind.context.nodes) >= 3 and plainest(self.kinds, *SILENCING)
-        states = (SERVING, CATCHING_UP, ELECTION)[every_s > 2 * RARE_S :]
-        state = states[misses % len(states)] if can_provoke else SERVING
-        for admin in plainest(self.kinds, ADMIN) if every_s > TRAP_S else ():
-            self._begin(admin, in_role(kind.role, "all"), {"every_s": 0.3})
-        if state == SERVING:
-            who = SINGLE if is_single else rng.choice((LEADER, FOLLOWER, FOLLOWER, ALL, ALL), 2)
-            trap = self._begin(kind, in_role(kind.role, kind.target(who)), params)
-        elif state == CATCHING_UP:
+        if every_s > TRAP_S:
+            for admin in self._plainest(ADMIN):
+                self._begin(admin, in_role(kind.role, "all"), {"every_s": SOME_REQUESTS[0]})
+        states = self._provocations(is_rare=every_s > 2 * RARE_S)
+        state = states[misses % len(states)]
+        if state is State.SERVING:
+            who = rng.choice((LEADER, FOLLOWER, FOLLOWER, ALL, ALL), 2)
+            if self.situation.who == SINGLE:
+                who = SINGLE
+            trap = self._begin(kind, kind.target(who, self._rng()), params)
+            wait_s = TRAP_S + min(RARE_S, 2 * every_s)
+            if operation.at_start:
+                wait_s += times.restart_s
+        elif state is State.CATCHING_UP:
             away = self._lag()
             trap = self._begin(kind, {"same": away}, {**params, "at_start": False})
             self._steps.append(Heal(away))
-            wait_s = TRAP_S + self.times.restart_s
+            wait_s = TRAP_S + times.restart_s
         else:
             others = in_role(kind.role, {"others": self._silence(LEADER)})
             trap = self._begin(kind, others, {**params, "at_start": False})
-            wait_s = min(2 * self.times.failover_s, self.times.failover_limit_s)
-        self._steps.append(AwaitFault(trap, wait_s))
-        return Scenario(situation.name, (*self._steps,))
+            wait_s = min(2 * times.failover_s, times.failover_limit_s)
+        return Scenario(self.situation.name, (*self._steps, AwaitFault(trap, wait_s)))
+
+    def _provocations(self, *, is_rare: bool) -> Sequence[State]:
+        """Return the states in which a file operation may come."""
+        if not (self.kind.has_spare_node and self._plainest(*SILENCING)):
+            return [State.SERVING]
+        states = [State.CATCHING_UP] if is_rare else [State.SERVING, State.CATCHING_UP]
+        if self.kind.has_leader and self.kind.design.may_fail_over:
+            states.append(State.ELECTION)
+        return states
+
+    # The states.
 
     def _serving(self, kind: FaultKind, who: str) -> None:
-        self._let_work(kind, who, fault := self._inject(kind, who))
+        if kind.effect == CORRUPTION and who in (FOLLOWER, ONE):
+            self._damage(kind, who)
+            return
+        fault = self._inject(kind, who)
+        self._let_react(kind, who, fault)
+        if kind.effect != DISK:
+            return
         # What a disk fault has done to the files shows only when they are read again.
-        for crash in plainest(self.kinds, CRASH) if kind.effect == DISK else ():
-            self._steps.append(Heal(fault, 2 * self.times.restart_s))
-            self._steps.append(AwaitWrites(20, 2 * self.times.failover_s))
+        for crash in self._plainest(CRASH):
+            self._heal_and_wait(fault)
+            self._steps.append(AwaitWrites(SOME_WRITES, 2 * self.times.failover_s))
             self._steps.append(AwaitRecovery())  # the crash would cure an outage, and hide it
             self._inject(crash, crash.victims[0], {"same": fault})
 
-    def _beside(self, kind: FaultKind, situation: Situation, other: FaultKind) -> None:
-        """A node that was paused or down comes back while it still has the other fault."""
-        # A node whose disk refuses writes may exit, and leave nothing to hit.
-        who, slows = situation.who, other.effect == DISK and kind.effect == CRASH
-        first = self._inject(other, who, params=other.mild(self._rng()) if slows else None)
-        if situation.meets_snapshots:
-            self._await_snapshot()
-        if other.effect != PARTITION:
-            self._sleep(0.05, 1.0)
-        second = self._inject(kind, who, {"same": first})
-        if kind.effect == CLOCK:
-            self._let_work(other, who, first)
-            return
-        self._let_work(kind, who, second)
-        self._steps.append(Heal(second, self.times.restart_s))
-        self._sleep(0.3, 0.8)
+    def _damage(self, kind: FaultKind, who: str) -> None:
+        """Damage a follower, at rest if it can be stopped. It shows once that node leads."""
+        self._sleep(*FILLING)
+        stops = self._plainest(CRASH)
+        first = self._inject(stops[0] if stops else kind, who)
+        for _ in range(DAMAGES):
+            self._inject(kind, who, {"same": first})
 
     def _elected(self, kind: FaultKind, who: str) -> None:
         """The old leader returns, with whatever it could not commit, as the new one fails."""
@@ -185,110 +212,184 @@ class ScenarioWriter:
         self._await_failover(old)
         new = self._inject(kind, who)
         self._steps.append(Heal(old))
-        self._let_work(kind, who, new)
-
-    def _lagging(self, kind: FaultKind, who: str) -> None:
-        """The next majority needs a node that has missed writes."""
-        away = self._lag(needs_snapshot=not self._rng().integer(3))
-        fault = self._inject(kind, who)
-        self._steps.append(Heal(away))
-        self._let_work(kind, who, fault)
-
-    def _catching_up(self, kind: FaultKind, who: str) -> None:
-        away = self._lag()
-        is_grave = kind.effect not in (DISK, PACKETS)
-        if is_grave:
-            self._steps.append(Heal(away, 2 * self.times.restart_s))
-            self._sleep(0.1, 2.0)
-        fault = self._inject(kind, who, {"same": away})
-        if not is_grave:
-            self._steps.append(Heal(away, 2 * self.times.restart_s))
-        self._let_work(kind, who, fault)
-
-    def _far_behind(self, kind: FaultKind, who: str) -> None:
-        """The follower returns when the others no longer have the log that it lacks."""
-        away = self._inject(kind, who, params={} if isinstance(kind.nemesis, Aims) else None)
-        self._steps.append(AwaitWrites(self._rng().choice(FAR_WRITES), FAR_S))
-        self._steps.append(Heal(away, 2 * self.times.restart_s))
-        if kind.effect == CRASH:  # it must start from what it has received
-            self._sleep(0.7, 2.0)
-            self._steps.append(AwaitRecovery())
-            self._inject(kind, who, {"same": away})
-        else:  # after so long a time, its peers and clients are slow to connect again
-            self._sleep(4.0, 7.0)
-
-    def _starting(self, kind: FaultKind, who: str) -> None:
-        crash = plainest(self.kinds, CRASH)[0]
-        first = self._inject(crash, who if who in crash.victims else crash.victims[0])
-        self._steps.append(Heal(first))
-        self._sleep(self.times.restart_s / 20, self.times.restart_s)
-        self._inject(kind, who, {"same": first})
+        self._let_react(kind, who, new)
 
     def _election(self, kind: FaultKind, who: str) -> None:
         """The followers must elect a leader from what they have stored."""
         leader = self._silence(LEADER)
-        self._sleep(0.02, self.times.failover_s)
+        self._sleep(INSTANT[0], self.times.failover_s)
         size = None if ALL in kind.victims else 1
         followers = self._inject(kind, who, in_role(kind.role, {"others": leader, "size": size}))
-        self._steps.append(Heal(followers, 2 * self.times.restart_s))
+        self._heal_and_wait(followers)
         self._steps.append(AwaitWrites(1, self.times.failover_limit_s))
-        self._sleep(0.2, 0.6)
+        self._sleep(*SOME_REQUESTS)
 
-    def _damage(self, kind: FaultKind) -> None:
-        """Damage a follower, at rest if it can be stopped. It shows once that node leads."""
-        self._sleep(3.0, 10.0)
-        stops = [one for one in self.kinds if one.effect == CRASH]
-        first = self._inject(stops[0] if stops else kind, FOLLOWER)
-        for _ in range(_DAMAGES):
-            self._inject(kind, FOLLOWER, {"same": first})
+    def _lagging(self, kind: FaultKind, who: str) -> None:
+        """The next majority needs a node that has missed writes."""
+        away = self._lag(needs_snapshot=not self._rng().integer(3))
+        target = in_role(kind.role, {"others": away, "size": 1}) if who == ONE else None
+        fault = self._inject(kind, who, target)
+        self._steps.append(Heal(away))
+        self._let_react(kind, who, fault)
+
+    def _catching_up(self, kind: FaultKind, who: str) -> None:
+        away = self._lag()
+        if kind.effect in (DISK, PACKETS):  # the node can catch up under these
+            fault = self._inject(kind, who, {"same": away})
+            self._heal_and_wait(away)
+        else:
+            self._heal_and_wait(away)
+            self._sleep(*CATCH_UP)
+            fault = self._inject(kind, who, {"same": away})
+        self._let_react(kind, who, fault)
+
+    def _far_behind(self, kind: FaultKind, who: str) -> None:
+        """The follower returns when the others no longer have the log that it lacks."""
+        away = self._inject(kind, who, params=_complete(kind))
+        self._await_writes(self._rng().choice(FAR_WRITES), FAR_S)
+        self._heal_and_wait(away)
+        if kind.effect == CRASH:  # it must start from what it has received
+            self._sleep(SOME_REQUESTS[1], CATCH_UP[1])
+            self._steps.append(AwaitRecovery())
+            self._inject(kind, who, {"same": away})
+        else:
+            self._sleep(*RECONNECTION)
+
+    def _starting(self, kind: FaultKind, who: str) -> None:
+        crash = self._plainest(CRASH)[0]
+        first = self._inject(crash, crash.nearest_to(who))
+        self._steps.append(Heal(first))
+        self._sleep(self.times.restart_s / 20, self.times.restart_s)
+        self._inject(kind, who, {"same": first})
+
+    def _partial(self, kind: FaultKind, who: str) -> None:
+        """Some messages arrive and others do not, while the system goes on serving."""
+        self._inject(kind, who, params=kind.partial(who, self._rng()))
+        self._sleep(MANY_REQUESTS[0], max(MANY_REQUESTS[1], 2 * self.times.failover_s))
+
+    def _repeated(self, kind: FaultKind, who: str) -> None:
+        """Each crash comes as soon as the system works again."""
+        for _ in range(self._rng().choice(REPETITIONS)):
+            self._heal_and_wait(self._inject(kind, who))
+            self._steps.append(AwaitWrites(1, self.times.failover_limit_s))
+            self._steps.append(AwaitRecovery())
+            self._sleep(*INSTANT)
+
+    def _overlapping(self, kind: FaultKind, who: str) -> None:
+        """Random faults begin and end while others last. One that finds no victim is left out."""
+        kinds = self._plainest(*SILENCING, PARTITION, PACKETS)  # partitions have most shapes
+        kinds = [other for other in kinds if not other.ends_by_itself]
+        active = [self._inject(kind, who)]
+        for _ in range(BURST_FAULTS if kinds else 0):
+            self._sleep(self.times.failover_s / 20, self.times.failover_s)
+            if len(active) == BURST_WIDTH or (active and self._rng().integer(2)):
+                self._steps.append(Heal(active.pop(self._rng().integer(len(active)))))
+            other = self._rng().choice(kinds)
+            if drawn := other.aimed(self._rng().choice(other.victims), self._rng()):
+                active.append(self._begin(other, drawn.target, drawn.params))
+        self._sleep(*SOME_REQUESTS)
+
+    def _survey(self, kind: FaultKind, _who: str) -> None:
+        """Each node is down in turn. A leader stays until it is hit, so it cannot be missed."""
+        bound_s = self.times.recovery_bound_s
+        for node in kind.context.nodes:
+            self._steps.append(AwaitWrites(SOME_WRITES, bound_s))
+            self._steps.append(AwaitRecovery())
+            self._steps.append(Sleep(SOME_REQUESTS[1]))  # the last one has to rejoin
+            fault = self._inject(kind, kind.victims[0], [node], params={})
+            self._steps.append(ProbeOutage(fault, bound_s))
+            self._steps.append(Heal(fault, bound_s))
+
+    def _beside(self, kind: FaultKind, who: str) -> None:
+        """A node that was paused or down comes back while it still has the other fault."""
+        other = self._plainest(self.situation.other)[0]
+        # A node whose disk refuses writes may exit, and leave nothing to hit.
+        only_slows = other.effect == DISK and kind.effect == CRASH
+        first = self._inject(other, who, params=other.mild(self._rng()) if only_slows else None)
+        if self.situation.meets_snapshots:
+            self._await_snapshot()
+        if other.effect != PARTITION:  # a lease has to be hit before it runs out
+            self._sleep(INSTANT[0], SOME_REQUESTS[1])
+        second = self._inject(kind, who, {"same": first})
+        if kind.effect == CLOCK:
+            self._let_react(other, who, first)
+            return
+        self._let_react(kind, who, second)
+        self._steps.append(Heal(second, self.times.restart_s))
+        self._sleep(*SOME_REQUESTS)
+
+    def _role_away(self, kind: FaultKind, who: str) -> None:
+        """The other role returns to a fault that it has not seen begin, or has not seen at all."""
+        silencing = plainest(of_role(self.all_kinds, self.situation.other), *SILENCING)
+        other = self._rng().choice(silencing)
+        victims = other.nearest_to(self._rng().choice((LEADER, ALL)))
+        away = self._inject(other, victims, params=None if victims == ALL else _complete(other))
+        self._sleep(INSTANT[0], 2 * self.times.failover_s)
+        fault = self._inject(kind, who)
+        self._sleep(SOME_REQUESTS[0], 2 * self.times.failover_s)
+        if self._rng().integer(3):
+            self._heal_and_wait(away)
+            self._steps.append(AwaitWrites(SOME_WRITES, 2 * self.times.failover_s))
+        else:
+            self._heal_and_wait(fault)
+        self._sleep(*SOME_REQUESTS)
+
+    # What the states are made of.
 
     def _lag(self, *, needs_snapshot: bool = True) -> str:
+        """Let a follower miss writes; return the fault that keeps it away."""
         away = self._silence(FOLLOWER)
-        self._sleep(0.3, 1.0 if needs_snapshot and self._await_snapshot() else 3.0)
+        if needs_snapshot and self._await_snapshot():
+            self._sleep(*SOME_REQUESTS)
+        else:
+            self._sleep(SOME_REQUESTS[0], 3 * SOME_REQUESTS[1])
         return away
 
     def _await_snapshot(self) -> bool:
         """Add a wait for the next snapshot, if one is likely soon; return whether it was added."""
         times, rng = self.times, self._rng()
         periods = [
-            times.every(one)
-            for one in self.operations
-            if one.call != "write" and 0 < times.every_s(one) <= RARE_S
-        ] or [SNAPSHOT_WRITES] * self.load.is_heavy
-        if periods:
-            writes = rng.choice(periods) * rng.uniform(1, 1.3, 1)
-            self._steps.append(AwaitWrites(round(writes), 1.5 * RARE_S))
+            times.every(operation)
+            for operation in self.kind.operations
+            if operation.call != "write" and 0 < times.every_s(operation) <= RARE_S
+        ]
+        is_in_reach = self.is_heavy and times.writes_hz * RARE_S >= SNAPSHOT_WRITES
+        if not periods and is_in_reach and self.kind.has_leader:
+            periods = [SNAPSHOT_WRITES]  # a leader has a log, which may be cut in memory only
+        if periods:  # with a margin, since the period is an average
+            self._await_writes(round(rng.choice(periods) * rng.uniform(1, 1.3, 1)), 1.5 * RARE_S)
         return bool(periods)
 
-    def _silence(self, who: str) -> str:
-        """Take a node out altogether. A paused follower would still have all messages."""
-        effects = SILENCING if who == LEADER else (CRASH, PARTITION)
-        kind = self._rng().choice(plainest(self.kinds, *effects) or plainest(self.kinds, PAUSE))
-        params: Mapping[str, Value] | None = {} if isinstance(kind.nemesis, Aims) else None
-        return self._inject(kind, who if who in kind.victims else kind.victims[0], params=params)
+    def _await_writes(self, count: int, within_s: float) -> None:
+        self._steps.append(AwaitWrites(count, within_s, stall_s=self.times.failover_limit_s))
 
-    def _let_work(self, kind: FaultKind, who: str, fault: str) -> None:
+    def _silence(self, who: str) -> str:
+        """Take a node out altogether. A paused follower would still get all messages later."""
+        effects = SILENCING if who == LEADER else (CRASH, PARTITION)
+        kind = self._rng().choice(self._plainest(*effects) or self._plainest(PAUSE))
+        return self._inject(kind, kind.nearest_to(who), params=_complete(kind))
+
+    def _let_react(self, kind: FaultKind, who: str, fault: str) -> None:
         """Keep a fault for as long as the system needs to react to it."""
-        deposes = kind.effect in (*SILENCING, PACKETS, MEMBERS) or Effect.UNKNOWN in kind.effects
         if kind.ends_by_itself:
             return
-        if who == LEADER and deposes:
+        deposes = kind.effect in (*SILENCING, PACKETS, MEMBERS) or Effect.UNKNOWN in kind.effects
+        if who == LEADER and deposes and kind.design.may_fail_over:
             self._await_failover(fault)
-            self._sleep(0.3, 1.0)  # the old leader is asked for what the new one has written
-        elif kind.effect in (REQUESTS, ADMIN):
-            self._sleep(1.0, 4.0)
-        elif kind.effect == CRASH and fault in self._silenced:
-            self._sleep(0.02, 0.5)
-        else:
-            self._sleep(0.4, max(1.0, 1.5 * self.times.failover_s) if deposes else 1.5)
+            self._sleep(*SOME_REQUESTS)  # the old leader is asked for what the new one has written
+        elif kind.effect in (REQUESTS, ADMIN) or (deposes and who == ONE):
+            self._sleep(*MANY_REQUESTS)
+        elif kind.effect == CRASH and fault in self._silencing:
+            self._sleep(*INSTANT)
+        else:  # sometimes for longer than the system's timeouts
+            timeout_s = self.times.failover_s if deposes else 0.0
+            self._sleep(SOME_REQUESTS[0], 1.5 * max(SOME_REQUESTS[1], timeout_s))
 
     def _await_failover(self, fault: str) -> None:
-        times, is_silenced = self.times, fault in self._silenced
-        limit_s = (
-            times.failover_limit_s
-            if is_silenced
-            else min(times.failover_limit_s, 2 * times.failover_s)
-        )
+        times, is_silenced = self.times, fault in self._silencing
+        limit_s = times.failover_limit_s
+        if not is_silenced:  # the leader may rightly stay
+            limit_s = min(limit_s, 2 * times.failover_s)
         self._steps.append(AwaitFailover(fault, limit_s, times.failover_s, is_silenced))
 
     def _inject(
@@ -308,17 +409,28 @@ class ScenarioWriter:
         fault = self._begin(kind, target or drawn.target, params)
         self._steps.append(AwaitFault(fault, INJECT_S + self.times.failover_s))
         if not params and (kind.effect == PARTITION or Effect.HOLDS_DOWN in kind.effects):
-            self._silenced.add(fault)
+            self._silencing.add(fault)
         return fault
 
     def _begin(self, kind: FaultKind, target: Value, params: Mapping[str, Value]) -> str:
-        fault = f"{kind.name}-{next(self.numbers)}"
+        fault = f"{kind.name}-{next(self.fault_numbers)}"
         self._steps.append(Inject(fault, kind.name, target, params))
         return fault
+
+    def _heal_and_wait(self, fault: str) -> None:
+        self._steps.append(Heal(fault, 2 * self.times.restart_s))
 
     def _sleep(self, least_s: float, most_s: float) -> None:
         self._steps.append(Sleep(round(self._rng().log_uniform(least_s, most_s), 3)))
 
+    def _plainest(self, *effects: str) -> list[FaultKind]:
+        return plainest(of_role(self.all_kinds, self.kind.role), *effects)
+
     def _rng(self) -> Keyed:
         self._draws += 1
         return self.rng.child(self._draws)
+
+
+def _complete(kind: FaultKind) -> Mapping[str, Value] | None:
+    """Return parameters that take a node out altogether; None if the nemesis has to draw them."""
+    return {} if isinstance(kind.nemesis, Aims) else None

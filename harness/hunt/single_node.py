@@ -11,6 +11,7 @@ from splitbrain.hunt.fault_kinds import ADMIN, CRASH, DISK, POWER_CUT, FaultKind
 from splitbrain.hunt.trial import TrialResult
 
 _AT_FIRST = 8
+"""About so many crash points fit into one run."""
 
 
 @dataclass(slots=True)

@@ -1,16 +1,19 @@
 """The situations that a hunt covers: an effect, whom it hits, and what else goes on there.
 
-Nothing here may know about a particular bug, system or version.
+Which of them exist follows from the kinds of fault and from the design of the system. A system
+without a leader has no elections, and a shard without a replica never lags.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from enum import StrEnum
+
+import msgspec
 
 from splitbrain.core.effects import Effect
-from splitbrain.core.observed import FileOperation
+from splitbrain.coverage.summary import Covered, Group
 from splitbrain.hunt.fault_kinds import (
     ADMIN,
     ALL,
@@ -22,6 +25,7 @@ from splitbrain.hunt.fault_kinds import (
     FOLLOWER,
     LEADER,
     MEMBERS,
+    ONE,
     PACKETS,
     PARTITION,
     PAUSE,
@@ -30,14 +34,15 @@ from splitbrain.hunt.fault_kinds import (
     SINGLE,
     STRESS,
     FaultKind,
+    of_role,
     plainest,
 )
+from splitbrain.hunt.weights import Weights
 
-SERVING, ELECTED, CATCHING_UP, STARTING = "serving", "just elected", "catching up", "starting"
-ELECTION, LAGGING, FAR_BEHIND = "in an election", "a follower lags", "far behind"
 SILENCING = (CRASH, PAUSE, PARTITION)
 """The effects that keep a node from taking part for as long as they last."""
-_ENDING = (CRASH, POWER_CUT)
+ENDING = (CRASH, POWER_CUT)
+"""The effects after which a node has only what is in its files."""
 _BESIDE: Mapping[str, Sequence[str]] = {
     CRASH: (CLOCK, PACKETS, DISK, ADMIN, PARTITION),
     POWER_CUT: (DISK, ADMIN),
@@ -46,94 +51,173 @@ _BESIDE: Mapping[str, Sequence[str]] = {
     CLOCK: (PARTITION,),
 }
 """For an effect, those that a node may have already, and that can change what it does."""
-_CRASH_POINTS_WEIGHT = 12.0
-"""The most that all crash points of one effect weigh together."""
+_LEAST_CRASH_POINTS = 4
+"""With fewer file operations, each still gets only this part of `Weights.crash_points`."""
 
 
-class Situation(NamedTuple):
+class State(StrEnum):
+    """What goes on when the fault comes. Stores keep these values, and reports show `WORDING`."""
+
+    SERVING = "serving"
+    ELECTED = "elected"
+    ELECTION = "election"
+    LAGGING = "lagging"
+    CATCHING_UP = "catching-up"
+    FAR_BEHIND = "far-behind"
+    STARTING = "starting"
+    PARTIAL = "partial"
+    REPEATED = "repeated"
+    OVERLAPPING = "overlapping"
+    THROUGHOUT = "throughout"
+    SURVEY = "survey"
+    BESIDE = "beside"
+    ROLE_AWAY = "role-away"
+    AT_FILE = "at-file"
+
+
+WORDING = {
+    State.SERVING: "serving",
+    State.ELECTED: "just elected",
+    State.ELECTION: "in an election",
+    State.LAGGING: "a follower lags",
+    State.CATCHING_UP: "catching up",
+    State.FAR_BEHIND: "far behind",
+    State.STARTING: "starting",
+    State.PARTIAL: "partial delivery",
+    State.REPEATED: "again and again",
+    State.OVERLAPPING: "among random faults",
+    State.THROUGHOUT: "throughout",
+    State.SURVEY: "each in turn",
+    State.BESIDE: "with {}",
+    State.ROLE_AWAY: "{} is away",
+    State.AT_FILE: "at {}",
+}
+_GROUPS = {State.BESIDE: Group.PAIR, State.ROLE_AWAY: Group.PAIR, State.AT_FILE: Group.CRASH_POINT}
+
+
+class Situation(msgspec.Struct, frozen=True, omit_defaults=True):
     """One cell of the table."""
 
     effect: str
     who: str
-    state: str = SERVING
-    """What the node is doing, "with" another effect, or "at" a file operation."""
+    state: State = State.SERVING
     role: str | None = None
+    other: str = ""
+    """The effect for `BESIDE`, the role for `ROLE_AWAY`, and the file operation for `AT_FILE`."""
 
     @property
     def name(self) -> str:
-        who = self.who if self.role is None else f"{self.role} {self.who}"
-        return f"{self.effect}: {who}, {self.state}"
-
-    @staticmethod
-    def parts_of(name: str) -> tuple[str, str, str]:
-        """Return the effect, the nodes and the state in a name."""
-        effect, _, rest = name.partition(": ")
-        who, _, state = rest.partition(", ")
-        return effect, who, state
-
-    @property
-    def beside(self) -> str | None:
-        return self.state.removeprefix("with ") if self.state.startswith("with ") else None
+        """The label of its scenarios."""
+        cell = self.covered(0)
+        return f"{cell.effect}: {cell.node}, {cell.state}"
 
     @property
     def meets_snapshots(self) -> bool:
         """Whether a node must start from a snapshot that it has just received, or has misdated."""
-        return self.effect in _ENDING and (self.state == CATCHING_UP or self.beside == CLOCK)
+        has_wrong_clock = self.state is State.BESIDE and self.other == CLOCK
+        return self.effect in ENDING and (self.state is State.CATCHING_UP or has_wrong_clock)
 
-    @property
-    def operation(self) -> str | None:
-        return self.state.removeprefix("at ") if self.state.startswith("at ") else None
+    def covered(self, count: int) -> Covered:
+        """Return its row in a report."""
+        nodes = self.who
+        if self.role is not None:
+            nodes = self.role if self.who == SINGLE else f"{self.role} {self.who}"
+        state = WORDING[self.state].format(self.other)
+        if self.state is State.LAGGING and self.who == ONE:
+            state = "another node lags"
+        return Covered(self.effect, nodes, state, count, _GROUPS.get(self.state, Group.STATE))
 
 
-def situations_of(
-    kinds: Sequence[FaultKind], operations: Sequence[FileOperation], leader_weight: float = 1.0
-) -> dict[Situation, float]:
-    """Return what these kinds can bring about, each with its share of a hunt.
-
-    leader_weight: of those with a failover.
-    """
-    found: dict[Situation, float] = {}
+def situations_of(kinds: Sequence[FaultKind], weights: Weights) -> dict[Situation, float]:
+    """Return the situations that these kinds can bring about, each with its weight."""
+    weighted: dict[Situation, float] = {}
     for kind in kinds:
-        if kind.is_trap and operations:
-            who = SINGLE if SINGLE in kind.victims else ANY
-            for name, weight in _crash_points(operations).items():
-                found[Situation(kind.effect, who, f"at {name}", kind.role)] = weight
+        if kind.is_trap and kind.operations:
+            weighted |= _crash_points(kind, weights)
             continue
-        others = [other for other in kinds if other.role == kind.role]
         for who in kind.victims:
-            factor = leader_weight if who == LEADER and kind.effect in (*SILENCING, CLOCK) else 1.0
-            for state, weight in _states(kind, who, others):
-                found[Situation(kind.effect, who, state, kind.role)] = weight * factor
-    return found
+            deposes = who == LEADER and kind.effect in (*SILENCING, CLOCK)
+            factor = weights.failover if deposes and kind.design.may_fail_over else 1.0
+            for state, other, weight in _states(kind, who, kinds, weights):
+                weighted[Situation(kind.effect, who, state, kind.role, other)] = weight * factor
+    return {situation: weight for situation, weight in weighted.items() if weight > 0}
 
 
-def _crash_points(operations: Sequence[FileOperation]) -> Mapping[str, float]:
-    """Return their weights. A frequent one meets ever other states; those of a start do not."""
+def _crash_points(kind: FaultKind, weights: Weights) -> dict[Situation, float]:
+    """A frequent operation meets ever other states, and so weighs more; one of a start does not."""
     sizes = {
-        one.name: 1.0 if one.at_start else math.log2(1 + max(1, one.count)) for one in operations
+        operation.name: 1.0 if operation.at_start else math.log2(1 + max(1, operation.count))
+        for operation in kind.operations
     }
-    total = sum(sizes.values())
-    return {name: min(3.0, _CRASH_POINTS_WEIGHT * sizes[name] / total) for name in sizes}
+    who, total = SINGLE if SINGLE in kind.victims else ANY, sum(sizes.values())
+    return {
+        Situation(kind.effect, who, State.AT_FILE, kind.role, name): weights.crash_points
+        * min(size / total, 1 / _LEAST_CRASH_POINTS)
+        for name, size in sizes.items()
+    }
 
 
-def _states(kind: FaultKind, who: str, kinds: Sequence[FaultKind]) -> Iterator[tuple[str, float]]:
-    effect, is_unknown = kind.effect, Effect.UNKNOWN in kind.effects
-    yield SERVING, {STRESS: 0.2, DNS: 0.2, REQUESTS: 2.0, DISK: 2.0, PACKETS: 2.5}.get(effect, 1.0)
+def _states(
+    kind: FaultKind, who: str, kinds: Sequence[FaultKind], weights: Weights
+) -> Iterator[tuple[State, str, float]]:
+    """Yield the states in which a kind can hit these nodes: state, `Situation.other` and weight."""
+    yield State.SERVING, "", _serving_weight(kind.effect, weights)
     if who == ANY or kind.runs_alone or kind.is_trap:
         return
-    is_grave = is_unknown or effect in (*SILENCING, POWER_CUT)
-    if effect in _ENDING and who != LEADER and plainest(kinds, CRASH):
-        yield STARTING, 1.0
-    if len(kind.context.nodes) >= 3 and plainest(kinds, *SILENCING):
-        if who == FOLLOWER and (is_grave or effect in (DISK, PACKETS, REQUESTS)):
-            yield CATCHING_UP, 3.0 if effect in _ENDING else 1.0
-        if who == FOLLOWER and kind in plainest(kinds, CRASH, PARTITION, MEMBERS):
-            yield FAR_BEHIND, 1.0
-        if who == FOLLOWER and effect in _ENDING:
-            yield ELECTION, 2.0
-        if who != FOLLOWER and is_grave and (who == LEADER or effect in _ENDING):
-            yield from ((ELECTED, 1.0), (LAGGING, 1.0))
-    for other in plainest(kinds, *_BESIDE.get(effect, ())):
-        if who in other.victims and (who != ALL or effect in _ENDING):
-            lives_on = who == LEADER and effect not in _ENDING
-            yield f"with {other.effect}", 1.5 if lives_on or other.effect == ADMIN else 0.4
+    if kind.can_deliver_partly:
+        yield State.PARTIAL, "", weights.partial_delivery
+    if kind.effect == CRASH and who != FOLLOWER:
+        yield State.REPEATED, "", weights.repeated_crashes
+    if kind.effect in SILENCING and who in (LEADER, ONE):
+        yield State.OVERLAPPING, "", weights.overlapping
+    own = of_role(kinds, kind.role)
+    for state in _recoveries(kind, who, own):
+        is_writing = kind.effect in ENDING and state in (State.CATCHING_UP, State.ELECTION)
+        yield state, "", weights.sequence * (weights.crash_in_recovery if is_writing else 1.0)
+    if who != ALL or kind.effect in ENDING:
+        yield from _pairs(kind, who, kinds, weights)
+
+
+def _serving_weight(effect: str, weights: Weights) -> float:
+    if effect in (STRESS, DNS):
+        return weights.only_slows
+    return weights.many_shapes if effect in (PACKETS, DISK, REQUESTS) else 1.0
+
+
+def _is_grave(kind: FaultKind) -> bool:
+    return Effect.UNKNOWN in kind.effects or kind.effect in (*SILENCING, POWER_CUT)
+
+
+def _recoveries(kind: FaultKind, who: str, kinds: Sequence[FaultKind]) -> Iterator[State]:
+    """Yield the states that an earlier fault leaves behind."""
+    is_ending, design = kind.effect in ENDING, kind.design
+    if is_ending and who != LEADER and plainest(kinds, CRASH):
+        yield State.STARTING
+    if not (kind.has_spare_node and plainest(kinds, *SILENCING)):
+        return
+    if who in (FOLLOWER, ONE) and (_is_grave(kind) or kind.effect in (DISK, PACKETS, REQUESTS)):
+        yield State.CATCHING_UP
+    if who == FOLLOWER and kind in plainest(kinds, CRASH, PARTITION, MEMBERS):
+        yield State.FAR_BEHIND
+    if who == FOLLOWER and is_ending and design.may_fail_over:
+        yield State.ELECTION
+    if _is_grave(kind) and (who in (LEADER, ONE) or (who == ALL and is_ending)):
+        if kind.has_leader or who == ONE:
+            yield State.LAGGING
+        if kind.has_leader and design.may_fail_over:
+            yield State.ELECTED
+
+
+def _pairs(
+    kind: FaultKind, who: str, kinds: Sequence[FaultKind], weights: Weights
+) -> Iterator[tuple[State, str, float]]:
+    """Yield the states with a second fault, on the same nodes or on another role."""
+    for other in plainest(of_role(kinds, kind.role), *_BESIDE.get(kind.effect, ())):
+        if who in other.victims:
+            # An admin command also outlasts the second fault, in the files that it was changing.
+            outlasts = (who == LEADER and kind.effect not in ENDING) or other.effect == ADMIN
+            factor = weights.pair_on_living_leader if outlasts else 1.0
+            yield State.BESIDE, other.effect, weights.pair * factor
+    for role in kind.context.roles:
+        if role != kind.role and _is_grave(kind) and plainest(of_role(kinds, role), *SILENCING):
+            yield State.ROLE_AWAY, role, weights.other_role_away

@@ -8,12 +8,16 @@ from statistics import median
 from splitbrain import catalog
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.operation import CAS, WRITE
-from splitbrain.coverage.summary import Covered, Tested
-from splitbrain.hunt.experience import Experience
+from splitbrain.core.role_systems import reports_leader
+from splitbrain.coverage.summary import Tested
+from splitbrain.hunt.design import Leadership, is_confirmed
 from splitbrain.hunt.fault_kinds import FaultKind
-from splitbrain.hunt.situations import Situation, situations_of
-from splitbrain.runtime.experiment import Experiment
+from splitbrain.hunt.knowledge import Knowledge
+from splitbrain.hunt.situations import situations_of
+from splitbrain.hunt.weights import Weights
 
+_POINTS_NAMED = 5
+"""More names of file operations would not fit the line."""
 _LONGER = "hunt for longer; with the same --store it goes on from here"
 _BY_NAME = "hunt for longer, or name them with --workload"
 _MEMBERS = (
@@ -31,74 +35,106 @@ _MEMBERS = (
 
 
 def tested(
-    usual: Experiment,
-    kinds: Sequence[FaultKind],
-    known: Experience,
-    left_out: Mapping[str, str],
-    waiting: Sequence[str],
-    *,
-    earlier: int,
-    unfit: Mapping[str, str],
+    known: Knowledge, weights: Weights, waiting: Sequence[str], unfit: Mapping[str, str]
 ) -> Tested:
-    """Return the account. waiting: workloads without a verdict. earlier: as in `Tested`.
+    """Return the account of a hunt.
 
-    unfit: the workloads that the client does not fit, each with the reason.
+    waiting: the workloads without a verdict. unfit: those that the client does not fit, and why.
     """
-    usable = [kind for kind in kinds if kind.name not in left_out]
-    possible = situations_of(usable, known.observed.file_operations)
-    counts = {situation.name: 0 for situation in possible} | known.situations
-    waiting = [name for name in waiting if name not in unfit]
+    kinds = known.usual_kinds()
+    possible = situations_of([kind for kind in kinds if kind.name not in known.left_out], weights)
+    counts = dict.fromkeys(possible, 0) | known.count_by_situation()
     untested = [(f"workload {name}", reason) for name, reason in unfit.items()]
-    untested += _of_faults(usual, kinds, known, left_out)
-    untested += [(f"workloads {', '.join(waiting)}", _BY_NAME)] * bool(waiting)
-    if not catalog.is_builtin("system", usual.plan.system):
-        untested += _of_members(usual, known)
+    untested += _of_faults(known, kinds)
+    untested += _of_crash_points(known)
+    if waiting := [name for name in waiting if name not in unfit]:
+        untested.append((f"workloads {', '.join(waiting)}", _BY_NAME))
+    if not catalog.is_builtin("system", known.usual.plan.system):
+        untested += _of_members(known, kinds)
     return Tested(
-        observed=dict(_observed(usual, known)),
-        situations=[Covered(*Situation.parts_of(name), count) for name, count in counts.items()],
-        failovers=known.failovers,
-        earlier=earlier,
+        observed=dict(_observed(known, kinds)),
+        situations=[situation.covered(count) for situation, count in counts.items()],
+        failovers=known.experience.failovers if _has_failovers(known) else 0,
+        earlier=known.earlier,
         untested=dict(untested),
     )
 
 
-def _observed(usual: Experiment, known: Experience) -> Iterator[tuple[str, str]]:
-    observed = known.observed
-    if abilities_of(usual.system).primaries:
+def _has_failovers(known: Knowledge) -> bool:
+    """Return whether the stalls after faults of the leader are known to be failovers."""
+    if not known.may_fail_over():
+        return False
+    designs = [known.design_of(role or None) for role in known.experience.surveys]
+    is_elected = any(design.leadership is Leadership.ELECTED for design in designs)
+    return is_elected or reports_leader(known.usual.system)
+
+
+def _guesses_leader(known: Knowledge, kinds: Sequence[FaultKind]) -> bool:
+    needs_guess = any(kind.has_leader and kind.design.primary is None for kind in kinds)
+    return needs_guess and bool(known.experience.observed.guesses)
+
+
+def _observed(known: Knowledge, kinds: Sequence[FaultKind]) -> Iterator[tuple[str, str]]:
+    experience, observed = known.experience, known.experience.observed
+    if experience.covered:
+        yield "usual nodes", str(known.usual.plan.node_count)
+    for role, surveys in experience.surveys.items():
+        design = known.design_of(role or None)
+        is_guess = design.leadership is not Leadership.UNKNOWN and not is_confirmed(surveys)
+        yield f"design of {role}" if role else "design", _marked(str(design), is_guess=is_guess)
+    if reports_leader(known.usual.system):
         yield "leader", "as the system reports it"
-    elif observed.guesses:
-        yield "leader", "the node with most traffic" if observed.stood_out else "each node in turn"
-    for name, times_s in (("failover", known.failovers_s), ("restart", known.restarts_s)):
-        if times_s:
-            yield name, f"{median(times_s):.1f} s"
+    elif _guesses_leader(known, kinds):
+        way = "the node with most traffic" if observed.stood_out else "each node in turn"
+        yield "leader", _marked(way, is_guess=True)
+    if experience.failovers_s and known.may_fail_over():
+        took = f"{median(experience.failovers_s):.1f} s"
+        yield "failover", _marked(took, is_guess=not _has_failovers(known))
+    if experience.restarts_s:
+        yield "restart", f"{median(experience.restarts_s):.1f} s"
     if paths := sorted({path for paths in observed.data_dirs.values() for path in paths}):
         yield "data", ", ".join(paths)
     if observed.file_operations:
         yield "file operations", str(len(observed.file_operations))
 
 
-def _of_faults(
-    usual: Experiment, kinds: Sequence[FaultKind], known: Experience, left_out: Mapping[str, str]
-) -> Iterator[tuple[str, str]]:
-    if known.no_failovers and not known.failovers_s:
+def _marked(text: str, *, is_guess: bool) -> str:
+    return f"{text} (a guess)" if is_guess else text
+
+
+def _of_faults(known: Knowledge, kinds: Sequence[FaultKind]) -> Iterator[tuple[str, str]]:
+    experience, usual = known.experience, known.usual
+    if experience.no_failovers and not experience.failovers_s and known.may_fail_over():
         yield "failovers", "no other node took over from the leader, or clients use only the leader"
     by_reason: dict[str, list[str]] = {}
-    for kind in {kind.name: kind for kind in kinds if not known.kinds.get(kind.name)}.values():
-        reason = (
-            left_out.get(kind.name)
-            or kind.lacks_files(known.observed)
-            or f"none took hold in a run with a verdict: {_LONGER}"
-        )
-        by_reason.setdefault(reason, []).append(kind.name)
+    for name in dict.fromkeys(kind.name for kind in kinds if not experience.kinds.get(kind.name)):
+        in_all_roles = [kind for kind in kinds if kind.name == name]
+        reason = known.left_out.get(name) or in_all_roles[0].lacks_files(experience.observed)
+        if reason is None and not any(map(known.may_work, in_all_roles)):
+            reason = "no file operation could be trapped"
+        reason = reason or f"none took hold in a run with a verdict: {_LONGER}"
+        by_reason.setdefault(reason, []).append(name)
     for name in usual.nemeses:
         if forbidden := usual.cluster.forbidden(name):
             by_reason.setdefault(forbidden, []).append(name)
     yield from ((", ".join(names), reason) for reason, names in by_reason.items())
 
 
-def _of_members(usual: Experiment, known: Experience) -> Iterator[tuple[str, str]]:
-    abilities = abilities_of(usual.system)
-    if known.observed.guesses and not known.observed.stood_out:
+def _of_crash_points(known: Knowledge) -> Iterator[tuple[str, str]]:
+    by_reason: dict[str, list[str]] = {}
+    for name, reason in known.experience.observed.untrappable.items():
+        by_reason.setdefault(reason, []).append(name)
+    for role, name in known.dropped_points():
+        dropped = by_reason.setdefault("dropped: it did not come when it was awaited, twice", [])
+        dropped.append(f"{name} on {role}" if role else name)
+    for reason, names in by_reason.items():
+        more = f" and {len(names) - _POINTS_NAMED} more" if len(names) > _POINTS_NAMED else ""
+        yield f"crashes at {', '.join(names[:_POINTS_NAMED])}{more}", reason
+
+
+def _of_members(known: Knowledge, kinds: Sequence[FaultKind]) -> Iterator[tuple[str, str]]:
+    abilities = abilities_of(known.usual.system)
+    if _guesses_leader(known, kinds) and not known.experience.observed.stood_out:
         yield "faults aimed at a leader", "if there is one, add `def primaries(self, topology)`"
     if {WRITE.name, CAS.name}.intersection(abilities.functions or ()) == {WRITE.name}:
         yield (

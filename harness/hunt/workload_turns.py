@@ -21,8 +21,9 @@ _TXN_OPERATIONS = 3
 
 
 class WorkloadTurns:
-    """functions: those of each workload. Five that only read and write test much the same code.
+    """Divides the runs by operation: five workloads that read and write test much the same code.
 
+    functions: the operations of each workload.
     turns: the numbers of light and of heavy runs of each workload so far. It is updated.
     """
 
@@ -58,5 +59,5 @@ class WorkloadTurns:
         names = [name for name in usable if name not in avoided] or usable
         name = min([name for name in names if name in preferred] or names, key=due)
         light, heavy = self._turns.get(name, (0, 0))
-        self._turns[name] = light + (not is_heavy), heavy + is_heavy
+        self._turns[name] = (light, heavy + 1) if is_heavy else (light + 1, heavy)
         return name

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from rich.console import RenderableType
 from rich.text import Text
 
-from splitbrain.coverage.summary import Covered, Tested
+from splitbrain.coverage.summary import Covered, Group, Tested
 from splitbrain.report.coverage import section
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.headline import count_text
@@ -41,7 +41,7 @@ def grid_of(cells: Sequence[tuple[str, str, int]]) -> list[list[str]]:
 
 def full_grid(tested: Tested) -> list[list[str]]:
     """Return every situation but the crash points: effects and nodes by states."""
-    cells = sorted(tested.situations, key=lambda one: (one.state.startswith("with "), one.effect))
+    cells = sorted(tested.situations, key=lambda one: (one.group is Group.PAIR, one.effect))
     return grid_of(
         [(f"{one.effect}: {one.node}", one.state, one.count) for one in cells if not _is_point(one)]
     )
@@ -68,7 +68,7 @@ def tested_report(tested: Tested, glyphs: Glyphs) -> Iterator[RenderableType]:
     if tested.situations:
         by_effect = grid_of([(one.effect, one.node, one.count) for one in cells])
         yield section("situations", situations_text(tested), shown(by_effect))
-        cells.sort(key=lambda one: one.state.startswith("with "))
+        cells.sort(key=lambda one: one.group is Group.PAIR)
         by_state = grid_of([(one.state, one.node, one.count) for one in cells])
         yield section("the same by the node's state", "", shown(by_state))
     if points := points_grid(tested):
@@ -83,4 +83,4 @@ def tested_report(tested: Tested, glyphs: Glyphs) -> Iterator[RenderableType]:
 
 
 def _is_point(situation: Covered) -> bool:
-    return situation.state.startswith("at ")
+    return situation.group is Group.CRASH_POINT

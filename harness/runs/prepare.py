@@ -99,7 +99,9 @@ def prepare(plan: Plan) -> Prepared:
     use_home(system, plan.home)
     workload = catalog.workload(plan.workload)
     own_clients = workload if isinstance(workload, BringsClients) else None
-    cluster = cluster_for_systems(plan.cluster, plan.node_count, plan.cluster_options, system)
+    cluster = cluster_for_systems(
+        plan.cluster, plan.node_count, plan.cluster_options, system, guesses_leader=plan.observes
+    )
     asked_nodes = len(cluster.topology.client_nodes)
     readers = reader_count(plan, workload.vocabulary, asked_nodes)
     workload = _derived(workload, plan, cluster, readers)
@@ -201,7 +203,12 @@ def _always(system: System, cluster: Cluster) -> Sequence[str]:
 
 
 def cluster_for_systems(
-    name: str, node_count: int, options: Mapping[str, Value], system: System | None = None
+    name: str,
+    node_count: int,
+    options: Mapping[str, Value],
+    system: System | None = None,
+    *,
+    guesses_leader: bool = False,
 ) -> Cluster:
     """Create a cluster whose topology a system may see before there are hosts.
 
@@ -211,7 +218,7 @@ def cluster_for_systems(
     cluster = catalog.cluster(name, node_count=node_count, options=options)
     cluster.withhold_addresses()
     if roles := assigned(abilities_of(system).roles, cluster.roles, cluster.topology.nodes):
-        leading = leading_roles(system, roles)
+        leading = leading_roles(system, roles, guesses=guesses_leader)
         cluster.assign_roles(
             {name: structs.replace(role, leader=name in leading) for name, role in roles.items()}
         )
@@ -304,7 +311,8 @@ def _require_spreadable(
 
 
 def _require_limits(plan: Plan) -> None:
-    own = dict.fromkeys(("patient_timeout_s", "reader_timeout_s"), LIMITS["operation_timeout_s"])
+    times = ("patient_timeout_s", "reader_timeout_s", "failover_s")
+    own = dict.fromkeys(times, LIMITS["operation_timeout_s"])
     for name, (least, most) in {**LIMITS, **own}.items():
         value = getattr(plan, name)
         if value is not None and not least <= value <= most:
@@ -444,7 +452,7 @@ def draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
         powers=frozenset(powers),
         events=tuple(structs.replace(goal.condition, count=1) for goal in goals_of(system)),
         commands=tuple(abilities_of(system).admin_commands),
-        failover_s=failover_of(system),
+        failover_s=plan.failover_s or failover_of(system),
         roles=cluster.topology.roles,
         aims=_aims(plan, cluster),
         clients=plan.concurrency,

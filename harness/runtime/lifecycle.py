@@ -499,7 +499,7 @@ class Lifecycle:
         cancels = workers.cancellations if isinstance(workers, RealTimeInterpreter) else None
         cancels = cancels or Cancellations(self._cannot_cancel)
         found = make_testbed(self._system, self._cluster, self._timing.later, self._specs, cancels)
-        return self._observer.aiming(found)
+        return self._observer.aiming(found, self._system)
 
     def _cannot_cancel(self) -> str | None:
         if self._experiment.own_clients is None:

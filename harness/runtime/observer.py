@@ -13,10 +13,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from msgspec import structs
+
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.facets import Testbed
 from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.role_systems import reports_leader
 from splitbrain.core.run import Plan
 from splitbrain.runtime.background import in_background
 from splitbrain.runtime.hosts import Specs
@@ -70,7 +73,8 @@ class Observer:
         """By process: a node that reboots counts anew."""
         self._asked: dict[str, Future[Any]] = {}
         self._guesses = Counter[str]()
-        self._former: str | None = None
+        self._former: dict[str | None, str | None] = {}
+        """The last hub of each role."""
         self._logs: list[str] = []
         self._watches, self._polled_s = False, 0.0
         self._lock = threading.Lock()
@@ -84,6 +88,11 @@ class Observer:
         self._logs = [log for listed in specs.values() for spec in listed for log in spec.logs]
         declared = {spec.name for listed in specs.values() for spec in listed if spec.data_dirs}
         self._declared = tuple(sorted(declared))
+        daemons = {
+            name: tuple(sorted({spec.name for node in role.nodes for spec in specs.get(node, ())}))
+            for name, role in self._cluster.topology.roles.items()
+        }
+        self._known = structs.replace(self._known, daemons=daemons)
         if self._plan.observes:
             self._watches = True
             self._reports(None)
@@ -105,26 +114,50 @@ class Observer:
             Observed(file_operations=operations, guesses=self._guesses, declared=self._declared)
         )
 
-    def aiming(self, testbed: Testbed) -> Testbed:
-        """Return a testbed that guesses the leader, unless the system reports it."""
-        if testbed.primaries is not None or not self._plan.observes:
+    def aiming(self, testbed: Testbed, system: object = None) -> Testbed:
+        """Return a testbed that guesses the leaders which the system does not report."""
+        is_reported = testbed.primaries is not None if system is None else reports_leader(system)
+        if is_reported or not self._plan.observes:
             return testbed
-        return replace(testbed, primaries=self._leader, hub=lambda: self._guess(self._heard())[1])
+        of_role_systems = testbed.primaries or tuple
 
-    def _leader(self) -> tuple[str, ...]:
-        heard = self._heard()
-        way, node = self._guess(heard)
+        def primaries() -> tuple[str, ...]:
+            guessed = [self._leader(role, heard) for role, heard in self._heard_by_role().items()]
+            return *guessed, *of_role_systems()
+
+        def hub() -> str | None:
+            hubs = (self._guess(role, heard)[1] for role, heard in self._heard_by_role().items())
+            return next(filter(None, hubs), None)
+
+        return replace(testbed, primaries=primaries, hub=hub)
+
+    def _heard_by_role(self) -> Mapping[str | None, Heard]:
+        """Return the traffic of each role that may have a leader, or of a system without roles."""
+        heard, roles = self._heard(), self._cluster.topology.roles
+        if not roles:
+            return {None: heard}
+        return {
+            name: {node: heard[node] for node in role.nodes if node in heard}
+            for name, role in roles.items()
+            if role.leader and role.system is None
+        }
+
+    def _leader(self, role: str | None, heard: Heard) -> str:
+        way, node = self._guess(role, heard)
         if node is None:  # each round has its own order, lest a kind of fault always meets one node
-            nodes = [n for n in heard if _peers(heard, n)] or [*heard] or self._targets()
+            topology = self._cluster.topology
+            everyone = topology.nodes if role is None else topology.roles[role].nodes
+            nodes = [n for n in heard if _peers(heard, n)] or [*heard] or [*everyone]
             rounds, turn = divmod(self._guesses[way], len(nodes))
             node = Keyed.of(self._plan.seed, way, rounds).sample(nodes, len(nodes))[turn]
         self._guesses[way] += 1
-        return (node,)
+        return node
 
-    def _guess(self, heard: Heard) -> tuple[str, str | None]:
-        hub = hub_of(heard, self._former)
-        if hub != self._former:  # only one that has had several peers is kept when it has one left
-            self._former = hub if hub and _peers(heard, hub) > 1 else None
+    def _guess(self, role: str | None, heard: Heard) -> tuple[str, str | None]:
+        former = self._former.get(role)
+        hub = hub_of(heard, former)
+        if hub != former:  # only one that has had several peers is kept when it has one left
+            self._former[role] = hub if hub and _peers(heard, hub) > 1 else None
         if hub is not None:
             return "peers", hub
         nodes = self._cluster.topology.nodes
@@ -132,17 +165,12 @@ class Observer:
         best = _best(asked, 3)
         return ("clients", best[0]) if len(best) == 1 and asked[best[0]] >= _FEW else ("turn", None)
 
-    def _targets(self) -> list[str]:
-        topology = self._cluster.topology
-        spared = {node for role in topology.roles.values() if role.spared for node in role.nodes}
-        return [node for node in topology.nodes if node not in spared] or [*topology.nodes]
-
     def _heard(self) -> Heard:
         names = {address: node for node, address in self._cluster.topology.addresses.items()}
         return {
             node: {names.get(at, at): counts for at, counts in report.get("heard", {}).items()}
             for node, report in self._reports(_ANSWER_S).items()
-            if report["runs"] and node in self._targets()
+            if report["runs"]
         }
 
     def _reports(self, limit_s: float | None) -> dict[str, Any]:

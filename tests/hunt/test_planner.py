@@ -63,7 +63,7 @@ def result_of(plan: Plan, never: str = "", **given) -> TrialResult:
         faults=Counter(one.kind for one in faults_of(began.values()) if one.kind != never),
         played=Played(took_hold=held, took_s=dict.fromkeys(held, 2.0), failovers_s=[0.7]),
         observed=Observed(file_operations=files),
-        real_s=2 + plan.time_limit_s,
+        took_s=2 + plan.time_limit_s,
         load_s=plan.time_limit_s,
     )
     return replace(result, **given)
@@ -187,9 +187,9 @@ def test_heavy_runs_mostly_write_and_get_what_needs_many_writes(tmp_path):
 
     plans = hunted(Planner(planned(workloads=("register",)), tmp_path, ("node_count",)), 16, result)
     heavy = [plan for plan in plans if plan.rate_hz > 1000]
-    assert [plan.parameters["reads"] for plan in heavy] == [1] * 4
+    assert [plan.parameters["reads"] for plan in heavy] == [1] * 5
     assert len(waits(heavy)) > len(heavy)
-    assert min(waits(heavy)) >= 3000
+    assert min(waits(heavy[1:])) >= 3000  # the first has seen no snapshot yet
     assert not waits(plan for plan in plans if plan not in heavy)
 
 
@@ -276,9 +276,10 @@ def test_a_single_node_gets_no_file_operation_or_command_that_needs_a_cluster(tm
         return result_of(plan, never="admin", observed=alone, played=played)
 
     named = planned(nemeses=("kill", "admin", "file-crash"), time_limit_s=60.0)
-    plans = hunted(Planner(named, tmp_path), 7, result)
+    plans = hunted(Planner(named, tmp_path), 8, result)
     first, *_, last = (str(plan.scenarios) for plan in plans if plan.node_count == 1)
-    assert all(word in first and word not in last for word in ("admin", "*.tmp"))
+    for word in ("admin", "*.tmp"):
+        assert (word in first, word in last) == (True, False), word
     assert "at write log" in last
 
 
@@ -291,7 +292,7 @@ def test_a_single_node_does_not_only_wait_for_rare_file_operations(tmp_path):
         files = (*rare, FileOperation("redis", "write", "log", writes))
         return replace(valid, observed=Observed(file_operations=files))
 
-    single = hunted(Planner(planned(nemeses=("kill", "file-crash")), tmp_path), 7, result)[-1]
+    single = hunted(Planner(planned(nemeses=("kill", "file-crash")), tmp_path), 8, result)[-1]
     assert single.node_count == 1
     assert sum("at write log" in one.situation for one in single.scenarios[:6]) == 3
 
@@ -336,7 +337,7 @@ def test_what_the_user_set_stays(tmp_path, nemeses):
 @pytest.mark.thorough
 def test_a_system_that_starts_slowly_gets_longer_loads_and_the_last_one_fits(tmp_path):
     planner = Planner(planned(), tmp_path)
-    plans = hunted(planner, 2, lambda plan: result_of(plan, real_s=plan.time_limit_s + 30))
+    plans = hunted(planner, 2, lambda plan: result_of(plan, took_s=plan.time_limit_s + 30))
     assert plans[0].time_limit_s < 30 < 60 < plans[1].time_limit_s
     assert planner.plan_of(2, left_s=50).time_limit_s < 20
 

@@ -1,0 +1,100 @@
+"""Tells by experiment how a system is built, so that a hunt plans only situations that can exist.
+
+A survey takes each node down in turn, and records what clients get meanwhile:
+
+    what clients get                                         design
+    writes stall for some node, and then all works again     an elected leader
+    nothing is written without one particular node           a fixed primary
+    requests keep failing for each of several nodes          shards, or no spare replica
+    no node is missed                                        no leader
+
+A busy machine or a slow restart can spoil a survey, so the latest few vote. While they do not
+agree, the hunt plans as for an elected leader, which has the most situations.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+
+import msgspec
+
+from splitbrain.core.scenario import Service
+
+VOTES = 3
+"""So many surveys vote: two outweigh one that was spoiled."""
+
+
+class Leadership(StrEnum):
+    """Who orders the writes of a system, or of one of its roles."""
+
+    UNKNOWN = "unknown"
+    ELECTED = "elected"
+    FIXED = "fixed"
+    SHARDS = "shards"
+    NONE = "none"
+
+
+class Design(msgspec.Struct, frozen=True):
+    """The result of a survey."""
+
+    leadership: Leadership = Leadership.UNKNOWN
+    primary: str | None = None
+    """The node, if it is always the same."""
+
+    @property
+    def may_have_leader(self) -> bool:
+        return self.leadership not in (Leadership.SHARDS, Leadership.NONE)
+
+    @property
+    def may_fail_over(self) -> bool:
+        return self.leadership in (Leadership.UNKNOWN, Leadership.ELECTED)
+
+    @property
+    def may_lag(self) -> bool:
+        """Whether a node can miss writes, because the others go on without it."""
+        return self.leadership is not Leadership.SHARDS
+
+    def __str__(self) -> str:
+        return {
+            Leadership.UNKNOWN: "not known",
+            Leadership.ELECTED: "an elected leader",
+            Leadership.FIXED: f"the fixed primary {self.primary}",
+            Leadership.SHARDS: "shards, or no spare replica",
+            Leadership.NONE: "no leader",
+        }[self.leadership]
+
+
+def design_of(service_without: Mapping[str, Service]) -> Design:
+    """Return what one survey of all nodes shows."""
+    services = set(service_without.values())
+    needed = [
+        node
+        for node, service in service_without.items()
+        if service in (Service.STOPS, Service.PARTIAL)
+    ]
+    if len(needed) > 1:
+        return Design(Leadership.SHARDS)
+    if needed:
+        return Design(Leadership.FIXED, needed[0]) if Service.STOPS in services else Design()
+    if Service.FAILS_OVER in services:
+        return Design(Leadership.ELECTED)
+    return Design(Leadership.NONE) if services == {Service.GOES_ON} else Design()
+
+
+def majority_of(surveys: Sequence[Design]) -> Design:
+    """Return the design that most of the conclusive surveys show."""
+    votes = Counter(design for design in surveys if design.leadership is not Leadership.UNKNOWN)
+    for design, count in votes.items():
+        if 2 * count > votes.total():
+            return design
+    return Design()
+
+
+def is_confirmed(surveys: Sequence[Design]) -> bool:
+    """Return whether no further survey is needed. A design that rules situations out needs two."""
+    design = majority_of(surveys)
+    if design.leadership is Leadership.UNKNOWN:
+        return False
+    return design.leadership is Leadership.ELECTED or surveys.count(design) > 1

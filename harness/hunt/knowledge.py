@@ -1,0 +1,187 @@
+"""What a hunt knows about its system, and which faults that leaves it.
+
+`Experience` is the part that the store keeps. The rest holds for this hunt only, such as the
+situations that did not come about: the user may have repaired their cause since.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from msgspec import structs
+
+from splitbrain.core.effects import Effect
+from splitbrain.core.observed import FileOperation
+from splitbrain.core.role_systems import reports_leader
+from splitbrain.core.run import Plan
+from splitbrain.core.value import canonical
+from splitbrain.core.verdict import Status
+from splitbrain.hunt.design import VOTES, Design, Leadership, design_of, is_confirmed
+from splitbrain.hunt.experience import Experience
+from splitbrain.hunt.fault_kinds import (
+    CRASH,
+    FOLLOWER,
+    LEADER,
+    ONE,
+    FaultKind,
+    experiment_of,
+    kinds_of,
+    with_recorded,
+)
+from splitbrain.hunt.situations import Situation, State
+from splitbrain.hunt.times import Times, times_of
+from splitbrain.hunt.trial import TrialResult
+from splitbrain.runtime.experiment import Experiment
+
+CRASH_POINT_ATTEMPTS = 2
+"""A crash point that has missed so often, and never sprung, is dropped: each miss costs seconds."""
+
+
+class Knowledge:
+    """usual: the system with the user's options and its usual nodes. file: of the `Experience`."""
+
+    def __init__(self, usual: Experiment, file: Path) -> None:
+        self.usual, self._file = usual, file
+        self.experience = Experience.read(file)
+        self.earlier = self.experience.count_by_situation().total()
+        """How many situations earlier hunts have covered."""
+        self.misses: Counter[Situation] = Counter()
+        self.vain_runs: Counter[str] = Counter()
+        """For each kind of fault, the runs in which a scenario with it did not count."""
+        self.left_out: dict[str, str] = {}
+        """The kinds that cannot work on the cluster, each with the reason."""
+        self._effects: dict[str, frozenset[Effect]] = {}
+        self._point_misses: Counter[tuple[str | None, str]] = Counter()
+        self._sprung: set[tuple[str | None, str]] = set()
+        self._surveys: Counter[str | None] = Counter()
+        self._kinds_by_set_up: dict[str, Sequence[FaultKind]] = {}
+
+    def add(self, result: TrialResult, situation_by_name: Mapping[str, Situation]) -> None:
+        """Learn from a run, and write the `Experience`."""
+        # What fails on a single node may only need a cluster.
+        has_cluster = result.plan.node_count > 1 or self.usual.plan.node_count == 1
+        came_about, vain_kinds = [], set[str]()
+        for index, took_hold in result.played.took_hold.items():
+            scenario = result.plan.scenarios[index]
+            situation = situation_by_name[scenario.situation]
+            if took_hold and result.status is not Status.UNKNOWN:
+                came_about.append(situation)
+            else:
+                self.misses[situation] += 1
+                vain_kinds.update(step.kind for step in scenario.injects)
+            if situation.state is State.SURVEY and took_hold:
+                design = design_of(result.played.service_without)
+                self.experience.add_survey(situation.role, design)
+            elif situation.state is State.AT_FILE and took_hold:
+                self._sprung.add((situation.role, situation.other))
+            elif situation.state is State.AT_FILE and has_cluster:
+                self._point_misses[situation.role, situation.other] += 1
+        self.vain_runs.update(vain_kinds)
+        if has_cluster:
+            self.left_out |= result.played.left_out
+        for kind, effects in result.effects.items():
+            self._effects[kind] = effects.union(self._effects.get(kind, ()))
+        self.experience.effects |= self._effects
+        self.experience.add(result, came_about)
+        self.experience.write(self._file)
+
+    def design_of(self, role: str | None) -> Design:
+        """Return the design of a role, or of a system without roles."""
+        design = self.experience.design_of(role)
+        if not reports_leader(self.usual.system):
+            return design
+        hit = self.experience.count_by_situation()
+        has_named_one = any(situation.who == LEADER and situation.role == role for situation in hit)
+        if has_named_one and design.leadership is Leadership.NONE:
+            return Design()  # its failover is too quick to be seen
+        return design
+
+    def count_by_situation(self) -> Counter[Situation]:
+        """Return what has really happened. Faults for a leader that is none hit just one node."""
+        counts: Counter[Situation] = Counter()
+        designs = {role: self.design_of(role) for role in (None, *self.usual.roles)}
+        for planned, count in self.experience.covered:
+            design, who, state = designs.get(planned.role, Design()), planned.who, planned.state
+            if who in (LEADER, FOLLOWER) and not design.may_have_leader:
+                who = ONE
+            if state in (State.ELECTED, State.ELECTION) and not design.may_fail_over:
+                state = State.OVERLAPPING
+            counts[structs.replace(planned, who=who, state=state)] += count
+        return counts
+
+    def may_fail_over(self) -> bool:
+        """Return whether any part of the system may have failovers."""
+        replicated = [name for name, role in self.usual.roles.items() if role.count > 1]
+        if not replicated:
+            return self.design_of(None).may_fail_over
+        return any(self.design_of(role).may_fail_over for role in replicated)
+
+    def times(self) -> Times:
+        return times_of(self.usual.system, self.experience, may_fail_over=self.may_fail_over())
+
+    def dropped_points(self) -> Sequence[tuple[str | None, str]]:
+        """Return the role and the file operation of each crash point that keeps missing."""
+        return [
+            point
+            for point, misses in self._point_misses.items()
+            if misses >= CRASH_POINT_ATTEMPTS and point not in self._sprung
+        ]
+
+    def kinds_for(self, plan: Plan, failover_s: float) -> list[FaultKind]:
+        """Return the kinds of fault of a plan, with all that is known. Raises: as `prepare`."""
+        # What a system survives depends on its options and nodes, and finding that out is slow.
+        set_up = canonical([plan.node_count, {**plan.options}, round(2 * math.log2(failover_s))])
+        if set_up not in self._kinds_by_set_up:
+            self._kinds_by_set_up[set_up] = kinds_of(experiment_of(plan), failover_s)
+        kinds = with_recorded(self._kinds_by_set_up[set_up], self.experience.effects)
+        roles = {kind.role for kind in kinds}
+        designs = {role: self.design_of(role) for role in roles}
+        if reports_leader(self.usual.system):  # its own word is better than a name from a survey
+            designs = {role: structs.replace(designs[role], primary=None) for role in roles}
+        operations = {role: self._operations_of(role) for role in roles}
+        return [
+            replace(kind, design=designs[kind.role], operations=operations[kind.role])
+            for kind in kinds
+        ]
+
+    def usual_kinds(self) -> list[FaultKind]:
+        return self.kinds_for(self.usual.plan, self.times().failover_s)
+
+    def _operations_of(self, role: str | None) -> Sequence[FileOperation]:
+        observed, dropped = self.experience.observed, self.dropped_points()
+        return [
+            operation
+            for operation in observed.file_operations
+            if (role is None or operation.daemon in observed.daemons.get(role, ()))
+            and (role, operation.name) not in dropped
+            and operation.name not in observed.untrappable
+        ]
+
+    def may_work(self, kind: FaultKind) -> bool:
+        """Return whether nothing so far shows that a kind of fault cannot take hold."""
+        observed = self.experience.observed
+        if kind.name in self.left_out and not self.experience.kinds.get(kind.name):
+            return False
+        if kind.is_trap and observed.file_operations and not kind.operations:
+            return False
+        return not kind.lacks_files(observed)
+
+    def take_survey(self, kinds: Sequence[FaultKind]) -> FaultKind | None:
+        """Return the kind with which the next survey takes nodes down, if one is due; count it."""
+        known = self.experience
+        if reports_leader(self.usual.system) and (known.failovers_s or not known.kinds):
+            return None  # faults of its leader show a failover anyway, if there is one
+        for kind in kinds:
+            can_survey = kind.effect == CRASH and Effect.HOLDS_DOWN in kind.effects
+            is_own = kind.role is None or kind.context.roles[kind.role].system is None
+            if not (can_survey and is_own and kind.is_built_in) or kind.is_trap:
+                continue
+            is_due = not is_confirmed(known.surveys_of(kind.role))
+            if len(kind.context.nodes) > 1 and is_due and self._surveys[kind.role] < VOTES:
+                self._surveys[kind.role] += 1
+                return kind
+        return None

@@ -1,0 +1,267 @@
+"""Chooses the scenarios of one run.
+
+Nobody knows beforehand how many scenarios a run has time for, so it gets more than enough, the
+most urgent first:
+
+1. A survey of the system's design, if one is due.
+2. Each kind of fault that has not come yet, alone.
+3. The situations that are furthest behind their weights.
+
+Slow links may lie under all of them, and a crash of all nodes may end the run.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from splitbrain.core.fault import in_role
+from splitbrain.core.observed import FileOperation
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.scenario import Scenario
+from splitbrain.hunt.fault_kinds import (
+    ALL,
+    CORRUPTION,
+    CRASH,
+    LEADER,
+    ONE,
+    POWER_CUT,
+    SINGLE,
+    FaultKind,
+    plainest,
+)
+from splitbrain.hunt.loads import RunLoad
+from splitbrain.hunt.scenario_writer import RARE_S, ScenarioWriter
+from splitbrain.hunt.situations import SILENCING, Situation, State, situations_of
+from splitbrain.hunt.times import Times
+from splitbrain.hunt.weights import Weights
+
+QUICK_FAILOVER_S = 1.5
+"""Slower failovers weigh less in proportion, so that they get about the same share of time."""
+LEAST_FAILOVER_WEIGHT = 0.5
+"""Even the slowest failovers are too important to become rare."""
+CONSTANT_S, CONSTANT_FACTOR = 1.0, 2.5
+"""A crash at a file operation that comes more often needs no waiting, so there is time for more."""
+RARE_FACTOR = 0.1
+"""For a file operation that this load is unlikely to reach in time."""
+LEAST_HEAD_START = 0.3
+"""The least random part of a count. From 0, short hunts would often begin with light situations."""
+
+
+@dataclass(slots=True, kw_only=True)
+class ScenarioChooser:
+    """Chooses for one run. Its counts include unfinished runs, so that parallel runs differ."""
+
+    kinds: Sequence[FaultKind]
+    times: Times
+    load: RunLoad
+    weights: Weights
+    rng: Keyed
+    count_by_situation: Counter[Situation]
+    count_by_kind: Counter[str]
+    misses: Counter[Situation]
+    """How often a situation did not come about. That counts too, or it would take all the time."""
+    may_end_with_power_cut: bool
+    survey_with: FaultKind | None = None
+    """The kind that takes each of its nodes down in turn, if this run is to do that."""
+    situation_by_name: dict[str, Situation] = field(default_factory=dict)
+    """Filled with the situations of the chosen scenarios."""
+    _fault_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
+    _written: int = 0
+
+    def choose(self, count: int) -> tuple[Scenario, ...]:
+        """Return so many scenarios, and those that open and end the run."""
+        weighted = self._weighted_situations()
+        opening = [*self._survey(), *self._new_kinds([*weighted])]
+        damages_files = any(kind.effect == CORRUPTION for kind in self.kinds)
+        if damages_files:
+            # Damage on a second node, or a crash of all others, is more than systems promise.
+            weighted = {
+                situation: 1.0
+                for situation in weighted
+                if situation.state is State.SERVING
+                and situation.who != ALL
+                and situation.effect != CORRUPTION
+            }
+        far_behind = {
+            situation: weighted.pop(situation)
+            for situation in [*weighted]
+            if situation.state is State.FAR_BEHIND
+        }
+        if self.load.lags_far:
+            opening += itertools.islice(self._most_urgent(far_behind), 1)
+        rounds = zip(*map(self._most_urgent, self._alternating_groups(weighted)), strict=True)
+        scenarios = [*opening, *itertools.islice(itertools.chain.from_iterable(rounds), count)]
+        if self._is_slow(has_opening=bool(opening)):
+            scenarios = [*self._slowness(), *scenarios]
+        if not damages_files:
+            scenarios += self._last_crash()
+        return tuple(scenarios)
+
+    def _weighted_situations(self) -> dict[Situation, float]:
+        failover = self.weights.failover * min(1.0, QUICK_FAILOVER_S / self.times.failover_s)
+        weights = replace(self.weights, failover=max(LEAST_FAILOVER_WEIGHT, failover))
+        return {
+            situation: weight * self._factor_for_load(situation)
+            for situation, weight in situations_of(self.kinds, weights).items()
+        }
+
+    def _factor_for_load(self, situation: Situation) -> float:
+        """Heavy loads cost much, so they are spent on what light ones cannot reach."""
+        heavy = self.weights.needs_heavy_load if self.load.is_heavy else 1.0
+        if situation.state is not State.AT_FILE:
+            return heavy if situation.meets_snapshots or situation.state is State.REPEATED else 1.0
+        operation = self._operations_of(situation)[0]
+        every_s = self.times.every_s(operation)
+        if every_s > (2 * RARE_S if self.load.is_heavy else RARE_S):
+            return RARE_FACTOR
+        if every_s > CONSTANT_S:
+            return heavy
+        return 1.0 if operation.at_start else CONSTANT_FACTOR
+
+    def _operations_of(self, situation: Situation) -> Sequence[FileOperation]:
+        """Return the file operations of a crash point: several daemons may have one of its name."""
+        kind = next(kind for kind in self.kinds if kind.is_trap and kind.role == situation.role)
+        return [operation for operation in kind.operations if operation.name == situation.other]
+
+    def _alternating_groups(
+        self, weighted: Mapping[Situation, float]
+    ) -> Sequence[Mapping[Situation, float]]:
+        """On a single node, alternate with quick crashes, lest it only waits for rare ones."""
+        quick = {key: weight for key, weight in weighted.items() if self._is_quick_crash(key)}
+        others = {key: weight for key, weight in weighted.items() if key not in quick}
+        if self.load.is_single and quick and others:
+            return quick, others
+        return (weighted,)
+
+    def _is_quick_crash(self, situation: Situation) -> bool:
+        if situation.state is not State.AT_FILE:
+            return situation.effect == POWER_CUT and situation.state is State.SERVING
+        operation = self._operations_of(situation)[0]
+        is_constant = self.times.every_s(operation) <= CONSTANT_S
+        return is_constant and operation.call == "write" and not operation.at_start
+
+    def _survey(self) -> Iterator[Scenario]:
+        if (kind := self.survey_with) is not None:
+            yield self._write(Situation(kind.effect, ONE, State.SURVEY, kind.role), kind)
+
+    def _new_kinds(self, situations: Sequence[Situation]) -> Iterator[Scenario]:
+        """Yield a scenario for corruption, if the run has it, and for each kind that is new."""
+        by_name: dict[str, FaultKind] = {}
+        for kind in self.kinds:  # the role that matters most comes first
+            if kind.effect == CORRUPTION or not self.count_by_kind[kind.name]:
+                by_name.setdefault(kind.name, kind)
+
+        def urgency(kind: FaultKind) -> tuple[bool, ...]:
+            """Failovers come early, to be timed; reboots, and variants of an effect, come late."""
+            is_variant = kind.is_built_in and kind not in plainest(self.kinds, kind.effect)
+            is_silencing = kind.effect in SILENCING
+            return kind.effect != CORRUPTION, is_variant, kind.ends_by_itself, not is_silencing
+
+        for kind in sorted(self.rng.shuffled([*by_name.values()]), key=urgency):
+            yield self._write(self._first_situation(kind, situations), kind)
+
+    def _first_situation(self, kind: FaultKind, situations: Sequence[Situation]) -> Situation:
+        """Return a situation with this kind alone, and a failover unless that takes too long."""
+        fitting = [situation for situation in situations if _fits(kind, situation)]
+        plain = [situation for situation in fitting if situation.state is State.SERVING]
+        is_quick = self.times.failover_s <= 2 * QUICK_FAILOVER_S
+        if kind in plainest(self.kinds, *(SILENCING if is_quick else (CRASH,))):
+            plain = [situation for situation in plain if situation.who == LEADER] or plain
+        if not plain:
+            return fitting[-1]  # the crash point that comes most often
+        return self.rng.child(kind.name).choice(plain)
+
+    def _most_urgent(self, weighted: Mapping[Situation, float]) -> Iterator[Scenario]:
+        """Yield scenarios without end, each for the situation with the least count per weight."""
+        situations = [*weighted]
+
+        def place_of(index: int) -> tuple[float, int]:
+            situation = situations[index]
+            count = self.count_by_situation[situation] + self.misses[situation]
+            head_start = self.rng.child(index).uniform(LEAST_HEAD_START, 1, count)
+            return (count + head_start) / weighted[situation], index
+
+        queue = sorted(map(place_of, range(len(situations))))
+        while queue:
+            _, index = queue[0]
+            yield self._write(situations[index], self._kind_for(situations[index]))
+            heapq.heapreplace(queue, place_of(index))
+
+    def _kind_for(self, situation: Situation) -> FaultKind:
+        """Return half the time the plainest kind with the effect, and otherwise the rarest."""
+        kinds = [kind for kind in self.kinds if _fits(kind, situation)]
+        needs_plainest = situation.state in (State.FAR_BEHIND, State.REPEATED, State.OVERLAPPING)
+        if needs_plainest or self.rng.child("kind").integer(2, self._written):
+            return kinds[0]
+        return min(kinds, key=lambda kind: self.count_by_kind[kind.name])
+
+    def _write(self, situation: Situation, kind: FaultKind) -> Scenario:
+        writer = self._writer(situation, kind)
+        if situation.state is State.AT_FILE:
+            operation = writer.rng.choice(self._operations_of(situation))
+            scenario = writer.crash_point(operation, self.misses[situation])
+        else:
+            scenario = writer.write()
+        self.count_by_situation[situation] += 1
+        self.count_by_kind.update(step.kind for step in scenario.injects)
+        return scenario
+
+    def _writer(self, situation: Situation, kind: FaultKind) -> ScenarioWriter:
+        self._written += 1
+        self.situation_by_name[situation.name] = situation
+        return ScenarioWriter(
+            situation=situation,
+            kind=kind,
+            all_kinds=self.kinds,
+            times=self.times,
+            is_heavy=self.load.is_heavy,
+            rng=self.rng.child("scenario", self._written),
+            fault_numbers=self._fault_numbers,
+        )
+
+    def _is_slow(self, *, has_opening: bool) -> bool:
+        if any(kind.runs_alone for kind in self.kinds):
+            return False
+        if self.load.is_single:  # it answers under no other fault, and a verdict needs that
+            return True
+        if self.load.is_heavy or has_opening:  # it would lose writes, or measure wrong times
+            return False
+        return self.rng.child("is slow").uniform(0, 1) < self.weights.slow_share
+
+    def _slowness(self) -> Iterator[Scenario]:
+        rng = self.rng.child("slow")
+        mild = [(kind, params) for kind in self.kinds if (params := kind.mild(rng.child(2)))]
+        if mild:
+            kind, params = rng.choice(mild, 1)
+            situation = Situation(kind.effect, ALL, State.THROUGHOUT, kind.role)
+            yield self._writer(situation, kind).throughout(params)
+
+    def _last_crash(self) -> Iterator[Scenario]:
+        if self.rng.child("last").uniform(0, 1) >= self.weights.last_crash_share:
+            return
+        effects = (POWER_CUT, CRASH) if self.may_end_with_power_cut else (CRASH,)
+        for kind in plainest(self.kinds, *effects):
+            who = SINGLE if SINGLE in kind.victims else ALL
+            if who in kind.victims:
+                # It hits all roles, unless the user has aimed this kind at some.
+                role = kind.role if kind.name in kind.context.aims else None
+                situation = Situation(kind.effect, who, role=kind.role)
+                yield self._writer(situation, kind).last(in_role(role, "all"))
+                return
+
+
+def _fits(kind: FaultKind, situation: Situation) -> bool:
+    """Return whether a kind of fault can bring a situation about."""
+    if (kind.effect, kind.role) != (situation.effect, situation.role):
+        return False
+    if situation.state is State.AT_FILE:
+        return kind.is_trap
+    if (kind.is_trap or kind.runs_alone) and situation.state is not State.SERVING:
+        return False
+    if situation.state is State.PARTIAL and not kind.can_deliver_partly:
+        return False
+    return situation.who in kind.victims and not (kind.is_trap and kind.operations)

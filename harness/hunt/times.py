@@ -1,0 +1,115 @@
+"""Estimates how long things take in a system, and from that the length and timeouts of a load."""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass, field
+from statistics import fmean, median
+
+from splitbrain.core.episode import FAILOVER
+from splitbrain.core.observed import FileOperation
+from splitbrain.core.system import System, recovery_bound_s
+from splitbrain.hunt.experience import Experience
+from splitbrain.hunt.trial import TrialResult
+from splitbrain.runs.prepare import failover_of
+
+LEAST_FAILOVER_S, LEAST_RESTART_S = 0.3, 0.1
+"""Shorter times are below what faults over SSH can be timed to."""
+WITHOUT_FAILOVER_S = 1.0
+"""Waits are measured in failovers. Without any, this stands for the timeouts between nodes."""
+VAIN_WAITS = 2
+"""After so many waits in vain, and none that succeeded, a failover is no longer awaited long."""
+LOAD_PER_OVERHEAD = 4.0
+"""A load lasts so many times as long as the rest of its run, so that little time is lost."""
+BEYOND_OVERHEAD_S = 35.0
+"""The most by which it exceeds that rest. Otherwise a slow system would get few workloads."""
+LOAD_FAILOVERS = 5.0
+"""A load has time for so many failovers, since a scenario may need two or three."""
+LONGEST_SHARE = 0.25
+"""No load is lengthened beyond this share of the hunt, so that there are several runs."""
+SHORTEST_LOAD_S = 4.0
+"""A shorter load has no time for a fault and the recovery from it."""
+RECENT_RUNS, RECENT_SCENARIOS = 7, 40
+"""Averages are over so many, since the machine's speed changes with the number of clusters."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Times:
+    """How long things take in the system, on plain hardware."""
+
+    failover_s: float
+    failover_limit_s: float
+    """After this time no failover is expected any more."""
+    recovery_bound_s: float
+    restart_s: float
+    writes_hz: float = 1.0
+    """The successful writes that are expected in this run."""
+    observed_writes: int = 0
+    """During so many writes file operations have been counted."""
+
+    def every(self, operation: FileOperation) -> float:
+        """Return the expected number of writes from one such operation on a node to the next."""
+        return 0.0 if operation.at_start else self.observed_writes / max(1, operation.count)
+
+    def every_s(self, operation: FileOperation) -> float:
+        """Return the expected time from one such operation on a node to the next."""
+        return self.every(operation) / self.writes_hz
+
+
+def times_of(system: System, known: Experience, *, may_fail_over: bool) -> Times:
+    """Return the times that a system declares, or else those that runs have measured."""
+    usual_s, bound_s = failover_of(system), recovery_bound_s(system.facts)
+    is_declared = FAILOVER in system.facts
+    # The limits leave room for a second round of an election.
+    limit_s = 2 * usual_s + 2 if is_declared else bound_s
+    has_waited_in_vain = known.no_failovers >= VAIN_WAITS and not known.failovers_s
+    if has_waited_in_vain or not (may_fail_over or is_declared):
+        usual_s, limit_s = min(usual_s, WITHOUT_FAILOVER_S), min(usual_s, 2 * WITHOUT_FAILOVER_S)
+    elif known.failovers_s and not is_declared:
+        usual_s = median(known.failovers_s)
+        limit_s = min(limit_s, 1.5 * max(known.failovers_s) + 3)
+    return Times(
+        failover_s=round(max(LEAST_FAILOVER_S, usual_s), 3),
+        failover_limit_s=round(limit_s, 3),
+        recovery_bound_s=bound_s,
+        restart_s=round(max(LEAST_RESTART_S, median(known.restarts_s or [usual_s])), 3),
+        observed_writes=known.writes,
+    )
+
+
+@dataclass(slots=True)
+class RunCosts:
+    """What the recent runs of this hunt took on this machine."""
+
+    _overheads_s: dict[bool, deque[float]] = field(default_factory=dict)
+    """The time of runs beside their load, by whether they had a single node."""
+    _scenarios_s: deque[float] = field(default_factory=lambda: deque(maxlen=RECENT_SCENARIOS))
+    _write_shares: deque[float] = field(default_factory=lambda: deque(maxlen=RECENT_RUNS))
+    """The successful writes of runs, as shares of their rates."""
+
+    def add(self, result: TrialResult) -> None:
+        plan, played = result.plan, result.played
+        overheads_s = self._overheads_s.setdefault(plan.node_count == 1, deque(maxlen=RECENT_RUNS))
+        overheads_s.append(result.took_s - result.load_s)
+        self._write_shares.append(played.writes / max(1.0, result.load_s) / (plan.rate_hz or 1))
+        self._scenarios_s.extend(played.took_s.values())
+
+    def writes_hz(self, rate_hz: float | None) -> float:
+        """Return how many writes a second are likely to succeed at a rate of operations."""
+        return max(1.0, (rate_hz or 1) * median(self._write_shares or [0.0]))
+
+    def scenario_s(self, times: Times) -> float:
+        """Return the mean time of a scenario. At first, every other one is taken to fail over."""
+        return max(LEAST_FAILOVER_S, fmean(self._scenarios_s or [1 + times.failover_s / 2]))
+
+    def load_s(
+        self, drawn_s: float, times: Times, *, node_count: int, hunt_s: float, left_s: float
+    ) -> float:
+        """Return a length of a load that is worth the set-up, and fits the time that is left."""
+        overhead_s = median(self._overheads_s.get(node_count == 1) or [0.0])
+        worth_s = min(LOAD_PER_OVERHEAD * overhead_s, overhead_s + BEYOND_OVERHEAD_S)
+        worth_s = max(worth_s, LOAD_FAILOVERS * times.failover_s)
+        wanted_s = max(drawn_s, min(worth_s, LONGEST_SHARE * hunt_s))
+        # The last scenario and the last crash come after the time limit.
+        overtime_s = 2 * max(self.scenario_s(times), times.failover_s)
+        return round(max(SHORTEST_LOAD_S, min(wanted_s, left_s - overhead_s - overtime_s)), 1)

@@ -1,0 +1,89 @@
+"""All preferences of the planner, in one value, so that each can be switched off and measured.
+
+A situation's weight is its share of a hunt's scenarios; a plain fault on a serving node weighs 1.
+A share is a probability. benchmarks/planner.md has what each rule is worth.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Weights:
+    """How a hunt divides its time."""
+
+    # Situations.
+    failover: float = 2.0
+    """A factor for faults that depose a leader: most known bugs of replication need that."""
+    many_shapes: float = 2.0
+    """For packets, disks and broken requests, whose shapes are very different faults."""
+    only_slows: float = 0.2
+    """For stress and DNS faults, which rarely change what a system does."""
+    sequence: float = 1.0
+    """For a fault that meets the recovery from another one."""
+    crash_in_recovery: float = 2.5
+    """A factor for crashes in an election or a catch-up, when nodes write their rarest files."""
+    pair: float = 0.4
+    """For two faults on one node. There are many pairs, and in most the second ends the first."""
+    pair_on_living_leader: float = 4.0
+    """A factor for pairs on a leader that keeps its memory, and so may trust an expired lease."""
+    partial_delivery: float = 1.5
+    """For loss, reordering, one-way cuts and bridges. Only they let replicas see different parts
+    of one write, which is how systems without a leader go wrong."""
+    repeated_crashes: float = 1.0
+    """For quick crashes in a row, which meet work that is half done."""
+    overlapping: float = 2.0
+    """For a burst of random faults, which reaches the states that no scenario was written for."""
+    other_role_away: float = 1.0
+    """For a fault while the nodes of another role, such as a coordinator, cannot help."""
+    crash_points: float = 12.0
+    """For all file operations together, so that hundreds of them do not take the whole hunt."""
+    needs_heavy_load: float = 8.0
+    """A factor, under a heavy load, for the situations that a light one hardly reaches."""
+
+    # Runs.
+    slow_share: float = 0.6
+    """Of light loads, with slow links or disks throughout: otherwise races last a millisecond."""
+    last_crash_share: float = 0.7
+    """Of runs that end with a crash of all nodes, so that final reads show what is on the disks.
+    In the others they show what is only in memory."""
+    power_cut_share: float = 0.65
+    """Of runs with power cuts, and of those with wrong clocks. Damage can hide other bugs."""
+    damage_share: float = 0.45
+    """The same for disk faults, member changes and lost disks, which take longer."""
+    corruption_share: float = 0.15
+    """The same for damaged files, which rule out most other faults of their run."""
+    avoided_share: float = 0.8
+    """Of runs without what a finding needs. The others may show a second bug that needs it too."""
+
+    # Loads, as numbers of runs in 24; loads.py says what each is for.
+    light_runs: float = 6
+    writing_runs: float = 5
+    single_node_runs: float = 4
+    heavy_runs: float = 4
+    far_behind_runs: float = 3
+    transaction_runs: float = 2
+
+    def without(self, rule: str) -> Weights:
+        """Return these weights with one of `RULES` switched off."""
+        return replace(self, **RULES[rule])
+
+
+USUAL_WEIGHTS = Weights()
+
+RULES: Mapping[str, Mapping[str, float]] = {
+    "failovers": {"failover": 1},
+    "sequences": {"sequence": 0},
+    "pairs": {"pair": 0},
+    "partial-delivery": {"partial_delivery": 0},
+    "repeated-crashes": {"repeated_crashes": 0},
+    "overlapping": {"overlapping": 0},
+    "slow-links": {"slow_share": 0},
+    "last-crash": {"last_crash_share": 0},
+    "rationed-damage": {"power_cut_share": 1, "damage_share": 1},
+    "single-node": {"single_node_runs": 0},
+    "heavy-loads": {"heavy_runs": 0, "far_behind_runs": 0, "transaction_runs": 0},
+}
+"""The rules that act in the simulator, each with the weights that switch it off."""
