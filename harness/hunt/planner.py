@@ -42,6 +42,7 @@ from splitbrain.core.scenario import Scenario
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.summary import Tested
+from splitbrain.hunt.design import Leadership
 from splitbrain.hunt.experience import file_of
 from splitbrain.hunt.fault_kinds import (
     ADMIN,
@@ -58,7 +59,7 @@ from splitbrain.hunt.fault_kinds import (
     experiment_of,
 )
 from splitbrain.hunt.knowledge import Knowledge
-from splitbrain.hunt.loads import LIGHT, RunLoad, load_of
+from splitbrain.hunt.loads import HEAVY, LIGHT, WRITING, RunLoad, load_of
 from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.scenario_chooser import ScenarioChooser
 from splitbrain.hunt.seeded_plan import plan_of_seed, with_parameter
@@ -205,6 +206,10 @@ class Planner:
             return LIGHT
         if load.is_single and (SINGLE in avoided or not self._single.is_tried):
             return LIGHT
+        if load is HEAVY and (self._usual.plan.rate_hz or math.inf) <= LIGHT_RATE_HZ:
+            return WRITING  # its situations would wait for writes that do not come
+        if load is LIGHT and self._known.design_of(None).leadership is Leadership.NONE:
+            return replace(load, has_one_key=True)  # only racing reads show replicas that differ
         return load
 
     def _is_surveying(self) -> bool:
@@ -230,7 +235,7 @@ class Planner:
             fixed.add("parameters")
         if load.mostly_writes:
             base = with_parameter(base, "reads", 1)
-        if load.has_one_key:
+        if load.has_one_key and not is_survey:
             base = with_parameter(base, "concurrent_keys", 1)
         # Some bugs need several options together.
         plan = plan_of_seed(base, seed, fixed, all_options=load.lags_far or number % 2 == 1)

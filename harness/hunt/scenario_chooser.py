@@ -4,7 +4,7 @@ Nobody knows beforehand how many scenarios a run has time for, so it gets more t
 most urgent first:
 
 1. A survey of the system's design, if one is due.
-2. Each kind of fault that has not come yet, alone.
+2. Each effect that has not come yet, alone, and each new nemesis of the user.
 3. The situations that are furthest behind their weights.
 
 Slow links may lie under all of them, and a crash of all nodes may end the run.
@@ -152,17 +152,23 @@ class ScenarioChooser:
         """Yield a scenario for corruption, if the run has it, and for each kind that is new."""
         by_name: dict[str, FaultKind] = {}
         for kind in self.kinds:  # the role that matters most comes first
-            if kind.effect == CORRUPTION or not self.count_by_kind[kind.name]:
+            is_new = not (self.count_by_kind[kind.name] or self._is_variant(kind))
+            if is_new or kind.effect == CORRUPTION:
                 by_name.setdefault(kind.name, kind)
 
         def urgency(kind: FaultKind) -> tuple[bool, ...]:
-            """Failovers come early, to be timed; reboots, and variants of an effect, come late."""
-            is_variant = kind.is_built_in and kind not in plainest(self.kinds, kind.effect)
+            """Failovers come early, to be timed, and reboots late, since they may take minutes."""
             is_silencing = kind.effect in SILENCING
-            return kind.effect != CORRUPTION, is_variant, kind.ends_by_itself, not is_silencing
+            return kind.effect != CORRUPTION, kind.is_trap, kind.ends_by_itself, not is_silencing
 
         for kind in sorted(self.rng.shuffled([*by_name.values()]), key=urgency):
             yield self._write(self._first_situation(kind, situations), kind)
+
+    def _is_variant(self, kind: FaultKind) -> bool:
+        """Return whether it is just another way to crash, which gets the next such situation."""
+        plain = plainest(self.kinds, CRASH)
+        is_other_crash = kind.effect == CRASH and bool(plain) and kind.name != plain[0].name
+        return is_other_crash and kind.is_built_in and not kind.is_trap
 
     def _first_situation(self, kind: FaultKind, situations: Sequence[Situation]) -> Situation:
         """Return a situation with this kind alone, and a failover unless that takes too long."""
@@ -192,12 +198,14 @@ class ScenarioChooser:
             heapq.heapreplace(queue, place_of(index))
 
     def _kind_for(self, situation: Situation) -> FaultKind:
-        """Return half the time the plainest kind with the effect, and otherwise the rarest."""
+        """Return a kind that has not come yet; else the plainest or the rarest, by equal chance."""
         kinds = [kind for kind in self.kinds if _fits(kind, situation)]
-        needs_plainest = situation.state in (State.FAR_BEHIND, State.REPEATED, State.OVERLAPPING)
-        if needs_plainest or self.rng.child("kind").integer(2, self._written):
+        if situation.state in (State.FAR_BEHIND, State.REPEATED, State.OVERLAPPING):
             return kinds[0]
-        return min(kinds, key=lambda kind: self.count_by_kind[kind.name])
+        rarest = min(kinds, key=lambda kind: self.count_by_kind[kind.name])
+        if self.count_by_kind[rarest.name] and self.rng.child("kind").integer(2, self._written):
+            return kinds[0]
+        return rarest
 
     def _write(self, situation: Situation, kind: FaultKind) -> Scenario:
         writer = self._writer(situation, kind)

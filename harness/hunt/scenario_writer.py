@@ -277,7 +277,8 @@ class ScenarioWriter:
 
     def _overlapping(self, kind: FaultKind, who: str) -> None:
         """Random faults begin and end while others last. One that finds no victim is left out."""
-        kinds = self._plainest(*SILENCING, PARTITION, PACKETS)  # partitions have most shapes
+        # Partitions have most shapes. A kind most often goes wrong when it meets itself.
+        kinds = [*self._plainest(*SILENCING, PARTITION, PACKETS, MEMBERS), kind, kind]
         kinds = [other for other in kinds if not other.ends_by_itself]
         active = [self._inject(kind, who)]
         for _ in range(BURST_FAULTS if kinds else 0):
@@ -285,8 +286,12 @@ class ScenarioWriter:
             if len(active) == BURST_WIDTH or (active and self._rng().integer(2)):
                 self._steps.append(Heal(active.pop(self._rng().integer(len(active)))))
             other = self._rng().choice(kinds)
-            if drawn := other.aimed(self._rng().choice(other.victims), self._rng()):
-                active.append(self._begin(other, drawn.target, drawn.params))
+            victims = self._rng().choice(other.victims)
+            if drawn := other.aimed(victims, self._rng()):
+                target = drawn.target
+                if victims == ALL and other.has_spare_node and other.effect != PARTITION:
+                    target = in_role(other.role, self._rng().choice(("minority", "majority")))
+                active.append(self._begin(other, target, drawn.params))
         self._sleep(*SOME_REQUESTS)
 
     def _survey(self, kind: FaultKind, _who: str) -> None:

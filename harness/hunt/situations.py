@@ -171,6 +171,8 @@ def _states(
     if kind.effect in SILENCING and who in (LEADER, ONE):
         yield State.OVERLAPPING, "", weights.overlapping
     own = of_role(kinds, kind.role)
+    if kind.effect == MEMBERS and plainest(own, *SILENCING):  # alone it changes no majority
+        yield State.OVERLAPPING, "", weights.overlapping * weights.failover
     for state in _recoveries(kind, who, own):
         is_writing = kind.effect in ENDING and state in (State.CATCHING_UP, State.ELECTION)
         yield state, "", weights.sequence * (weights.crash_in_recovery if is_writing else 1.0)

@@ -80,11 +80,12 @@ def hunted(planner: Planner, runs: int, result=result_of) -> list[Plan]:
 
 @pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("cluster", ["embedded", "vagrant"])
-def test_the_first_run_has_failovers_and_every_kind_once_before_any_again(tmp_path, cluster):
+def test_the_first_run_has_failovers_and_every_effect_once_before_any_again(tmp_path, cluster):
     plan = Planner(planned("raft", cluster=cluster, node_count=3), tmp_path).plan_of(0)
     kinds = [scenario.injects[0].kind for scenario in plan.scenarios]
     assert {"partition", "kill", "pause", "clock", "power"} < {*kinds}
-    assert {*kinds[: len({*kinds})]} == {*kinds}
+    effects = [scenario.situation.partition(":")[0] for scenario in plan.scenarios]
+    assert {*effects[: len({*effects})]} == {*effects}
     assert any(isinstance(step, AwaitFailover) for step in plan.scenarios[0].steps)
 
 
