@@ -287,6 +287,8 @@ class ScenarioWriter:
                 self._steps.append(Heal(active.pop(self._rng().integer(len(active)))))
             other = self._rng().choice(kinds)
             victims = self._rng().choice(other.victims)
+            if victims in (LEADER, FOLLOWER) and other.testbed.primaries is None:
+                victims = ONE  # in such a turmoil, traffic does not show the leader
             if drawn := other.aimed(victims, self._rng()):
                 target = drawn.target
                 if victims == ALL and other.has_spare_node and other.effect != PARTITION:

@@ -168,7 +168,7 @@ def _states(
         yield State.PARTIAL, "", weights.partial_delivery
     if kind.effect == CRASH and who != FOLLOWER:
         yield State.REPEATED, "", weights.repeated_crashes
-    if kind.effect in SILENCING and who in (LEADER, ONE):
+    if kind.effect in (CRASH, PARTITION) and who in (LEADER, ONE):
         yield State.OVERLAPPING, "", weights.overlapping
     own = of_role(kinds, kind.role)
     if kind.effect == MEMBERS and plainest(own, *SILENCING):  # alone it changes no majority

@@ -6,6 +6,7 @@ import json
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -26,6 +27,7 @@ from splitbrain.hunt.trial import TrialResult
 from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare
 from splitbrain.runtime.outage_probe import OutageProbe
+from splitbrain.runtime.pacer import Pacer
 from splitbrain.runtime.service_watch import ServiceWatch
 
 NODES = ("n1", "n2", "n3")
@@ -103,19 +105,21 @@ def probed(down, works):
     records, now_s, probing = [], 0.0, None
     service = ServiceWatch(lambda offset: (records[offset:], len(records)))
 
-    def until(holds, within_s):
-        deadline_s = now_s + within_s
-        while not holds() and now_s < deadline_s:
-            yield
-        return holds()
-
+    pacer = Pacer(
+        service=service,
+        time_limit_s=60,
+        pace=1,
+        recovery_bound_s=5,
+        outage_proof_s=5,
+        has_down_daemon=bool,
+    )
+    pacer.scheduler = SimpleNamespace(elapsed_s=lambda: now_s)
     for tick in count(-100):
         now_s, time_ns, node = tick / 100, (tick + 200) * 10**7, NODES[tick % 3]
         if tick == 0:
             state = FaultState.INJECTING
             records.append(FaultEvent(fault="k", kind="kill", state=state, time_ns=time_ns))
-            probe = OutageProbe(service=service, until=until, now_s=lambda: now_s, pace=1)  # noqa: B023
-            probing = probe.measure([down], 5)
+            probing = OutageProbe(pacer).measure([down], 5)
         gone = down if tick >= 0 else None
         outcome = "ok" if node != gone and works(gone, tick // 3, now_s) else "fail"
         records.append(Invoke(process=0, session=0, f="write", time_ns=time_ns, node=node))

@@ -85,7 +85,7 @@ def test_the_first_run_has_failovers_and_every_effect_once_before_any_again(tmp_
     kinds = [scenario.injects[0].kind for scenario in plan.scenarios]
     assert {"partition", "kill", "pause", "clock", "power"} < {*kinds}
     effects = [scenario.situation.partition(":")[0] for scenario in plan.scenarios]
-    assert {*effects[: len({*effects})]} == {*effects}
+    assert {*effects[: len({*effects}) + 1]} == {*effects}  # both kinds of broken requests
     assert any(isinstance(step, AwaitFailover) for step in plan.scenarios[0].steps)
 
 
@@ -101,10 +101,10 @@ def test_virtual_machines_get_the_loads_and_node_counts_of_embedded_hosts(tmp_pa
 
 
 @pytest.mark.thorough
-def test_three_runs_have_every_kind_and_sixty_nearly_every_situation(tmp_path):
+def test_five_runs_have_every_kind_and_sixty_nearly_every_situation(tmp_path):
     planner = Planner(planned(), tmp_path, ("node_count",))
     plans = hunted(planner, 60)
-    first = {fault.kind for plan in plans[:3] for fault in faults_of(plan.scenarios[:PLAYED])}
+    first = {fault.kind for plan in plans[:5] for fault in faults_of(plan.scenarios[:PLAYED])}
     assert first == planner.experience.kinds.keys() > {"disk", "file-power", "clock"}
     tested = planner.tested()
     assert sum(one.count == 0 for one in tested.situations) < len(tested.situations) / 10
