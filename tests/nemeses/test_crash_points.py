@@ -34,14 +34,15 @@ FOLDERS = """
 for folder in ("new", "objects", "trash"):
     os.makedirs(folder, exist_ok=True)
 names = []
-for _ in turns():
+for turn in turns():
     names.append(uuid.uuid4())
     os.mkdir(f"new/{names[-1]}")
     with open(f"new/{names[-1]}/part", "w") as file:
         file.write("data")
     os.rename(f"new/{names[-1]}", f"objects/{names[-1]}")
     if len(names) > 20:
-        os.rename(f"objects/{names.pop(0)}", f"trash/{uuid.uuid4()}")
+        os.mkdir(f"trash/{turn}")
+        os.rename(f"objects/{names.pop(0)}", f"trash/{turn}/old" if turn % 2 else f"trash/x{turn}")
 """
 AIO = """
 setup, submit, collect = (206, 209, 208) if os.uname().machine == "x86_64" else (0, 2, 4)

@@ -135,10 +135,12 @@ class FileEvents:
 
     def _enter(self, place: _Place, path: str, created_as: str | None) -> None:
         """Watch a folder that has appeared. If it is new, count the files that it has already."""
-        for folder, _, names in os.walk(path):
+        for folder, _, _ in os.walk(path):
             self._watch(place, folder)
-            if created_as is None:
-                continue
+        if created_as is None:
+            return
+        for folder, below, names in os.walk(path):
+            below[:] = [name for name in below if _was_written_in_place(Path(folder, name))]
             for name in names:
                 file = self._data_file(place, f"{created_as}{folder.removeprefix(path)}/{name}")
                 if file and _was_written_in_place(Path(folder, name)):
@@ -188,7 +190,7 @@ def _forget(folders: dict[int, str], moved: str) -> None:
 
 
 def _was_written_in_place(file: Path) -> bool:
-    """Return whether a write was a file's last change: a rename or a link sets only its ctime."""
+    """Return whether a file or folder was last changed by a write: a rename sets only its ctime."""
     try:
         about = file.lstat()
     except OSError:
