@@ -8,6 +8,7 @@ import json
 import marshal
 import sys
 import tarfile
+import threading
 from collections.abc import Mapping, Sequence
 from importlib import resources
 from importlib.util import MAGIC_NUMBER, source_hash
@@ -21,6 +22,7 @@ from splitbrain.core.value import Value
 FOLDER = "/usr/local/lib/splitbrain"
 PRELOAD = f"{FOLDER}/clock_preload.so"
 _CHECKED_BY_HASH = (3).to_bytes(4, "little")
+_PACKING = threading.Lock()
 
 
 def agent_files() -> Mapping[str, bytes]:
@@ -37,7 +39,8 @@ def agent_files() -> Mapping[str, bytes]:
 def put_agent(host: Host, libraries: Mapping[str, bytes]) -> None:
     """Install the agent, and the clock libraries if there are any, on a node in one step."""
     script = 'mkdir -p "$1" && exec tar -x -C "$1" -f -'
-    packed = archive((*libraries.items(), *_compiled().items()))
+    with _PACKING:  # or the thread of each node would compile it
+        packed = archive((*libraries.items(), *_compiled().items()))
     host.run(("sh", "-c", script, "install", FOLDER), stdin=packed)
 
 

@@ -128,6 +128,10 @@ class PreloadClocks(LayeredClocks):
                 raise RemoteError(node, ("skew",), reason=f"the clock of {name} is {found}")
 
     def _read_ns(self, node: str) -> int:
+        if not self._layers.on(node):  # the agent is far cheaper than a program with the library
+            time_ns = ask(self._host(node), "unskewed-time", {}, timeout_s=10.0)["time_ns"]
+            if time_ns is not None:
+                return int(time_ns)
         done = self._host(node).run(_READ_CLOCK, timeout_s=10.0)
         try:
             return int(done.stdout)

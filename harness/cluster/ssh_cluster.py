@@ -36,6 +36,7 @@ OWN_FOLDERS = (
 )
 """What the harness creates on a host."""
 _WITHDRAW_LIMIT_S = 120.0
+_ENDLESS_LEASE_S = 1e9
 _POLL_S = 0.2
 _MOST_FILES = 500
 """So many paths fit into a command line."""
@@ -83,6 +84,8 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
 
     outlives_run = True
     uses_data_dirs = True
+    needs_lease = True
+    """False only for hosts that die with their controller, and are removed if it loses them."""
     _undeclared: Sequence[str] = ()
     """The nodes with a daemon that has no `data_dirs`."""
     _running: R | None = None
@@ -222,7 +225,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
     def _prepare(self, node: str) -> None:
         """Prepare a node that has booted: start its watchdog, and take the lease."""
         request: dict[str, Value] = {
-            "lease_s": LEASE_S,
+            "lease_s": LEASE_S if self.needs_lease else _ENDLESS_LEASE_S,
             "outlives_run": self.outlives_run,
             "loses_power": self.cannot_cut_power() is None,
         }

@@ -49,6 +49,7 @@ class KeptHosts(RunHosts):
         assert isinstance(cluster, Embedded)
         if self._cluster is None or self._cluster.shape != cluster.shape:
             self.close()
+            cluster.needs_lease = False  # saves a Python process, and a connection to each host
             self._cluster = cluster
             self._network.enter_context(cluster.entered())
         setup = _setup_of(experiment)

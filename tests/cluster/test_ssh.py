@@ -12,6 +12,7 @@ import paramiko
 import pytest
 from paramiko.common import cMSG_CHANNEL_EOF
 
+from splitbrain.cluster.embedded import inbox
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.cluster.ssh.connection import Endpoint, authenticated, connect_directly
 from splitbrain.cluster.ssh.control import SshHost
@@ -22,7 +23,8 @@ pytestmark = pytest.mark.embedded
 
 
 @pytest.fixture
-def host(one):
+def host(one, monkeypatch):
+    monkeypatch.setattr(inbox, "LEAST_BYTES", 2**62)  # all input is to go through SSH
     return one.host("n1")
 
 

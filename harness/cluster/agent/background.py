@@ -29,7 +29,7 @@ def start(record: Path, act: Callable[[], None], keep: Iterable[int] = ()) -> in
     """
     pid = os.fork()
     if pid == 0:
-        _run_detached(act, frozenset(keep))
+        _run_detached(record.stem, act, frozenset(keep))
     process = processes.ProcessId.of(pid) or processes.ProcessId(pid, 0)
     paths.write_whole(record, process.to_json())
     return pid
@@ -53,17 +53,20 @@ def stop(record: Path) -> bool:
     raise TimeoutError(f"the process {pid} does not die")
 
 
-def _run_detached(act: Callable[[], None], keep: frozenset[int]) -> None:
+def _run_detached(name: str, act: Callable[[], None], keep: frozenset[int]) -> None:
     try:
         os.setsid()
         os.chdir("/")
+        with contextlib.suppress(OSError):  # for top and perf; without the daemon's name, for pkill
+            Path("/proc/self/comm").write_bytes(f"agent-{name.partition('-')[0]}".encode())
         null = os.open(os.devnull, os.O_RDWR)
         for stream in (0, 1, 2):
             os.dup2(null, stream)
-        for descriptor in range(3, _OPEN_FILES):
-            if descriptor not in keep:
-                with contextlib.suppress(OSError):
-                    os.close(descriptor)
+        first = 3
+        for kept in sorted({*keep, _OPEN_FILES}):
+            if first < kept:
+                os.closerange(first, kept)
+            first = max(first, kept + 1)
         act()
     finally:
         os._exit(1)

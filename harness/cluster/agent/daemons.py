@@ -8,15 +8,17 @@ its owner's own command starts it again.
 from __future__ import annotations
 
 import errno
+import ipaddress
 import json
 import os
+import socket
 import time
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from . import creation_watch, keeper, listener, ownership, paths, processes
-from .daemon_records import down, identity, inferred, is_alive, mark_of, pids, record, stopped
+from .daemon_records import down, identity, inferred, is_alive, mark_of, pids, record
 from .fatal_lines import READ_BYTES, fatal_lines
 from .faults import clock, disk
 from .tool import RefusedError, start_detached, wait_until
@@ -101,10 +103,11 @@ def end(request: dict[str, Any]) -> dict[str, Any]:
 
 def running(request: dict[str, Any]) -> dict[str, Any]:
     """Return which daemons are alive and not paused; children that outlive a crash are not."""
-    return {
-        name: is_alive(name) and not (stopped(name) or keeper.status(name))
-        for name in request["names"]
-    }
+    runs = {}
+    for name in request["names"]:
+        states = {process.state for process in processes.of_daemon(identity(name))}
+        runs[name] = bool(states) and states.isdisjoint("Tt") and not keeper.status(name)
+    return runs
 
 
 def _launch(spec: dict[str, Any]) -> int:
@@ -164,23 +167,28 @@ def _missing_condition(spec: dict[str, Any], offset: int, addresses: list[str]) 
         how = f"status {status}" if status >= 0 else f"signal {-status}"
         raise RefusedError(_failure(spec, f"ended at once ({how})", offset))
     port, line = spec["ready_port"], spec["ready_line"]
-    if port is not None and not any(_accepts(address, port) for address in addresses):
-        return f"port {port} accepts no connection"
-    if port is not None and listener.is_local(port):
-        return f"port {port} is open on 127.0.0.1 only: let it listen on 0.0.0.0 for other nodes"
+    if port is not None and (problem := _port_problem(port, addresses)):
+        return problem
     if line is not None and line.encode() not in _output(spec["name"], offset):
         return f"its output lacks {line!r}"
     return None
 
 
-def _accepts(address: str, port: int) -> bool:
-    import socket  # noqa: PLC0415 - costs milliseconds that other commands need not pay
-
-    try:
-        with socket.create_connection((address, port), timeout=0.5):
-            return True
-    except OSError:
-        return False
+def _port_problem(port: int, addresses: list[str]) -> str | None:
+    for address in addresses:
+        try:
+            # As bytes, or each command would import the codec for international names.
+            host: Any = address.encode() if address.isascii() else address
+            with socket.create_connection((host, port), timeout=0.5) as connection:
+                own = ipaddress.ip_address(connection.getsockname()[0])
+        except OSError:
+            continue
+        if own.is_loopback and listener.is_local(port):  # the kernel is slow to list sockets
+            return (
+                f"port {port} is open on 127.0.0.1 only: let it listen on 0.0.0.0 for other nodes"
+            )
+        return None
+    return f"port {port} accepts no connection"
 
 
 def _output(name: str, offset: int) -> bytes:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import json
+import mmap
 import os
 import random
 import stat
@@ -44,6 +45,7 @@ class DataDisk:
         self._device = device
         self._base = base
         self._table = table
+        self._table_name = os.fsencode(table)
         self._seen: tuple[int, int] | None = None
         self._faults: dict[str, Any] = {}
         self._rng = random.Random()
@@ -58,19 +60,23 @@ class DataDisk:
     def run(self) -> None:
         """Serve until the file system is unmounted."""
         os.umask(0)
+        # `os.read` would map and unmap a buffer of this size for each request.
+        buffer = mmap.mmap(-1, wire.BUFFER_BYTES, mmap.MAP_PRIVATE)
         while True:
             try:
-                data = os.read(self._device, wire.BUFFER_BYTES)
+                size = os.readv(self._device, [buffer])
             except OSError as error:
                 if error.errno == errno.ENODEV:
                     return
                 if error.errno in (errno.EINTR, errno.ENOENT, errno.EAGAIN):
                     continue
                 raise
-            self._serve(wire.parse(data))
+            self._serve(wire.parse(buffer[:size]))
 
     def _refresh(self) -> bool:
         """Read the faults again if the file has changed; return whether it has."""
+        if self._seen is None and not os.access(self._table_name, os.F_OK):
+            return False  # the usual case, without the cost of an exception
         try:
             about = self._table.stat()
         except OSError:
@@ -92,12 +98,15 @@ class DataDisk:
         name = _ACTS.get(request.opcode, "_unknown")
         try:
             self._refresh()
-            self._apply_faults(request)
+            if self._faults:
+                self._apply_faults(request)
             answer = wire.answer(request.unique, getattr(self, name)(request))
         except OSError as error:
             answer = wire.answer(request.unique, error=error.errno or errno.EIO)
-        with contextlib.suppress(OSError):  # the request was cancelled
+        try:
             os.write(self._device, answer)
+        except OSError:
+            return  # the request was cancelled
 
     def _apply_faults(self, request: wire.Request) -> None:
         """Apply the faults to a request: wait like a slow disk, and fail like a failing one."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections.abc import Callable
 from pathlib import Path
@@ -53,4 +52,6 @@ class Layers:
 
 def short_name(layer: str) -> str:
     """Return a name of letters and digits, for chains and files: layers may have any name."""
+    import hashlib  # noqa: PLC0415 - it loads OpenSSL, which would slow down every fork
+
     return f"layer_{hashlib.sha256(layer.encode()).hexdigest()[:16]}"

@@ -80,23 +80,36 @@ def intents() -> list[str]:
 
 def write_whole(path: Path, text: str) -> None:
     """Write a file atomically: a reader sees the old text or the new."""
-    fresh = path.with_name(f".{path.name}.{os.getpid()}")
-    fresh.write_text(text, encoding="utf-8")
-    fresh.replace(path)
+    folder, name = os.path.split(path)
+    fresh = os.path.join(folder, f".{name}.{os.getpid()}")  # noqa: PTH118 - see `read_bytes`
+    with open(fresh, "wb") as file:  # noqa: PTH123
+        file.write(text.encode())
+    os.replace(fresh, path)  # noqa: PTH105
 
 
-def read_text(path: Path) -> str:
+def read_bytes(path: Path | str) -> bytes:
+    """Return the content of a file. Raises: OSError.
+
+    The agent polls small files, for which pathlib, buffers and text layers cost most of the time.
+    """
+    with open(path, "rb", buffering=0) as file:  # noqa: PTH123
+        return file.readall()
+
+
+def read_text(path: Path | str) -> str:
     """Return the content of a text file; empty when it cannot be read."""
-    with contextlib.suppress(OSError):
-        return path.read_text(encoding="utf-8", errors="replace")
-    return ""
+    try:
+        return read_bytes(path).decode(errors="replace")
+    except OSError:
+        return ""
 
 
 def read_json(path: Path) -> Any:  # noqa: ANN401 - any JSON value
     """Return the content of a JSON file; None when there is none, or it is damaged."""
-    with contextlib.suppress(OSError, ValueError):
-        return json.loads(path.read_text(encoding="utf-8"))
-    return None
+    try:
+        return json.loads(read_bytes(path).decode())
+    except (OSError, ValueError):
+        return None
 
 
 def append_json(path: Path, item: dict[str, Any]) -> None:

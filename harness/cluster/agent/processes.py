@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from . import pidfd
-from .paths import read_text
+from .paths import read_bytes, read_text
 from .tool import wait_until
 
 MARK = "SPLITBRAIN_DAEMON"
@@ -96,7 +96,7 @@ class ProcessId(NamedTuple):
 
 def look(pid: int) -> Process | None:
     """Return a process; None when there is none, or only a zombie."""
-    fields = read_text(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+    fields = read_text(f"/proc/{pid}/stat").rpartition(")")[2].split()
     if not fields or fields[0] in _GONE:
         return None
     return Process(pid, int(fields[19]), fields[0], int(fields[3]), int(fields[1]))
@@ -125,9 +125,10 @@ def of_daemon(daemon: Daemon) -> list[Process]:
 
 def running() -> Iterator[Process]:
     """Yield every process except init and this one."""
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit() and int(entry.name) not in (1, os.getpid()):
-            process = look(int(entry.name))
+    left_out = (1, os.getpid())
+    for name in os.listdir("/proc"):  # noqa: PTH208 - a Path for each would double the time
+        if name.isdigit() and int(name) not in left_out:
+            process = look(int(name))
             if process is not None:
                 yield process
 
@@ -135,7 +136,7 @@ def running() -> Iterator[Process]:
 def has_mark(pid: int, mark: bytes) -> bool:
     """Return whether the environment of a process has a NAME=VALUE."""
     try:
-        return mark in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+        return mark in read_bytes(f"/proc/{pid}/environ").split(b"\0")
     except OSError:
         return False
 

@@ -5,6 +5,7 @@ A request is {"command": name, "request": object}, an answer {"answer": object} 
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import sys
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from . import (
+    background,
     creation_watch,
     daemons,
     fault_pod,
@@ -25,7 +27,7 @@ from . import (
     uninstall,
     watchdog,
 )
-from .faults import clock
+from .faults import clock, wall_clock
 from .tool import RefusedError
 
 _FAILURES = (RefusedError, TimeoutError, ValueError, OSError)
@@ -72,6 +74,7 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "restart": daemons.restart,
     "end": daemons.end,
     "running": daemons.running,
+    "unskewed-time": clock.unskewed_time,
     "observe": observer.observe,
     "undeclared-data": observer.undeclared_data,
     "leftover": lambda _: {"text": ownership.leftover(), "unwatched": creation_watch.has_failed()},
@@ -83,6 +86,7 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "pod-processes": pods.count_processes,
     "heal-left": pods.heal_left,
     "resolv-conf": lambda _: {"text": paths.read_text(Path("/etc/resolv.conf"))},
+    "wall-clock-now": wall_clock.now,
     **{
         name: with_watchdog(act)
         for fault in faults.known().values()
@@ -91,13 +95,24 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
 }
 
 
+# Frequent commands that leave no process behind, trace none, and change nothing in their own.
+_QUERIES = frozenset({"running", "expired", "unskewed-time", "wall-clock-now"})
+_SIMPLE_FAULT_COMMANDS = frozenset(
+    {"kill", "terminate", "pause", "resume", "cut", "cut-felt", "ipv6-addresses"}
+    | {"disk-reason", "dns-reason", "reset-reason", "shape-reason", "shape-counts"}
+)
+
+
 def serve() -> None:
     """Answer commands, one per line, until there are no more.
 
     Each runs in a child, so that the node's init process adopts whatever it starts, and no command
-    affects the next.
+    affects the next. Simple ones need none, and a fork would cost more than they do.
     """
     for line in sys.stdin.buffer:
+        if not _needs_child(line):
+            _write_answer(_perform(line))
+            continue
         child = os.fork()
         if child == 0:
             _answer(line)
@@ -106,20 +121,37 @@ def serve() -> None:
             _write_answer({"error": f"the command died (status {status})"})
 
 
+def _needs_child(line: bytes) -> bool:
+    try:
+        command = str(json.loads(line)["command"])
+    except (ValueError, LookupError, TypeError):
+        return True
+    if command in _SIMPLE_FAULT_COMMANDS:
+        return background.running(paths.WATCHDOG) is None  # they would start it
+    if command == "observe":
+        return not paths.OBSERVER.exists()
+    if command == "await_ready":
+        return clock.INTENT in paths.intents()  # it would trace the daemon
+    return command not in _QUERIES
+
+
 def _answer(line: bytes) -> NoReturn:
     status = 1
     try:
-        item = json.loads(line)
-        try:
-            answer: dict[str, Any] = {"answer": _COMMANDS[item["command"]](item["request"])}
-        except _FAILURES as error:
-            answer = {"error": _one_line(str(error) or type(error).__name__)}
-        except Exception as error:  # noqa: BLE001 - the controller reports any error
-            answer = {"error": _one_line(f"{type(error).__name__}: {error}")}
-        _write_answer(answer)
+        _write_answer(_perform(line))
         status = 0
     finally:
         os._exit(status)
+
+
+def _perform(line: bytes) -> dict[str, Any]:
+    item = json.loads(line)
+    try:
+        return {"answer": _COMMANDS[item["command"]](item["request"])}
+    except _FAILURES as error:
+        return {"error": _one_line(str(error) or type(error).__name__)}
+    except Exception as error:  # noqa: BLE001 - the controller reports any error
+        return {"error": _one_line(f"{type(error).__name__}: {error}")}
 
 
 def _one_line(text: str) -> str:
@@ -134,10 +166,12 @@ def _write_answer(answer: dict[str, Any]) -> None:
 def main() -> None:
     """Serve commands; programs that it starts get a complete PATH."""
     os.environ["PATH"] = daemons.PATH
+    gc.freeze()  # or a collection in a child would copy the memory that it shares
+    gc.enable()
     serve()
 
 
 def python_arguments(folder: str) -> list[str]:
     """Return the arguments with which Python runs this program from its install folder."""
-    code = f"import sys; sys.path.insert(0, {folder!r}); from agent.program import main; main()"
-    return ["-ISc", code]
+    prelude = f"import gc, sys; gc.disable(); sys.path.insert(0, {folder!r})"
+    return ["-ISc", f"{prelude}; from agent.program import main; main()"]

@@ -9,7 +9,7 @@ patch lasts until the program ends. Its children inherit it, but it does not sur
 from __future__ import annotations
 
 import mmap
-import platform
+import os
 import struct
 from pathlib import Path
 from typing import NamedTuple
@@ -55,8 +55,8 @@ def skew(pid: int) -> Reading | None:
 
     Raises: OSError, TimeoutError or ValueError with the reason when that is not possible.
     """
-    if platform.machine() != MACHINE:
-        message = f"without libc clocks are skewed on {MACHINE} alone, not on {platform.machine()}"
+    if os.uname().machine != MACHINE:
+        message = f"without libc clocks are skewed on {MACHINE} alone, not on {os.uname().machine}"
         raise ValueError(message)
     with Tracee(pid) as tracee:
         vdso = _Vdso(tracee)

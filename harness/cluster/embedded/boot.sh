@@ -7,7 +7,7 @@
 # hosts, reboot), mounts (one path a line, mounted read-only from the machine at the same path), and
 # tree, the parts of the root: lines of KIND PATH STORE SOURCE, see root_files.py. If there is a
 # disk.img, the stores are on it, and the folders in kept remain in memory. OPTIONS are added to the
-# options of the overlays.
+# options of the overlays. For the folder inbox see inbox.py.
 #
 # Protocol with its launcher: it writes "plug PID" when it is ready for its network interface, reads
 # a line once that exists, and writes "up" when it has booted. End of input: the launcher is dead.
@@ -64,36 +64,38 @@ for path in $(cd "$state/kept" 2>/dev/null && find . -type d -links 2); do
     mount --bind "$state/kept/$path" "$root/$path"
 done
 
-mount -t proc -o nosuid,nodev,noexec proc "$root/proc"
-mount -t sysfs -o nosuid,nodev,noexec,ro sysfs "$root/sys"
 mount -t tmpfs -o nosuid,mode=755 tmpfs "$root/dev"
-mkdir "$root/dev/net"
-for node in null zero full random urandom tty fuse net/tun; do
-    [ -e "/dev/$node" ] || continue
-    : > "$root/dev/$node"
-    mount --bind "/dev/$node" "$root/dev/$node"
-done
-mkdir "$root/dev/pts" "$root/dev/shm"
-mount -t devpts -o newinstance,ptmxmode=0666,mode=620 devpts "$root/dev/pts"
-ln -s pts/ptmx "$root/dev/ptmx"
-ln -s /proc/self/fd "$root/dev/fd"
+mkdir "$root/dev/net" "$root/dev/pts" "$root/dev/shm" "$root/dev/.inbox"
+ln -s pts/ptmx /proc/self/fd "$root/dev/"
 ln -s fd/0 "$root/dev/stdin"
 ln -s fd/1 "$root/dev/stdout"
 ln -s fd/2 "$root/dev/stderr"
-mount -t tmpfs -o nosuid,nodev,mode=1777 tmpfs "$root/dev/shm"
-mount -t tmpfs -o nosuid,mode=755 tmpfs "$root/run"
-mount -t tmpfs -o nosuid,mode=1777 tmpfs "$root/tmp"
-# Hide the machine's home directories; root's home on the host is kept across reboots.
 home=$state/root-home
 if [ -f "$state/disk.img" ]; then
-    mkdir -p -m 711 "$state/disk/root-home"
     home=$state/disk/root-home
+    [ -d "$home" ] || mkdir -m 711 "$home"
 fi
-mount --bind "$home" "$root/root"
-[ -d "$root/home" ] && mount -t tmpfs -o mode=755 tmpfs "$root/home"
-for path in /mnt /media; do
-    [ -d "$root$path" ] && mount -t tmpfs -o mode=755 tmpfs "$root$path"
-done
+# One table for all of these, since starting `mount` costs more than mounting.
+{
+    echo "proc $root/proc proc nosuid,nodev,noexec"
+    echo "sysfs $root/sys sysfs nosuid,nodev,noexec,ro"
+    for node in null zero full random urandom tty fuse net/tun; do
+        [ -e "/dev/$node" ] || continue
+        : > "$root/dev/$node"
+        echo "/dev/$node $root/dev/$node none bind"
+    done
+    echo "devpts $root/dev/pts devpts newinstance,ptmxmode=0666,mode=620"
+    echo "$state/inbox $root/dev/.inbox none bind"
+    echo "tmpfs $root/dev/shm tmpfs nosuid,nodev,mode=1777"
+    echo "tmpfs $root/run tmpfs nosuid,mode=755"
+    echo "tmpfs $root/tmp tmpfs nosuid,mode=1777"
+    # Hide the machine's home directories; root's home on the host is kept across reboots.
+    echo "$home $root/root none bind"
+    for path in /home /mnt /media; do
+        [ ! -d "$root$path" ] || echo "tmpfs $root$path tmpfs mode=755"
+    done
+} > "$state/fstab"
+mount --all --fstab "$state/fstab"
 while IFS= read -r path; do
     mkdir -p "$root$(dirname "$path")"
     if [ -d "$path" ]; then mkdir -p "$root$path"; else : >> "$root$path"; fi
@@ -102,7 +104,8 @@ while IFS= read -r path; do
     flags=$(findmnt -n -o VFS-OPTIONS --mountpoint "$root$path" | tail -n 1)
     mount -o "remount,bind,ro${flags#r[ow]}" "$root$path"
 done < "$state/mounts"
-mkdir -p "$root/run/sshd" "$root/run/lock" "$root/etc/splitbrain" "$root/var/log"
+mkdir -p "$root/run/sshd" "$root/run/lock" "$root/etc/splitbrain" "$root/var/log" \
+    "$root/usr/local/sbin"
 
 files=$state/files
 cp "$files/sshd_config" "$files/hostkey" "$files/authorized_keys" "$root/etc/splitbrain/"
@@ -110,26 +113,27 @@ chmod 600 "$root/etc/splitbrain/hostkey"
 cp "$files/hosts" "$root/etc/hosts"
 chmod 644 "$root/etc/hosts"
 echo "$name" > "$root/etc/hostname"
-mkdir -p "$root/usr/local/sbin"
-for shim in reboot shutdown poweroff halt; do
-    cp "$files/reboot" "$root/usr/local/sbin/$shim"
-    chmod 755 "$root/usr/local/sbin/$shim"
-done
+shims=$root/usr/local/sbin
+set -- "$shims/reboot" "$shims/shutdown" "$shims/poweroff" "$shims/halt"
+tee "$@" < "$files/reboot" > /dev/null
+chmod 755 "$@"
 # Give root a plain shell and an unlocked account without password, for login by key.
 sed -i 's#^\(root:[^:]*:0:[^:]*:[^:]*\):.*#\1:/root:/bin/sh#' "$root/etc/passwd"
 grep -q '^sshd:' "$root/etc/passwd" ||
     echo 'sshd:x:65533:65534::/run/sshd:/usr/sbin/nologin' >> "$root/etc/passwd"
 [ -f "$root/etc/shadow" ] && sed -i 's/^root:[^:]*:/root:*:/' "$root/etc/shadow"
-rm -f "$root/etc/nologin"
+[ ! -e "$root/etc/nologin" ] || rm "$root/etc/nologin"
 
 # Partitions match IPv4 addresses, so link-local IPv6 must not bypass them.
 switch=/proc/sys/net/ipv6/conf/default/disable_ipv6
 [ -w "$switch" ] && echo 1 > "$switch"
 echo "plug $pid"
 read -r _
-ip link set lo up
-ip addr add "$address" dev eth0
-ip link set eth0 up
+ip -batch - <<END
+link set lo up
+addr add $address dev eth0
+link set eth0 up
+END
 exec 3>&1 >/dev/null 4>>"$state/sshd.log"
 
 cd "$root"

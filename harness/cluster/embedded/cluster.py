@@ -16,6 +16,7 @@ import threading
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from splitbrain.cluster.agent_client import AgentChannel, put_agent
@@ -35,6 +36,7 @@ from splitbrain.cluster.embedded.host import (
     prepare_folder,
     require_tools,
 )
+from splitbrain.cluster.embedded.inbox import as_file
 from splitbrain.cluster.embedded.kind import KIND
 from splitbrain.cluster.embedded.network_namespace import PrivateNetwork, is_program_private
 from splitbrain.cluster.embedded.preflight import preflight, status
@@ -189,21 +191,23 @@ class Embedded(SshCluster[_Running]):
             self._running = running = self._begin(RunState.create())
             self._boot(self._topology.nodes)
             on_nodes(self._topology.nodes, self._install_agent)
-            key = str(running.state.path / "client_key")
-            logins = [
-                Login(
-                    name=node,
-                    address=address,
-                    host_keys=(running.host_keys[node].public,),
-                    key_files=(key,),
-                    source=CONTROL,
-                )
-                for node, address in self._topology.addresses.items()
-            ]
-            running.renew_leases(
-                [(login, None) for login in logins], running.state.path / "lease.log"
-            )
+            if self.needs_lease:
+                self._renew_leases(running)
         threading.Thread(target=self._watch, name="embedded-hosts", daemon=True).start()
+
+    def _renew_leases(self, running: _Running) -> None:
+        key = str(running.state.path / "client_key")
+        logins = [
+            Login(
+                name=node,
+                address=address,
+                host_keys=(running.host_keys[node].public,),
+                key_files=(key,),
+                source=CONTROL,
+            )
+            for node, address in self._topology.addresses.items()
+        ]
+        running.renew_leases([(login, None) for login in logins], running.state.path / "lease.log")
 
     @property
     def shape(self) -> Value:
@@ -392,7 +396,9 @@ class Embedded(SshCluster[_Running]):
         }
         for node, plan in plans.items():
             self._prepare_folder(plan, host_keys[node], client_key)
-        hosts = {node: self._ssh_host(node, client_key, host_keys[node]) for node in addresses}
+        hosts = {
+            node: self._ssh_host(plans[node], client_key, host_keys[node]) for node in addresses
+        }
         running = _Running(
             state=state,
             client_key=client_key,
@@ -411,7 +417,8 @@ class Embedded(SshCluster[_Running]):
         names = _hosts_file(self._topology.addresses)
         prepare_folder(plan, host_key=host_key, client_key=client_key, hosts=names)
 
-    def _ssh_host(self, node: str, client_key: KeyPair, host_key: KeyPair) -> SshHost:
+    def _ssh_host(self, plan: HostPlan, client_key: KeyPair, host_key: KeyPair) -> SshHost:
+        node = plan.node
         endpoint = Endpoint(
             node=node,
             address=self._topology.addresses[node],
@@ -426,7 +433,8 @@ class Embedded(SshCluster[_Running]):
             down = process is None or process.exit_status() is not None
             return "the host is down" if down else None
 
-        return SshHost(endpoint, connect=self._connect, obstacle=obstacle)
+        by_inbox = partial(as_file, plan.folder)
+        return SshHost(endpoint, connect=self._connect, obstacle=obstacle, as_file=by_inbox)
 
     def _connect(self, endpoint: Endpoint, timeout_s: float) -> socket.socket:
         """Connect from inside the private network, whichever thread calls."""

@@ -17,6 +17,7 @@ from subprocess import PIPE, Popen, TimeoutExpired
 from splitbrain.cluster.agent import pidfd
 from splitbrain.cluster.agent.paths import read_text
 from splitbrain.cluster.agent.tool import errors_as, start_detached
+from splitbrain.cluster.embedded import inbox
 from splitbrain.cluster.embedded.disk import HeldDisk, prepare_disk
 from splitbrain.cluster.embedded.root_files import (
     prepare_stores,
@@ -241,6 +242,7 @@ def prepare_folder(plan: HostPlan, *, host_key: KeyPair, client_key: KeyPair, ho
         _prepare_root(plan)
         # Users of daemons may run programs that are mounted below it.
         (plan.folder / "root-home").mkdir(mode=0o711)
+        (plan.folder / inbox.FOLDER).mkdir(mode=0o700)
         mounts = "".join(f"{path}\n" for path in plan.mounts)
         (plan.folder / "mounts").write_text(mounts, encoding="utf-8")
         files = plan.folder / "files"

@@ -12,6 +12,7 @@ import shlex
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 
 import paramiko
@@ -72,6 +73,7 @@ class SshHost:
     obstacle: returns why the host cannot answer now, in a few words ("the host is down"), or None;
         it is polled while a call waits, so that calls to a dead host fail at once.
     sudo: how to run commands as root if the endpoint's user is not root.
+    as_file: may put the input of a command on the host in a cheaper way, and yield its path there.
     """
 
     def __init__(
@@ -81,7 +83,9 @@ class SshHost:
         connect: Connect = connect_directly,
         obstacle: Callable[[], str | None] = lambda: None,
         sudo: Sudo | None = None,
+        as_file: Callable[[bytes], AbstractContextManager[str | None]] = lambda _: nullcontext(),
     ) -> None:
+        self._as_file = as_file
         self._endpoint = endpoint
         self._sudo = sudo
         self._connect = connect
@@ -125,7 +129,9 @@ class SshHost:
         return completed
 
     def _perform(self, call: _Call, argv: Sequence[str], stdin: bytes = b"") -> Completed:
-        with self._channel(call) as channel:
+        with self._as_file(stdin) as path, self._channel(call) as channel:
+            if path is not None:
+                argv, stdin = ("sh", "-c", 'exec "$@" < "$0"', path, *argv), b""
             exchange = _Exchange(channel, self._preamble() + stdin)
             _request(channel, self._line(argv))
             try:

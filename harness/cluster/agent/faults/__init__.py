@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import functools
 import importlib
-import pkgutil
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 
 @functools.cache
 def known() -> Mapping[str, Any]:
     """Return the modules by their names."""
-    names = sorted(item.name for item in pkgutil.iter_modules(__path__))
+    names = sorted(file.stem for file in Path(__file__).parent.glob("[a-z]*.py"))
     return {name: importlib.import_module(f"{__name__}.{name}") for name in names}

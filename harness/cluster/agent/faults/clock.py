@@ -57,6 +57,15 @@ def skew(request: dict[str, Any]) -> dict[str, Any]:
     return {"base_ns": base_ns, "daemons": reach()}
 
 
+def unskewed_time(_request: dict[str, Any]) -> dict[str, Any]:
+    """Return the "time_ns" that daemons see if the skew file has no layer, else null."""
+    with contextlib.suppress(OSError, struct.error):
+        _, layers = _HEAD.unpack_from(paths.read_bytes(paths.SKEW))
+        if layers == 0:
+            return {"time_ns": time.time_ns()}
+    return {"time_ns": None}
+
+
 COMMANDS = {"skew": skew}
 
 

@@ -77,7 +77,7 @@ def skew(request: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-COMMANDS = {"wall-clock-now": now, "wall-clock-step": step, "wall-clock-skew": skew}
+COMMANDS = {"wall-clock-step": step, "wall-clock-skew": skew}
 
 
 def heal(layer: str | None) -> list[str]:
