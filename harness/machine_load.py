@@ -8,6 +8,7 @@ import re
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from statistics import fmean
 
@@ -114,13 +115,20 @@ def _quotas(root: Path) -> Iterator[tuple[float, float, float]]:
             yield quota / period, used_s, _number(stat, "nr_throttled ") * period / 1e6
 
 
-def _groups(root: Path, controller: str) -> Iterator[Path]:
-    """Yield this process's control groups, of version 1 or 2, and those above them."""
-    for line in _text(root / "proc/self/cgroup").splitlines():
+def _groups(root: Path, controller: str) -> Sequence[Path]:
+    """Return this process's control groups, of version 1 or 2, and those above them."""
+    return _groups_in(_text(root / "proc/self/cgroup"), root, controller)
+
+
+@cache
+def _groups_in(listing: str, root: Path, controller: str) -> Sequence[Path]:
+    groups: list[Path] = []
+    for line in listing.splitlines():
         _, names, path = line.split(":", 2)
         if not names or controller in names.split(","):
             own = Path(path.lstrip("/"))
-            yield from (root / "sys/fs/cgroup" / names / one for one in (own, *own.parents))
+            groups += (root / "sys/fs/cgroup" / names / one for one in (own, *own.parents))
+    return groups
 
 
 def _number(file: Path, after: str = "") -> int:
@@ -130,6 +138,7 @@ def _number(file: Path, after: str = "") -> int:
 
 def _text(file: Path) -> str:
     try:
-        return file.read_text(errors="replace")
+        with file.open("rb", buffering=0) as opened:
+            return opened.readall().decode(errors="replace")
     except OSError:
         return ""

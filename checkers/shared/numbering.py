@@ -31,6 +31,8 @@ _PAIRS = re.compile(r"[-0-9,\[\]nul]*")
 _DENSE = 4
 """Maximum ratio of numbers to values before gaps are closed."""
 _AT_ONCE = 1 << 16
+_MOST_SORTED = 50_000
+"""To sort so many values takes far less time than to import pandas."""
 
 _pairs_of_integers = msgspec.json.Decoder(list[tuple[int | None, int | None]])
 _pair_of_texts = msgspec.json.Decoder(tuple[msgspec.Raw, msgspec.Raw])
@@ -102,11 +104,20 @@ def compacted(
         if not whole:
             numbers *= present
         return numbers, most - least + 2
+    codes, count = _factorized(items)
+    numbers = codes.astype(np.int64) + 1
+    return (numbers if whole else np.where(present, numbers, 0)), count + 1
+
+
+def _factorized(items: Integers) -> tuple[Integers, int]:
+    """Return numbers from 0 on in the order of first appearance, and how many there are."""
+    if len(items) <= _MOST_SORTED:
+        _, first, inverse = np.unique(items, return_index=True, return_inverse=True)
+        return np.argsort(np.argsort(first))[inverse], len(first)
     import pandas as pd  # noqa: PLC0415 - heavy, and only sparse values need its hash table
 
     codes, uniques = pd.factorize(items)
-    numbers = codes.astype(np.int64) + 1
-    return (numbers if whole else np.where(present, numbers, 0)), len(uniques) + 1
+    return codes, len(uniques)
 
 
 def _bounds(items: Integers, present: Booleans) -> tuple[int, int]:

@@ -1,8 +1,8 @@
 """Conversion between the columns of a history and an Arrow table, without loss.
 
-docs/guides/histories.md lists the type of each column. Arrays of numbers are read straight from
-Arrow's memory: its own conversions import pandas on first use, which takes longer than reading most
-histories.
+docs/guides/histories.md lists the type of each column. Arrays go straight to and from Arrow's
+memory: its own conversions import pandas on first use, which takes longer than reading or writing
+most histories.
 """
 
 from __future__ import annotations
@@ -31,6 +31,8 @@ from splitbrain.core.history import OK_CODE, OPEN, OUTCOMES, History
 from splitbrain.core.value import Value, canonical, from_canonical, quoted, require_value
 
 _MARK = {b"splitbrain": b"json"}
+_MOST_COPIED_CHARACTERS = 4_000_000
+"""For more, a second copy of the strings may take more memory than pandas does."""
 
 
 def to_arrow(history: History) -> pa.Table:
@@ -40,19 +42,19 @@ def to_arrow(history: History) -> pa.Table:
     )
     complete = IntegerColumn(history.complete_index, history.complete_index != OPEN)
     arrays: dict[str, Any] = {
-        "process": pa.array(history.process),
-        "session": pa.array(history.session),
+        "process": _array(history.process),
+        "session": _array(history.session),
         "f": _texts(history.f),
         "outcome": _texts(outcomes),
-        "invoke_index": pa.array(history.invoke_index),
+        "invoke_index": _array(history.invoke_index),
         "complete_index": _integers(complete),
         "key": _values(history.key),
         "argument": _values(history.argument),
         "result": _values(history.result),
-        "applied": pa.array(history.applied),
+        "applied": _array(history.applied),
         "version": _integers(history.version),
         "node": _texts(history.node),
-        "start_ns": pa.array(history.start_ns),
+        "start_ns": _array(history.start_ns),
         "end_ns": _integers(history.end_ns),
         "error": _texts(history.error),
     }
@@ -70,13 +72,35 @@ def _field(name: str, column: Column, array: Any) -> Any:  # noqa: ANN401
     return pa.field(name, array.type, metadata=_MARK if isinstance(column, CodedColumn) else None)
 
 
+def _array(items: NDArray[Any], present: NDArray[np.bool_] | None = None) -> Any:  # noqa: ANN401
+    """Return numbers or booleans as an Arrow array, with nulls where they are not present."""
+    buffers = [None if present is None else _buffer(present), _buffer(items)]
+    return pa.Array.from_buffers(pa.from_numpy_dtype(items.dtype), len(items), buffers)
+
+
+def _buffer(items: NDArray[Any]) -> Any:  # noqa: ANN401
+    if items.dtype == np.bool_:
+        items = np.packbits(items, bitorder="little")
+    return pa.py_buffer(np.ascontiguousarray(items))
+
+
+def _strings(texts: list[str]) -> Any:  # noqa: ANN401
+    if sum(map(len, texts)) > _MOST_COPIED_CHARACTERS:
+        return pa.array(texts, pa.string())
+    encoded = [text.encode() for text in texts]
+    offsets = np.cumsum([0, *map(len, encoded)], dtype=np.int32)
+    return pa.StringArray.from_buffers(
+        len(texts), _buffer(offsets), pa.py_buffer(b"".join(encoded))
+    )
+
+
 def _integers(column: IntegerColumn) -> Any:  # noqa: ANN401 - the library's types are its own
-    return pa.array(column.items, mask=~column.present)
+    return _array(column.items, column.present)
 
 
 def _coded(column: CodedColumn, texts: list[str]) -> Any:  # noqa: ANN401
-    codes = pa.array(column.items, mask=column.items < 0)
-    return pa.DictionaryArray.from_arrays(codes, pa.array(texts, pa.string()))
+    codes = _array(column.items, column.items >= 0)
+    return pa.DictionaryArray.from_arrays(codes, _strings(texts))
 
 
 def _texts(column: CodedColumn) -> Any:  # noqa: ANN401
@@ -88,9 +112,9 @@ def _values(column: Column) -> Any:  # noqa: ANN401
         return _integers(column)
     if isinstance(column, RaggedColumn):
         return pa.LargeListArray.from_arrays(
-            pa.array(column.offsets),
-            pa.array(column.items, pa.int64()),
-            mask=pa.array(~column.present),
+            _array(column.offsets),
+            _array(column.items.astype(np.int64, copy=False)),
+            mask=_array(~column.present),
         )
     if isinstance(column, TransactionColumn):
         return _transactions(column)
@@ -109,7 +133,7 @@ def _transactions(column: TransactionColumn) -> Any:  # noqa: ANN401
         [f, *arrays.values()], fields=[pa.field("f", f.type), *fields]
     )
     return pa.LargeListArray.from_arrays(
-        pa.array(offsets_of(column.count)), micro, mask=pa.array(~column.present)
+        _array(offsets_of(column.count)), micro, mask=_array(~column.present)
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
 from queue import SimpleQueue
@@ -16,12 +16,16 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.journal import Complete, Note, Observe
 from splitbrain.core.value import Value
 from splitbrain.runtime.completion import completion, observation, raised
+from splitbrain.runtime.wake_up import WakeUp
 
 CLOSE_LIMIT_S = 5.0
 
 Task = tuple[int, str, Value, Value, int, float]
 """An operation: the index of its Invoke, function, key and argument, when it is given up, and a
 timeout in place of the usual one, or 0."""
+
+Alarm = tuple[float, Callable[[], None]]
+"""What a client's thread is to call after so many seconds, unless it has an operation by then."""
 
 _now = time.monotonic_ns
 
@@ -32,7 +36,7 @@ class ClientEvents(Protocol):
     def opened(self, index: int, is_open: bool) -> None:
         """A client was opened, or could not be, for the operation with this index."""
 
-    def completed(self, record: Complete, frame: bytes) -> None:
+    def completed(self, record: Complete, frame: bytes) -> Alarm | None:
         """An operation has completed. frame: the record's bytes."""
 
     def pushed(self, record: Observe | Note, frame: bytes) -> None:
@@ -52,16 +56,23 @@ class ClientThread(threading.Thread):
     ) -> None:
         super().__init__(name=f"process-{process}", daemon=True)
         self.process = process
-        self.tasks: SimpleQueue[Task | None] = SimpleQueue()
-        """None ends the thread."""
+        self._tasks: SimpleQueue[Task | None] = SimpleQueue()
+        self._wake_up = WakeUp()
+        self._awaits_alarm = False
         self._node = node
         self._factory = factory
         self._timeout_s = timeout_s
         self._results = results
         self._client: Client | None = None
 
+    def give(self, task: Task | None) -> None:
+        """Add an operation; None ends the thread."""
+        self._tasks.put(task)
+        if self._awaits_alarm:
+            self._wake_up.set()
+
     def run(self) -> None:
-        completed, next_task, timeout_s = self._results.completed, self.tasks.get, self._timeout_s
+        completed, next_task, timeout_s = self._results.completed, self._tasks.get, self._timeout_s
         while (task := next_task()) is not None:
             index, f, key, argument, deadline_ns, short_s = task
             client = self._client or self._open(index, deadline_ns)
@@ -70,11 +81,22 @@ class ClientThread(threading.Thread):
             else:
                 reply = call_client(client, f, key, argument, short_s or timeout_s)
             record, frame = completion(index, reply, _now())
-            completed(record, frame)
+            alarm = completed(record, frame)
             if record.outcome == "info":
                 break
+            if alarm is not None:
+                self._await_alarm(*alarm)
         if self._client is not None:
             close_client(self._client)
+
+    def _await_alarm(self, delay_s: float, ring: Callable[[], None]) -> None:
+        """Wait and call `ring`. That may be early, after a wake-up that came late for the last."""
+        self._awaits_alarm = True
+        if self._tasks.empty():
+            self._wake_up.wait(delay_s)
+        self._awaits_alarm = False
+        if self._tasks.empty():
+            ring()
 
     def _open(self, index: int, deadline_ns: int) -> Client | Fail:
         opened = open_client(self._factory, self._node, self.process, self._sink)
@@ -110,11 +132,11 @@ class ClientThreads:
         thread = self._threads.get(worker)
         if thread is None or thread.process != process:
             if thread is not None:
-                thread.tasks.put(None)
+                thread.give(None)
             thread = ClientThread(process, node, self._factory, self._timeout_s, self._results)
             self._threads[worker] = thread
             self._new.append(thread)
-        thread.tasks.put(task)
+        thread.give(task)
 
     def start(self) -> None:
         """Start new threads, in the caller's network namespace.
@@ -132,7 +154,7 @@ class ClientThreads:
         """Close all clients; wait only for those of `processes`, by default for all."""
         deadline_s = time.monotonic() + CLOSE_LIMIT_S
         for thread in self._threads.values():
-            thread.tasks.put(None)
+            thread.give(None)
         for thread in self._threads.values():
             if thread.is_alive() and (processes is None or thread.process in processes):
                 thread.join(max(0.0, deadline_s - time.monotonic()))

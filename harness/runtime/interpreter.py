@@ -8,25 +8,31 @@ act on it.
 from __future__ import annotations
 
 import heapq
-import threading
 import time
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
 from splitbrain.core.client import ClientFactory
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Complete, Note, Observe
 from splitbrain.runtime.cancellations import Cancellations
-from splitbrain.runtime.client_thread import ClientThreads
+from splitbrain.runtime.client_thread import Alarm, ClientThreads
 from splitbrain.runtime.event_interpreter import EventInterpreter, Worker
+from splitbrain.runtime.wake_up import WakeUp
 from splitbrain.store.journal_file import Journal
 
 ABANDONED_LIMIT = 1000
 GRACE_S = 1.0
 STOP_GRACE_S = 1.0
 WATCH_S = 0.05
+OWN_ALARM_S = 60.0
+"""The longest wait in a client's thread; a generator may name a time that no lock accepts."""
+FIXED_WATCHES = 5
+"""Workers that wait for a fixed moment learn of events after so many `WATCH_S`. At a low rate that
+is nearly all of them, and to wake them more often costs more than their operations."""
 
 
 class Timers:
@@ -36,7 +42,7 @@ class Timers:
         self._planned: list[tuple[int, int, Callable[..., None], tuple[object, ...]]] = []
         self._number = 0
         self._checked_at_ns = 0
-        self.is_early = threading.Event()
+        self.is_early = WakeUp()
         """Set when something is due before the thread checks again."""
 
     def after(self, delay_ns: int, act: Callable[..., None], *arguments: object) -> None:
@@ -85,7 +91,7 @@ class RealTimeInterpreter(EventInterpreter):
             nodes=nodes,
             concurrency=concurrency,
             limit_s=limit_s,
-            fixed_ns=int(WATCH_S * 1e9),
+            fixed_ns=int(FIXED_WATCHES * WATCH_S * 1e9),
         )
         self._lock = journal.lock
         self._in_flight: dict[int, Worker] = {}
@@ -231,7 +237,8 @@ class RealTimeInterpreter(EventInterpreter):
 class Interpreter(RealTimeInterpreter):
     """Runs the phases of a workload with a thread of this process for each client.
 
-    The thread that completes an operation also takes the next one from the generator.
+    The thread that completes an operation also takes the next one from the generator. If that is
+    due later, it waits itself: to be woken by the thread of the timers would cost a second switch.
     """
 
     def __init__(
@@ -247,6 +254,9 @@ class Interpreter(RealTimeInterpreter):
         limit_s = operation_timeout_s + grace_s
         super().__init__(journal=journal, nodes=nodes, concurrency=concurrency, limit_s=limit_s)
         self._clients = ClientThreads(client_factory, concurrency, operation_timeout_s, self)
+        self._calling: Worker | None = None
+        """The worker whose thread is reporting a success just now, and so can take an alarm."""
+        self._own_alarm: Alarm | None = None
 
     def close(self) -> None:
         """Close all clients, and write nothing from now on."""
@@ -269,7 +279,12 @@ class Interpreter(RealTimeInterpreter):
     def _receive(self, timeout_s: float) -> None:
         self._clients.start()
         self._timers.is_early.wait(timeout_s)
-        self._timers.is_early.clear()
+
+    def _alarm(self, worker: Worker, delay_ns: int) -> None:
+        if worker is self._calling:
+            self._own_alarm = min(delay_ns / 1e9, OWN_ALARM_S), partial(self._ring, worker)
+        else:
+            super()._alarm(worker, delay_ns)
 
     # Called by client threads.
 
@@ -277,11 +292,33 @@ class Interpreter(RealTimeInterpreter):
         with self._lock:
             self._opened(index, is_open)
 
-    def completed(self, record: Complete, frame: bytes) -> None:
+    def completed(self, record: Complete, frame: bytes) -> Alarm | None:
+        alarm = None
         try:
             with self._lock:
                 if not self._closed:
-                    self._completed(record, frame)
+                    alarm = self._completed_in_own_thread(record, frame)
+        except BaseException as error:  # noqa: BLE001 - `run` raises it
+            self._failure = self._failure or error
+        if not self._working:
+            self._timers.is_early.set()
+        return alarm
+
+    def _completed_in_own_thread(self, record: Complete, frame: bytes) -> Alarm | None:
+        if record.outcome == "ok":
+            self._calling = self._in_flight.get(record.invoke)
+        try:
+            self._completed(record, frame)
+            return self._own_alarm
+        finally:
+            self._calling = self._own_alarm = None
+
+    def _ring(self, worker: Worker) -> None:
+        """Let a worker that still waits take a step; if that is early, it gets a usual alarm."""
+        try:
+            with self._lock:
+                if worker.waits:
+                    self._turn(worker, worker.turn)
         except BaseException as error:  # noqa: BLE001 - `run` raises it
             self._failure = self._failure or error
         if not self._working:

@@ -17,6 +17,8 @@ from splitbrain.runtime.fault_scheduler import POLL_S, RETRY_S, ActiveSchedule
 ANSWER_S = 0.5
 """How long to wait for an answer to a query for the leaders."""
 MOST_OPEN = 4
+IDLE_S = 0.2
+"""The pause between two calls of `idle`, whose tasks are due only every few seconds."""
 
 VIRTUAL_POLL_S = 0.002
 """How often conditions are checked, in virtual time."""
@@ -75,7 +77,7 @@ class Scheduler(ActiveSchedule):
 
             def step() -> float:
                 idle()
-                return POLL_S
+                return IDLE_S
 
             self._run("scheduler-idle", step)
 
