@@ -32,6 +32,7 @@ _PUBLIC = {
         "splitbrain.checking.check": "judge",
         "splitbrain.system_under_test.client.connected_client": "ConnectedClient Meaning",
         "splitbrain.system_under_test.client.every_node": "ask_every_node no_common_leader",
+        "splitbrain.system_under_test.client.http_connection": "HTTPConnection",
         "splitbrain.system_under_test.client.program": "Program",
     }.items()
     for name in names.split()
@@ -53,6 +54,7 @@ __all__ = [
     "Fail",
     "Fault",
     "Guarantee",
+    "HTTPConnection",
     "HarnessError",
     "History",
     "Info",
@@ -98,6 +100,7 @@ if TYPE_CHECKING:
     from splitbrain.recorder import Recorder
     from splitbrain.system_under_test.client.connected_client import ConnectedClient, Meaning
     from splitbrain.system_under_test.client.every_node import ask_every_node, no_common_leader
+    from splitbrain.system_under_test.client.http_connection import HTTPConnection
     from splitbrain.system_under_test.client.program import Program
     from splitbrain.system_under_test.protocols.etcd import EtcdProtocol as EtcdProtocol
     from splitbrain.system_under_test.protocols.kafka import KafkaProtocol as KafkaProtocol

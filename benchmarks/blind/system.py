@@ -2,10 +2,15 @@
 
 import json
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPException
 from pathlib import Path
 
 from splitbrain import ConnectedClient, DaemonSpec, Meaning, Ok
+
+try:
+    from splitbrain import HTTPConnection
+except ImportError:  # an older installation, whose template had this one
+    from http.client import HTTPConnection
 
 PROGRAM = Path(__file__).parents[2] / "build/blind/server"
 PORT = 8000

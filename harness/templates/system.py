@@ -4,10 +4,10 @@ Search for its bugs: splitbrain hunt --system example.py --for 3m --fail-fast
 """
 
 import json
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPException
 from pathlib import Path
 
-from splitbrain import ConnectedClient, DaemonSpec, Meaning, Ok
+from splitbrain import ConnectedClient, DaemonSpec, HTTPConnection, Meaning, Ok
 
 PROGRAM = Path(__file__).with_name("example_server.py")
 PORT = 8000

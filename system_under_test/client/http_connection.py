@@ -1,0 +1,174 @@
+"""A replacement for `http.client.HTTPConnection` that needs far less processor time.
+
+The standard class parses headers as an e-mail, and sends a body in a packet of its own. That costs
+more than the rest of an operation, and on embedded hosts the tested servers lack that time. This
+one sends a request at once, and leaves the response to a parser in C.
+"""
+
+from __future__ import annotations
+
+import re
+import socket
+from collections.abc import Mapping
+from http import HTTPStatus
+from http.client import (
+    CannotSendRequest,
+    HTTPException,
+    IncompleteRead,
+    InvalidURL,
+    RemoteDisconnected,
+    ResponseNotReady,
+)
+
+from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
+
+_RECEIVED_BYTES = 65536
+_FIRST_FINAL_STATUS = int(HTTPStatus.OK)
+_METHODS_WITH_BODY = ("PATCH", "POST", "PUT")
+_WORD = re.compile(r"[!-~]+")
+
+
+class Response:
+    """A complete response."""
+
+    def __init__(self, status: int, reason: str, headers: Mapping[bytes, bytes]) -> None:
+        self.status = status
+        self.reason = reason
+        self.body = b""
+        self._headers = headers
+
+    def read(self) -> bytes:
+        """Return the whole body."""
+        return self.body
+
+    def getheader(self, name: str, default: str | None = None) -> str | None:
+        """Return the value of a header; of one that is repeated, only one value."""
+        wanted = name.lower().encode("latin-1")
+        for given, value in self._headers.items():
+            if given.lower() == wanted:
+                return value.decode("latin-1")
+        return default
+
+
+class _ResponseReader:
+    """Reads the responses of one socket. The parser calls the attributes named `on_...`."""
+
+    def __init__(self) -> None:
+        self.keeps_alive = False
+        self._reason, self._body = bytearray(), bytearray()
+        self._headers: dict[bytes, bytes] = {}
+        self._response: Response | None = None
+        self._is_complete = False
+        self.on_status, self.on_body = self._reason.extend, self._body.extend
+        self.on_header = self._headers.__setitem__
+        self._parser = HttpResponseParser(self)
+        self._parser.set_dangerous_leniencies(lenient_optional_cr_before_lf=True)
+
+    def on_headers_complete(self) -> None:
+        if self._response is not None:
+            raise HTTPException("a second response to one request")
+        status = self._parser.get_status_code()
+        if status >= _FIRST_FINAL_STATUS:
+            self._response = Response(status, self._reason.decode("latin-1"), self._headers.copy())
+            self.keeps_alive = self._parser.should_keep_alive()
+        self._reason.clear()
+        self._headers.clear()
+
+    def on_message_complete(self) -> None:
+        self._is_complete = self._response is not None
+
+    def read(self, source: socket.socket, method: str) -> Response:
+        """Read the next response. After an error this reader is of no more use."""
+        while not self._is_complete:
+            received = source.recv(_RECEIVED_BYTES)
+            if not received:
+                self._require_open_ended()
+                break
+            try:
+                self._parser.feed_data(received)
+            except (HttpParserError, HttpParserUpgrade) as error:
+                reason = error.__context__ or error
+                raise HTTPException(f"the response is not HTTP: {reason}") from error
+            if method == "HEAD" and self._response is not None:
+                self.keeps_alive = False  # the parser would wait for a body
+                break
+        response, self._response, self._is_complete = self._response, None, False
+        assert response is not None
+        response.body = bytes(self._body)
+        self._body.clear()
+        return response
+
+    def _require_open_ended(self) -> None:
+        """Raise unless the end of the connection is the proper end of the response."""
+        response = self._response
+        if response is None:
+            raise RemoteDisconnected("the server closed the connection without a response")
+        if response.getheader("Content-Length") or response.getheader("Transfer-Encoding"):
+            raise IncompleteRead(bytes(self._body))
+
+
+class HTTPConnection:
+    """`request`, `getresponse`, `close`, `sock` and `timeout` of `http.client`, with its errors.
+
+    It connects when a request needs that, and never sends a request twice. It has no TLS.
+    """
+
+    def __init__(self, host: str, port: int, timeout: float | None = None) -> None:
+        self.timeout = timeout
+        self.sock: socket.socket | None = None
+        self._address = host, port
+        self._host = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        self._reader: _ResponseReader | None = None
+        self._unanswered_method: str | None = None
+
+    def request(
+        self,
+        method: str,
+        url: str,
+        body: str | bytes | None = None,
+        headers: Mapping[str, object] | None = None,
+    ) -> None:
+        """Send a request; a body that is text is sent as UTF-8."""
+        if self._unanswered_method is not None:
+            raise CannotSendRequest("the response to the last request was not read")
+        data = body.encode() if isinstance(body, str) else body or b""
+        head = self._head(method, url, len(data), headers or {})
+        if self.sock is None:
+            self.sock = socket.create_connection(self._address, self.timeout)
+            self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._reader = _ResponseReader()
+        self._unanswered_method = method
+        self.sock.sendall(head + data)
+
+    def getresponse(self) -> Response:
+        """Wait for the whole response: its `status`, `reason`, `read()` and `getheader(name)`."""
+        if self.sock is None or self._reader is None or self._unanswered_method is None:
+            raise ResponseNotReady("no request was sent")
+        try:
+            response = self._reader.read(self.sock, self._unanswered_method)
+        except BaseException:
+            self.close()  # a late response would be taken for that of the next request
+            raise
+        self._unanswered_method = None
+        if not self._reader.keeps_alive:
+            self.close()
+        return response
+
+    def close(self) -> None:
+        """Close the socket; the next request opens another."""
+        if self.sock is not None:
+            self.sock.close()
+        self.sock = self._unanswered_method = None
+
+    def _head(self, method: str, url: str, length: int, headers: Mapping[str, object]) -> bytes:
+        if not _WORD.fullmatch(method + url):
+            raise InvalidURL(f"{url!r} has characters that need urllib.parse.quote")
+        lines = {"host": f"Host: {self._host}\r\n"}
+        if length or method in _METHODS_WITH_BODY:
+            lines["content-length"] = f"Content-Length: {length}\r\n"
+        for name, value in headers.items():
+            text = value.decode("latin-1") if isinstance(value, bytes) else str(value)
+            if not _WORD.fullmatch(name) or "\r" in text or "\n" in text:
+                raise ValueError(f"the header {name!r} has an invalid name or a line break")
+            lines[name.lower()] = f"{name}: {text}\r\n"
+        return f"{method} {url} HTTP/1.1\r\n{''.join(lines.values())}\r\n".encode("latin-1")
