@@ -62,7 +62,7 @@ def main() -> int:
     parser.add_argument("--for", dest="time", default="30m", help="of each hunt [30m]")
     parser.add_argument("--store", type=Path, default=Path("build/workers"))
     given = parser.parse_args()
-    _build()
+    _build("store", "server")
     print(f"| {' | '.join(COLUMNS)} |\n|{'---|' * len(COLUMNS)}", flush=True)
     rates, alarms = [], []
     for workers in given.workers:

@@ -111,7 +111,7 @@ def main() -> None:
         sys.exit("it needs perf, and root: apt-get install linux-perf")
     if not (given.old / "bin/splitbrain").exists():
         sys.exit(f"{given.old} is no virtual environment with splitbrain")
-    _build()
+    _build("store", "server")
     given.store.mkdir(parents=True, exist_ok=True)
     root = Path(tempfile.mkdtemp(dir=given.store))
     print(f"runs and profiles in {root}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import re
 from pathlib import Path
 
@@ -19,6 +20,7 @@ _VARYING = re.compile(
 )
 
 
+@functools.lru_cache
 def pattern_of(name: str) -> str:
     """Return a pattern for the files whose paths differ only in numbers and random parts."""
     pattern = re.sub(r"\*([-_.]?\*)+", "*", _VARYING.sub("*", name))

@@ -44,6 +44,7 @@ class FileEvents:
     def __init__(self) -> None:
         self._libc = ctypes.CDLL(None)
         self.descriptor: int = self._libc.inotify_init1(os.O_NONBLOCK)
+        self._buffer = bytearray(1 << 18)  # `os.read` would map a new one for each call
         self._own = ownership.OwnFiles()
         self._folders: dict[_Place, dict[int, str]] = {}
         """The paths of the watched folders, by the number of their watch."""
@@ -99,7 +100,7 @@ class FileEvents:
     def _events(self) -> Iterator[tuple[int, int, int, str]]:
         data, at = b"", 0
         with contextlib.suppress(OSError):
-            data = os.read(self.descriptor, 1 << 18)
+            data = bytes(self._buffer[: os.readv(self.descriptor, [self._buffer])])
         while at < len(data):
             watch, mask, cookie, length = _EVENT.unpack_from(data, at)
             at += _EVENT.size + length

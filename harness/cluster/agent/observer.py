@@ -8,7 +8,6 @@ import json
 import os
 import time
 from collections import deque
-from collections.abc import Iterator
 from typing import Any
 
 from . import background, daemon_records, data_finder, ownership, paths, processes
@@ -68,33 +67,37 @@ def _watch() -> None:
         taps = [socket.socket(socket.AF_INET, kind, protocol) for protocol in (_TCP, _UDP)]
     except OSError as error:
         report["reason"] = f"traffic is not observed: {error.strerror}"
-    recent: deque[list[tuple[bytes, int]]] = deque(maxlen=_TICKS)
+    recent: deque[dict[bytes, list[int]]] = deque(maxlen=_TICKS)
+    ssh = int(os.environ.get("SSH_CONNECTION", "22").split()[-1]).to_bytes(2, "big")
     for tick in itertools.count():
-        if tick % 10 == 0 or not files.counts:
+        if tick % 10 == 0 or not report["files"]:
             files.watch()
             if ownership.is_lasting():
                 places = {n: daemon_records.created_places(n) for n in daemon_records.known()}
                 report["data_dirs"] = {name: its for name, its in places.items() if its}
         time.sleep(_TICK_S)
         files.read()
-        recent.append([packet for tap in taps for packet in _packets(tap.fileno())])
+        recent.append(_packet_sizes([tap.fileno() for tap in taps], ssh))
         sizes: dict[bytes, list[int]] = {}
-        for sender, size in itertools.chain(*recent):
-            sizes.setdefault(sender, []).append(size)
+        for by_sender in recent:
+            for sender, more in by_sender.items():
+                sizes.setdefault(sender, []).extend(more)
         report["heard"] = {socket.inet_ntoa(at): [len(its), sum(its)] for at, its in sizes.items()}
         report["files"] = [[*key[:3], count, key[3]] for key, count in files.counts.items()]
         report["untrappable"] = files.untrappable
         paths.write_whole(_REPORT, json.dumps(report))
 
 
-def _packets(tap: int) -> Iterator[tuple[bytes, int]]:
-    """Yield the sender and size of packets with data: a kernel acknowledges for a paused daemon."""
-    ssh = int(os.environ.get("SSH_CONNECTION", "22").split()[-1]).to_bytes(2, "big")
-    with contextlib.suppress(BlockingIOError, IndexError):
-        for _ in range(_MOST_PACKETS):
-            packet = os.read(tap, 80)
-            at = 4 * (packet[0] & 15)
-            headers = at + (4 * (packet[at + 12] >> 4) if packet[9] == _TCP else 8)
-            size = int.from_bytes(packet[2:4], "big") - headers
-            if size > 0 and packet[at + 2 : at + 4] != ssh and packet[12] != 127:
-                yield packet[12:16], size
+def _packet_sizes(taps: list[int], ssh_port: bytes) -> dict[bytes, list[int]]:
+    """Return by sender those of packets with data: a kernel acknowledges for a paused daemon."""
+    sizes: dict[bytes, list[int]] = {}
+    for tap in taps:
+        with contextlib.suppress(BlockingIOError, IndexError):
+            for _ in range(_MOST_PACKETS):
+                packet = os.read(tap, 80)
+                at = 4 * (packet[0] & 15)
+                headers = at + (4 * (packet[at + 12] >> 4) if packet[9] == _TCP else 8)
+                size = 256 * packet[2] + packet[3] - headers
+                if size > 0 and packet[at + 2 : at + 4] != ssh_port and packet[12] != 127:
+                    sizes.setdefault(packet[12:16], []).append(size)
+    return sizes
