@@ -17,7 +17,7 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.findings import NeededFault, Symptom, Tally, Trigger, symptoms_of
 from splitbrain.core.run import Monitor, Plan, RunResult
-from splitbrain.core.scenario import Played
+from splitbrain.core.scenario import AwaitFault, Played, Scenario
 from splitbrain.core.suspects import described, earliest, suspects_of
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
@@ -26,7 +26,7 @@ from splitbrain.runs.deadline import stopping_runs_when, time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.prepare import prepare
 from splitbrain.runtime.control import Control
-from splitbrain.shrinking.excerpts import id_in_first_round
+from splitbrain.shrinking.excerpts import MOST_COMPANIONS, id_in_first_round
 from splitbrain.signals import collected_interrupts
 from splitbrain.workers.call import Call
 from splitbrain.workers.pool import Pool, Run
@@ -151,14 +151,24 @@ def _missed_fault(plan: Plan, run: RunResult) -> str | None:
     lives = {life.id: life for life in fault_lives(run.evidence.faults)}
     held = {id_in_first_round(life.id) for life in lives.values() if life.took_hold}
     wanted = [fault.id for fault in run.schedule or ()]
-    if plan.plays_scenarios:  # a hunt deals more scenarios "in-turn" than a run has time for
+    if plan.plays_scenarios:  # a hunt plans more scenarios "in-turn" than a run has time for
         due = [scenario for scenario in plan.scenarios if scenario.when != "in-turn"]
         wanted += [step.id for scenario in due for step in scenario.injects]
+        optional = {fault for scenario in plan.scenarios for fault in _may_miss(scenario)}
+        wanted = [fault for fault in wanted if fault not in optional]
     for fault in wanted:
         if id_in_first_round(fault) not in held:
             reason = lives[fault].reason if fault in lives else None
             return f"{fault} did not take hold: {reason or 'the run did not get that far'}"
     return None
+
+
+def _may_miss(scenario: Scenario) -> set[str]:
+    """Return the faults of a burst that it does not wait for: some always find no victim."""
+    if len(scenario.injects) <= MOST_COMPANIONS:
+        return set()
+    awaited = {step.fault for step in scenario.steps if isinstance(step, AwaitFault)}
+    return {step.id for step in scenario.injects} - awaited
 
 
 def _missed_failover(plan: Plan, run: RunResult) -> str | None:

@@ -26,6 +26,7 @@ from splitbrain.core.scenario import (
     Heal,
     Inject,
     Played,
+    ProbeOutage,
     Scenario,
     Sleep,
     Step,
@@ -41,7 +42,10 @@ RESTART_S = 10.0
 """How long a scenario waits for daemons that were killed in place of a power cut."""
 KILLS: Mapping[str, str] = {"power": "kill", "reboot": "kill", "file-power": "file-crash"}
 """For each kind that restarts machines, the kind that only kills their daemons."""
+MOST_COMPANIONS = 4
+"""No situation is built of more faults. A longer scenario is a series of them, or a burst."""
 
+_ABOUT_A_FAULT = (AwaitFault, AwaitFailover, ProbeOutage, Heal)
 _ROUND = re.compile(r"-round\d+$")
 
 
@@ -146,9 +150,11 @@ class _OfScenarios(Excerpts):
     def companions(self, fault: str) -> frozenset[str]:
         together = {fault}
         for scenario in self._plan.scenarios:
-            faults = {step.id for step in scenario.injects}
+            faults = [step.id for step in scenario.injects]
+            if fault in faults and len(faults) > MOST_COMPANIONS:
+                faults = faults[: faults.index(fault) + 2][-MOST_COMPANIONS:]
             if fault in faults or scenario.when == "throughout":
-                together |= {id_ for id_ in faults & self.lives.keys() if self.lives[id_].took_hold}
+                together |= {id_ for id_ in self.lives.keys() & faults if self.lives[id_].took_hold}
         return frozenset(together)
 
     def _with_faults(self, candidate: Candidate) -> Plan:
@@ -202,7 +208,7 @@ class _OfScenarios(Excerpts):
                     kind = kills.get(step.kind, step.kind)
                     target = self._target_of(step, injects, candidate)
                     yield structs.replace(step, kind=kind, target=target)
-            elif not isinstance(step, (AwaitFault, AwaitFailover, Heal)):
+            elif not isinstance(step, _ABOUT_A_FAULT):
                 yield step
             elif step.fault in candidate.faults:
                 yield step
@@ -227,7 +233,7 @@ def _in_round(scenario: Scenario, number: int) -> Scenario:
     suffix = f"-round{number}"
 
     def renamed(step: Step) -> Step:
-        if isinstance(step, (AwaitFault, AwaitFailover, Heal)):
+        if isinstance(step, _ABOUT_A_FAULT):
             return structs.replace(step, fault=step.fault + suffix)
         if not isinstance(step, Inject):
             return step
