@@ -216,7 +216,8 @@ def test_a_hunt_with_every_fault_spares_a_neighbour(template, shell, capsys, wai
     hashes = shell(hashing)
     shell(f"touch /tmp/failed; setsid sh -c '{BUSY_NEIGHBOUR}' >/dev/null 2>&1 </dev/null &")
     try:
-        assert run_command(["hunt", *template, "--for", "40s", "--no-shrink"]) in (0, 1)
+        hunt = ["hunt", *template, "--for", "40s", "--no-shrink", "--coverage"]
+        assert run_command(hunt) in (0, 1)
         assert 'files of others: add `data_dirs=("/PATH",)`' in printed(capsys)
         for kind in ("file-crash", "corruption"):  # a short hunt may not get to them
             run_command(["run", *template, "--nemesis", kind, "--time-limit", "8", "--store", kind])
