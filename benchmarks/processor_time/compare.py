@@ -10,6 +10,7 @@ import tempfile
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from statistics import median
 
 from usage import measure
 
@@ -55,7 +56,8 @@ def figures_of(command: Sequence[str | Path], server: str, folder: Path) -> dict
         **{part: f"{parts[part]:.1f} s" for part in PARTS},
         "servers": f"{usage.seconds[server]:.1f} s",
         "servers' share": f"{usage.seconds[server] / usage.seconds.total():.0%}",
-        "peak memory of the harness": f"{usage.peak_mb:,.0f} MB",
+        "harness's memory, peak": f"{max(usage.memory_mb):,.0f} MB",
+        "harness's memory, median": f"{median(usage.memory_mb):,.0f} MB",
         "duration": f"{usage.elapsed_s:.0f} s",
         "operations": f"{totals['operations']:,}",
         "faults": str(faults),

@@ -20,7 +20,7 @@ import psutil
 
 SAMPLES_PER_S = 199
 """A prime, so that samples do not keep step with timers."""
-MEMORY_EVERY_S = 2.0
+MEMORY_EVERY_S = 3.0
 _EVENT = re.compile(r"\s*(?P<name>.*?)\s+(?P<pid>-?\d+)\s*(?P<record>PERF_RECORD_.*)?")
 _FORK = re.compile(r"PERF_RECORD_FORK\((?P<child>\d+):\d+\):\((?P<parent>\d+):")
 
@@ -31,8 +31,8 @@ class Usage:
 
     seconds: Counter[str]
     """Processor time, by the name of the program."""
-    peak_mb: float
-    """The highest sum of the proportional set sizes, without the servers."""
+    memory_mb: Sequence[float]
+    """Samples of the sum of the proportional set sizes, without the servers."""
     elapsed_s: float
 
 
@@ -41,20 +41,20 @@ def measure(command: Sequence[str | Path], server: str, folder: Path) -> Usage:
     data = folder / "perf.data"
     perf = ("perf", "record", "-qaBN", "-e", "cpu-clock", "-F", str(SAMPLES_PER_S), "-o", data)
     note_pid = ("sh", "-c", 'echo $$ > "$0" && exec "$@"', folder / "pid")
-    peak_mb, began_s = 0.0, time.monotonic()
+    memory_mb, began_s = [], time.monotonic()
     with (
         (folder / "stdout").open("wb") as output,
         (folder / "stderr").open("wb") as errors,
         subprocess.Popen([*perf, *note_pid, *command], stdout=output, stderr=errors) as running,
     ):
         while running.poll() is None:
-            peak_mb = max(peak_mb, _memory_mb(running.pid, server))
+            memory_mb.append(_memory_mb(running.pid, server))
             with contextlib.suppress(subprocess.TimeoutExpired):
                 running.wait(MEMORY_EVERY_S)
     elapsed_s = time.monotonic() - began_s
     script = ("perf", "script", "-i", data, "-F", "comm,pid", "--show-task-events")
     events = subprocess.check_output(script, text=True, errors="replace").splitlines()
-    return Usage(_seconds_of(events, int((folder / "pid").read_text())), peak_mb, elapsed_s)
+    return Usage(_seconds_of(events, int((folder / "pid").read_text())), memory_mb, elapsed_s)
 
 
 def _seconds_of(events: Iterable[str], root: int) -> Counter[str]:

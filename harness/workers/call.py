@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -18,6 +20,12 @@ from splitbrain.workers.kept_hosts import KeptHosts
 from splitbrain.workers.process import LINE_BYTES, OWN
 
 _HOSTS = KeptHosts()
+
+
+@cache
+def _freeze_modules() -> None:
+    """Spare the garbage collector all that was imported before the first run."""
+    gc.freeze()
 
 
 class NoHostsError(HarnessError):
@@ -64,6 +72,7 @@ class Call(NullMonitor):
         if OWN.obstacle is not None:
             raise HarnessError(OWN.obstacle)
         if self.keeps_hosts:
+            _freeze_modules()
             OWN.kept.callback(_HOSTS.close)
         else:
             OWN.kept.close()

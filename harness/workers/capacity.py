@@ -15,7 +15,8 @@ SPARE = 0.4
 """A cluster is added if this share of the processor time that it needs is free."""
 RESERVE = 0.15
 """The share of the memory that stays free."""
-PER_PROCESSOR = 3
+PER_PROCESSOR = 5
+"""The most clusters for each processor: a light one needs about a fifth of it."""
 QUICK_S, OVERLOAD_S, STEADY_S = 3.0, 20.0, 30.0
 """For how long the load is measured: to add clusters, to remove some, and to add some again."""
 

@@ -24,7 +24,7 @@ def widths(cores, each, *, memory_gb=0.1, others=lambda _: 0):
 
 
 @pytest.mark.parametrize(
-    ("cores", "each", "fit"), [(2, 0.4, 5), (2, 1.7, 1), (2, 0.01, 6), (32, 0.5, 64)]
+    ("cores", "each", "fit"), [(2, 0.4, 5), (2, 1.7, 1), (2, 0.01, 10), (32, 0.5, 64)]
 )
 def test_the_processors_are_soon_used_and_not_exceeded(cores, each, fit):
     assert {*widths(cores, each)[20:]} == {fit}
