@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from splitbrain.cluster.agent.paths import read_text
-from splitbrain.cluster.programs import try_tool
+from splitbrain.cluster.programs import has_program, try_tool
 
 QEMU = "qemu-system-x86_64"
 KVM = Path("/dev/kvm")
@@ -108,4 +108,6 @@ def _kernel_boots(image: Path) -> bool:
 def _qemu(limit_s: float, *arguments: str) -> subprocess.CompletedProcess[str] | None:
     """Run a guest under KVM; return None when it had to be killed."""
     base = (QEMU, "-accel", "kvm", "-nodefaults", "-display", "none", "-no-reboot")
-    return try_tool((*base, *arguments), limit_s=limit_s)
+    # A guest that hangs would outlive a controller that is killed.
+    dies = ("setpriv", "--pdeathsig", "KILL") if has_program("setpriv") else ()
+    return try_tool((*dies, *base, *arguments), limit_s=limit_s)
