@@ -22,7 +22,7 @@ import msgspec
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.facets import DiskFault, Testbed
-from splitbrain.core.fault import Injection
+from splitbrain.core.fault import DrawContext, Injection
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.node_fault import UniformFault, require_ready, required
@@ -78,6 +78,11 @@ class Disk(UniformFault[DiskParameters]):
         if shape == "error":
             params["error"] = round(rng.child("error").uniform(0.05, 1.0), 2)
         return params
+
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value]:
+        """Take any shape, but do not just slow all nodes down: hunts do that with `mild`."""
+        shapes = [shape for shape in self.shapes if (shape, target) != ("slow", "all")]
+        return self.random_parameters(rng, rng.child("shape").choice(shapes))
 
     def mild(self, rng: Keyed) -> Mapping[str, Value]:
         return {"shape": "slow", "slow_ms": round(rng.log_uniform(2, 12), 1)}

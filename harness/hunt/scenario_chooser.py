@@ -26,6 +26,7 @@ from splitbrain.hunt.fault_kinds import (
     ALL,
     CORRUPTION,
     CRASH,
+    DISK,
     LEADER,
     ONE,
     POWER_CUT,
@@ -177,6 +178,8 @@ class ScenarioChooser:
         is_quick = self.times.failover_s <= 2 * QUICK_FAILOVER_S
         if kind in plainest(self.kinds, *(SILENCING if is_quick else (CRASH,))):
             plain = [situation for situation in plain if situation.who == LEADER] or plain
+        if kind.effect == DISK:  # otherwise a healthy replica may hide what a node does wrong
+            plain = [situation for situation in plain if situation.who == ALL] or plain
         if not plain:
             return fitting[-1]  # the crash point that comes most often
         return self.rng.child(kind.name).choice(plain)

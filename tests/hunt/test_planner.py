@@ -388,3 +388,11 @@ def test_the_crash_after_a_disk_fault_waits_for_recovery(tmp_path):
     plans = hunted(Planner(planned(nemeses=("disk", "kill")), tmp_path), 3)
     scenarios = [one for plan in plans for one in plan.scenarios if AwaitRecovery() in one.steps]
     assert ["disk", "kill"] in [[step.kind for step in one.injects] for one in scenarios]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_first_disk_fault_is_an_error_that_no_replica_hides(tmp_path, seed):
+    plan = Planner(planned(nemeses=("disk",)), tmp_path).plan_of(seed)
+    first = plan.scenarios[0].injects[0]
+    assert first.target == "all"
+    assert first.params["shape"] != "slow"
