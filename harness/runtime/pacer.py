@@ -39,7 +39,7 @@ class Player(Protocol):
     """Chooses the faults of a run."""
 
     def play(self) -> Waiting[None]:
-        """Give the faults to the pacer's scheduler, each at its time."""
+        """Add the faults to the pacer's scheduler, each at its time."""
 
     def changed(self, fault: Fault, state: FaultState) -> None:
         """Take note of a step of a fault."""
