@@ -301,17 +301,16 @@ class Planner:
             for other in self._under_way.values()
             for scenario in other.scenarios[: math.ceil(other.time_limit_s / scenario_s)]
         ]
-        count_by_kind = Counter(self.experience.kinds) + Counter(_kinds_in(expected))
-        vain_runs = self._known.vain_runs
-        count_by_kind.update(name for name in vain_runs if vain_runs[name] >= KIND_ATTEMPTS)
+        count_by_situation = self._known.count_by_situation()
+        count_by_situation.update(map(self._situation_of, expected))
+        count_by_kind = self._count_by_kind(kinds, expected, count_by_situation)
         chooser = ScenarioChooser(
             kinds=self._rationed(kinds, count_by_kind, rng.child("kinds")),
             times=times,
             load=load,
             weights=self._weights,
             rng=rng.child("scenarios"),
-            count_by_situation=self._known.count_by_situation()
-            + Counter(map(self._situation_of, expected)),
+            count_by_situation=count_by_situation,
             count_by_kind=count_by_kind,
             misses=self._known.misses,
             # What a power cut loses would hide all else that a workload's first run shows.
@@ -335,6 +334,27 @@ class Planner:
             nemeses=tuple(dict.fromkeys(kind.requested for kind in used)),
             cluster_options={**options, **plan.cluster_options},
         )
+
+    def _count_by_kind(
+        self,
+        kinds: Sequence[FaultKind],
+        expected: Sequence[Scenario],
+        situations: Collection[Situation],
+    ) -> Counter[str]:
+        """Return how often each kind has come, or is about to; 0 for one that is to come first."""
+        counts = Counter(self.experience.kinds) + Counter(_kinds_in(expected))
+        # A fault on a single node, or a mild one in the background, has not tested the cluster.
+        effects_on_cluster = {
+            situation.effect
+            for situation in situations
+            if situation.who != SINGLE and situation.state is not State.THROUGHOUT
+        }
+        for kind in kinds:
+            if self._known.vain_runs[kind.name] >= KIND_ATTEMPTS:
+                counts[kind.name] += 1
+            elif len(kind.context.nodes) > 1 and kind.effect not in effects_on_cluster:
+                counts[kind.name] = 0
+        return counts
 
     def _rationed(
         self, kinds: Sequence[FaultKind], count_by_kind: Counter[str], rng: Keyed

@@ -27,10 +27,12 @@ from splitbrain.hunt.fault_kinds import (
     CORRUPTION,
     CRASH,
     DISK,
+    DNS,
     LEADER,
     ONE,
     POWER_CUT,
     SINGLE,
+    STRESS,
     FaultKind,
     plainest,
 )
@@ -158,9 +160,10 @@ class ScenarioChooser:
                 by_name.setdefault(kind.name, kind)
 
         def urgency(kind: FaultKind) -> tuple[bool, ...]:
-            """Failovers come early, to be timed, and reboots late, since they may take minutes."""
+            """Failovers come early, to be timed. What is slow or seldom matters comes late."""
             is_silencing = kind.effect in SILENCING
-            return kind.effect != CORRUPTION, kind.is_trap, kind.ends_by_itself, not is_silencing
+            is_late = kind.is_trap or kind.ends_by_itself or kind.effect in (STRESS, DNS)
+            return kind.effect != CORRUPTION, is_late, not is_silencing
 
         for kind in sorted(self.rng.shuffled([*by_name.values()]), key=urgency):
             yield self._write(self._first_situation(kind, situations), kind)

@@ -396,3 +396,9 @@ def test_the_first_disk_fault_is_an_error_that_no_replica_hides(tmp_path, seed):
     first = plan.scenarios[0].injects[0]
     assert first.target == "all"
     assert first.params["shape"] != "slow"
+
+
+def test_an_effect_that_came_only_on_a_single_node_is_new_to_a_cluster(tmp_path):
+    hunted(Planner(planned(nemeses=("disk",), node_count=1), tmp_path, ("node_count",)), 1)
+    later = Planner(planned(nemeses=("disk", "pause")), tmp_path)
+    assert later.plan_of(1).scenarios[1].situation == "disk fault: all, serving"
