@@ -41,6 +41,7 @@ for turn in turns():
         file.write("data")
     os.rename(f"new/{names[-1]}", f"objects/{names[-1]}")
     if len(names) > 20:
+        turn += os.getpid() * 10**6  # the folders from before a crash are still there
         os.mkdir(f"trash/{turn}")
         os.rename(f"objects/{names.pop(0)}", f"trash/{turn}/old" if turn % 2 else f"trash/x{turn}")
 """
