@@ -105,7 +105,7 @@ def main() -> None:
     parser.add_argument("old", type=Path, help="the virtual environment of the older installation")
     parser.add_argument("--system", choices=SYSTEMS, help="[both]")
     parser.add_argument("--for", dest="time", default="2m", help="of each hunt [2m]")
-    parser.add_argument("--plans", type=int, default=8, help="that both perform [8]")
+    parser.add_argument("--plans", type=int, default=6, help="that both perform [6]")
     parser.add_argument("--workers", default="2", help="for those plans [2]")
     parser.add_argument("--store", type=Path, default=Path("build/processor_time"))
     given = parser.parse_args()
