@@ -68,6 +68,11 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         return sum(self.guesses.values()) > 2 * self.guesses.get("turn", 0)
 
     @property
+    def knows_leader(self) -> bool:
+        """Whether the system reported its leader, or traffic showed it."""
+        return not self.guesses or self.stood_out
+
+    @property
     def has_directory(self) -> bool:
         """Whether there is a whole directory that the fault `disk` may act on."""
         if self.declared or self.on_lasting_hosts:

@@ -144,8 +144,11 @@ def gravest_effect(fault: FaultLife) -> Effect:
     return next((effect for effect in EFFECT_NAMES if effect in effects), Effect.UNKNOWN)
 
 
-def described(fault: FaultLife, node_count: int) -> NeededFault:
-    """Return a fault in terms that hold for other runs too: without its time and node names."""
+def described(fault: FaultLife, node_count: int, *, knows_leader: bool = True) -> NeededFault:
+    """Return a fault in terms that hold for other runs too: without its time and node names.
+
+    knows_leader: False if faults for the leader just hit each node in turn.
+    """
     effect, count = gravest_effect(fault), len(fault.nodes)
     match fault.resolved:
         case _ if node_count == 1:
@@ -154,7 +157,9 @@ def described(fault: FaultLife, node_count: int) -> NeededFault:
             target = ""
         case _ if count == node_count:
             target = "all nodes"
-        case {"fault": {"target": str(name)}} if name in _TARGET_NAMES and count == 1:
+        case {"fault": {"target": str(name)}} if (
+            name in _TARGET_NAMES and count == 1 and knows_leader
+        ):
             target = _TARGET_NAMES[name]
         case _:
             target = "one node" if count == 1 else f"{count} nodes"

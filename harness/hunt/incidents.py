@@ -21,6 +21,7 @@ from splitbrain.checking.triggers import DAMAGE, rule_out_one_cause, triggers_of
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.findings import NeededFault, Symptom, Trigger, symptoms_of
+from splitbrain.core.observed import observed_in
 from splitbrain.core.run import RunResult
 from splitbrain.core.suspects import described, earliest, likeliest, period_of
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
@@ -75,6 +76,7 @@ def _one_per_symptom(
     """Yield an incident for each symptom, with a key that sorts causes before consequences."""
     assert run.plan is not None
     faults, node_count = fault_lives(run.evidence.faults), run.plan.node_count
+    knows_leader = observed_in(run.evidence).knows_leader
     known = {failure: item.name for item in run.known_findings for failure in item.failures}
     reasons: dict[str | None, str] = {finding.name: finding.claim for finding in accepted}
     for (symptom, name), anomalies in _by_acceptance(run, faults, accepted).items():
@@ -86,7 +88,10 @@ def _one_per_symptom(
             symptoms=(symptom,),
             explanation=first.explanation,
             triggers=mode(triggers_of(item, faults, node_count) for item in together),
-            suspects=tuple(described(fault, node_count) for fault in likeliest(first, faults)),
+            suspects=tuple(
+                described(fault, node_count, knows_leader=knows_leader)
+                for fault in likeliest(first, faults)
+            ),
             known_as=name or known.get(str(symptom.failure)),
             accepted=reasons.get(name),
         )

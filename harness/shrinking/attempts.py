@@ -16,6 +16,7 @@ from splitbrain.checking.triggers import rule_out_one_cause, triggers_of
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.findings import NeededFault, Symptom, Tally, Trigger, symptoms_of
+from splitbrain.core.observed import observed_in
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Played, Scenario
 from splitbrain.core.suspects import described, earliest, suspects_of
@@ -139,8 +140,11 @@ def faults_of(run: RunResult) -> tuple[NeededFault, ...]:
     """Describe the faults that began in a run."""
     assert run.plan is not None
     lives = by_beginning(fault_lives(run.evidence.faults))
+    knows_leader = observed_in(run.evidence).knows_leader
     return tuple(
-        described(life, run.plan.node_count) for life in lives if life.begun_ns is not None
+        described(life, run.plan.node_count, knows_leader=knows_leader)
+        for life in lives
+        if life.begun_ns is not None
     )
 
 

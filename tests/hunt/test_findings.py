@@ -339,3 +339,12 @@ def test_the_fixture_hunts(splitbrain):
     )
     assert not hunt.valid
     assert hunt.findings[0].name in hunt.explanation
+
+
+@pytest.mark.parametrize(("way", "victim"), [("peers", "the leader"), ("turn", "one node")])
+def test_a_node_is_called_the_leader_only_if_something_showed_that(way, victim):
+    aimed = {"nodes": ["n1"], "fault": {"target": "leader"}}
+    event = FaultEvent(fault="k", kind="kill", state=FaultState.ACTIVE, time_ns=10, resolved=aimed)
+    evidence = Evidence(faults=((0, event),), facts={"observed": {"guesses": {way: 3}}})
+    [incident] = incidents_of(replace(BAD_CATCH_UP, evidence=evidence))
+    assert [str(suspect) for suspect in incident.suspects] == [f"a crash of {victim}"]
