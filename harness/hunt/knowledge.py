@@ -39,6 +39,8 @@ from splitbrain.runtime.experiment import Experiment
 
 CRASH_POINT_ATTEMPTS = 2
 """A crash point that has missed so often, and never sprung, is dropped: each miss costs seconds."""
+FREQUENT_CALLS = 50
+"""If a run lacks a file operation that has come so often, its workload writes other files."""
 
 
 class Knowledge:
@@ -57,6 +59,7 @@ class Knowledge:
         self._effects: dict[str, frozenset[Effect]] = {}
         self._point_misses: Counter[tuple[str | None, str]] = Counter()
         self._sprung: set[tuple[str | None, str]] = set()
+        self._operations_by_workload: dict[str, set[str]] = {}
         self._surveys: Counter[str | None] = Counter()
         self._kinds_by_set_up: dict[str, Sequence[FaultKind]] = {}
 
@@ -80,6 +83,8 @@ class Knowledge:
                 self._sprung.add((situation.role, situation.other))
             elif situation.state is State.AT_FILE and has_cluster:
                 self._point_misses[situation.role, situation.other] += 1
+        if names := {operation.name for operation in result.observed.file_operations}:
+            self._operations_by_workload.setdefault(result.plan.workload, set()).update(names)
         self.vain_runs.update(vain_kinds)
         if has_cluster:
             self.left_out |= result.played.left_out
@@ -160,6 +165,16 @@ class Knowledge:
             and (role, operation.name) not in dropped
             and operation.name not in observed.untrappable
         ]
+
+    def for_workload(self, kinds: Sequence[FaultKind], workload: str) -> Sequence[FaultKind]:
+        """Return the kinds without the file operations that only other workloads cause."""
+        shown = self._operations_by_workload.get(workload)
+
+        def may_come(operation: FileOperation) -> bool:
+            is_rare = operation.at_start or operation.count < FREQUENT_CALLS
+            return shown is None or is_rare or operation.name in shown
+
+        return [replace(kind, operations=[*filter(may_come, kind.operations)]) for kind in kinds]
 
     def may_work(self, kind: FaultKind) -> bool:
         """Return whether nothing so far shows that a kind of fault cannot take hold."""

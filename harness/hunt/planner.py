@@ -193,12 +193,13 @@ class Planner:
         plan = self._with_load(plan, times, left_s, is_heavy=load.is_heavy or not self._has_faults)
         times = replace(times, writes_hz=self._costs.writes_hz(plan.rate_hz))
         try:
-            kinds = self._allowed(self._known.kinds_for(plan, times.failover_s), load, avoided)
+            kinds = self._known.kinds_for(plan, times.failover_s)
         except UsageError:
             return plan  # its run says why it cannot start
         if not kinds:
             return plan
-        return self._with_faults(plan, kinds, times, load, survey_with)
+        allowed = self._allowed(self._known.for_workload(kinds, workload), load, avoided)
+        return self._with_faults(plan, allowed, times, load, survey_with)
 
     def _load_of(self, number: int, avoided: Collection[str]) -> RunLoad:
         load = load_of(number, failover_of(self._usual.system), self._weights)

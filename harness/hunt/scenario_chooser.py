@@ -18,6 +18,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from msgspec import structs
+
 from splitbrain.core.fault import in_role
 from splitbrain.core.observed import FileOperation
 from splitbrain.core.randomness import Keyed
@@ -38,7 +40,7 @@ from splitbrain.hunt.fault_kinds import (
 )
 from splitbrain.hunt.loads import RunLoad
 from splitbrain.hunt.scenario_writer import RARE_S, ScenarioWriter
-from splitbrain.hunt.situations import SILENCING, Situation, State, situations_of
+from splitbrain.hunt.situations import ENDING, SILENCING, Situation, State, situations_of
 from splitbrain.hunt.times import Times
 from splitbrain.hunt.weights import Weights
 
@@ -217,7 +219,8 @@ class ScenarioChooser:
         writer = self._writer(situation, kind)
         if situation.state is State.AT_FILE:
             operation = writer.rng.choice(self._operations_of(situation))
-            scenario = writer.crash_point(operation, self.misses[situation])
+            alike = (structs.replace(situation, effect=effect) for effect in ENDING)
+            scenario = writer.crash_point(operation, sum(self.misses[point] for point in alike))
         else:
             scenario = writer.write()
         self.count_by_situation[situation] += 1

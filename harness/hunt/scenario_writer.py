@@ -62,6 +62,10 @@ LONGEST_TRAP_S = 15.0
 """The node's own limit for that. It is longer, so that the scenario decides when to give up."""
 RARE_S = 8.0
 """In the time for a file operation that comes less often, several other faults can be tried."""
+LOG_WRITES = 100
+"""A file that is written at least once in so many writes of clients is a log, even with batches."""
+START_SHARE = 1 / 3
+"""If so many calls of an operation came during starts, a restart is the quickest way to it."""
 SNAPSHOT_WRITES = 1000
 """Logs are commonly kept for 1,000 to 10,000 entries. A heavy load waits for the former."""
 FAR_WRITES, FAR_S = (6000, 6000, 11_000), 45.0
@@ -151,16 +155,17 @@ class ScenarioWriter:
         if every_s > TRAP_S:
             for admin in self._plainest(ADMIN):
                 self._begin(admin, in_role(kind.role, "all"), {"every_s": SOME_REQUESTS[0]})
-        states = self._provocations(is_rare=every_s > 2 * RARE_S)
+        states = self._provocations(operation)
         state = states[misses % len(states)]
-        if state is State.SERVING:
+        if state in (State.SERVING, State.STARTING):
+            params["at_start"] = state is State.STARTING
             who = rng.choice((LEADER, FOLLOWER, FOLLOWER, ALL, ALL), 2)
             if self.situation.who == SINGLE:
                 who = SINGLE
             trap = self._begin(kind, kind.target(who, self._rng()), params)
             wait_s = TRAP_S + min(RARE_S, 2 * every_s)
-            if operation.at_start:
-                wait_s += times.restart_s
+            if state is State.STARTING:  # the daemon is stopped first
+                wait_s += 2 * times.restart_s
         elif state is State.CATCHING_UP:
             away = self._lag()
             trap = self._begin(kind, {"same": away}, {**params, "at_start": False})
@@ -172,12 +177,27 @@ class ScenarioWriter:
             wait_s = min(2 * times.failover_s, times.failover_limit_s)
         return Scenario(self.situation.name, (*self._steps, AwaitFault(trap, wait_s)))
 
-    def _provocations(self, *, is_rare: bool) -> Sequence[State]:
-        """Return the states in which a file operation may come."""
-        if not (self.kind.has_spare_node and self._plainest(*SILENCING)):
+    def _provocations(self, operation: FileOperation) -> Sequence[State]:
+        """Return the states in which a file operation may come, the likeliest first."""
+        kind = self.kind
+        if operation.at_start:
+            return [State.STARTING]
+        if operation.call == "write" and self.times.every(operation) < LOG_WRITES:
             return [State.SERVING]
-        states = [State.CATCHING_UP] if is_rare else [State.SERVING, State.CATCHING_UP]
-        if self.kind.has_leader and self.kind.design.may_fail_over:
+        states = []
+        if (operation.count_at_start or 0) >= START_SHARE * operation.count:
+            states.append(State.STARTING)
+        can_silence = kind.has_spare_node and bool(self._plainest(*SILENCING))
+        calls = {other.call for other in kind.operations if other.files == operation.files}
+        # A file that is seldom written, and never replaced, holds votes or terms.
+        can_elect = can_silence and kind.has_leader and kind.design.may_fail_over
+        if can_elect and calls == {"write"}:
+            states.append(State.ELECTION)
+        if self.times.every_s(operation) <= 2 * RARE_S or not can_silence:
+            states.append(State.SERVING)
+        if can_silence:
+            states.append(State.CATCHING_UP)
+        if can_elect and State.ELECTION not in states:
             states.append(State.ELECTION)
         return states
 

@@ -260,3 +260,24 @@ def test_a_table_of_release_0_4_keeps_every_count(plans, tmp_path):
         counts = {f"{cell.effect}: {cell.node}, {cell.state}": cell.count for cell in cells}
         assert counts == {**stored, "crash: boss, serving": 6}
         planner.experience.write(file)
+
+
+@pytest.mark.thorough
+def test_a_rare_file_operation_is_provoked_at_the_first_try(plans, tmp_path):
+    planner = Planner(plans(nemeses=("kill", "file-crash")), tmp_path, ["node_count"])
+    operations = (
+        FileOperation("db", "write", "log", 3000),
+        FileOperation("db", "write", "vote", 20),
+        FileOperation("db", "rename", "peers", 20, count_at_start=9),
+    )
+    observed, played = Observed(file_operations=operations), Played(writes=3000)
+    hunted(planner, 1, observed=observed, played=played, load_s=10)
+    traps = {
+        step.params["files"]: step
+        for seed in (1, 2, 3)
+        for scenario in planner.plan_of(seed).scenarios
+        for step in scenario.injects
+        if step.kind == "file-crash"
+    }
+    assert [name for name, trap in traps.items() if trap.params["at_start"]] == ["peers"]
+    assert [name for name, trap in traps.items() if "others" in trap.target] == ["vote"]

@@ -402,3 +402,15 @@ def test_an_effect_that_came_only_on_a_single_node_is_new_to_a_cluster(tmp_path)
     hunted(Planner(planned(nemeses=("disk",), node_count=1), tmp_path, ("node_count",)), 1)
     later = Planner(planned(nemeses=("disk", "pause")), tmp_path)
     assert later.plan_of(1).scenarios[1].situation == "disk fault: all, serving"
+
+
+@pytest.mark.thorough
+def test_a_workload_is_not_awaited_at_the_files_of_another(tmp_path):
+    def result(plan):
+        own = FileOperation("redis", "write", plan.workload, 500)
+        return result_of(plan, observed=Observed(file_operations=(own,)))
+
+    planner = Planner(planned(nemeses=("kill", "file-crash")), tmp_path, ("node_count",))
+    for plan in hunted(planner, 8, result)[4:]:
+        traps = [fault for fault in faults_of(plan.scenarios) if fault.kind == "file-crash"]
+        assert {trap.params["files"] for trap in traps} == {plan.workload}
