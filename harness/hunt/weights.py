@@ -1,7 +1,7 @@
 """All preferences of the planner, in one value, so that each can be switched off and measured.
 
 A situation's weight is its share of a hunt's scenarios; a plain fault on a serving node weighs 1.
-A share is a probability. benchmarks/planner.md has what each rule is worth.
+A share is a probability. benchmarks/planner.md says how to measure a rule.
 """
 
 from __future__ import annotations
