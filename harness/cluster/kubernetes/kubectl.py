@@ -18,6 +18,7 @@ from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.cluster.local_agent import LocalAgent
 from splitbrain.cluster.programs import has_program
 from splitbrain.core.errors import SetupError
+from splitbrain.linux import dying_with_parent
 
 # The threads of a run are in the clients' network. This one starts before, and stays outside.
 _OUTSIDE = ThreadPoolExecutor(1, thread_name_prefix="kubectl")
@@ -41,8 +42,7 @@ class Kubectl:
         """Start a command with pipes for input and output; it dies with this process."""
         if not has_program("kubectl"):
             raise SetupError("kubectl is missing", advice="install it, with a kubeconfig")
-        dies = ("setpriv", "--pdeathsig", "KILL") if has_program("setpriv") else ()
-        argv = (*dies, *self.argv(*words))
+        argv = (*dying_with_parent(), *self.argv(*words))
 
         def start() -> Process:
             pipe = subprocess.PIPE

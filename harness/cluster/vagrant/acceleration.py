@@ -13,7 +13,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from splitbrain.cluster.agent.paths import read_text
-from splitbrain.cluster.programs import has_program, try_tool
+from splitbrain.cluster.programs import try_tool
+from splitbrain.linux import dying_with_parent
 
 QEMU = "qemu-system-x86_64"
 KVM = Path("/dev/kvm")
@@ -109,5 +110,4 @@ def _qemu(limit_s: float, *arguments: str) -> subprocess.CompletedProcess[str] |
     """Run a guest under KVM; return None when it had to be killed."""
     base = (QEMU, "-accel", "kvm", "-nodefaults", "-display", "none", "-no-reboot")
     # A guest that hangs would outlive a controller that is killed.
-    dies = ("setpriv", "--pdeathsig", "KILL") if has_program("setpriv") else ()
-    return try_tool((*dies, *base, *arguments), limit_s=limit_s)
+    return try_tool((*dying_with_parent(), *base, *arguments), limit_s=limit_s)
