@@ -163,7 +163,6 @@ class Knowledge:
             for operation in observed.file_operations
             if (role is None or operation.daemon in observed.daemons.get(role, ()))
             and (role, operation.name) not in dropped
-            and operation.name not in observed.untrappable
         ]
 
     def for_workload(self, kinds: Sequence[FaultKind], workload: str) -> Sequence[FaultKind]:
