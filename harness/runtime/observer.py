@@ -76,6 +76,8 @@ class Observer:
         self._former: dict[str | None, str | None] = {}
         """The last hub of each role."""
         self._logs: list[str] = []
+        self._traced_long: set[str] = set()
+        """One node for each daemon; what it finds holds for the others too."""
         self._watches, self._polled_s = False, 0.0
         self._lock = threading.Lock()
 
@@ -86,6 +88,8 @@ class Observer:
 
     def begin(self, specs: Specs) -> None:
         self._logs = [log for listed in specs.values() for spec in listed for log in spec.logs]
+        node_by_daemon = {spec.name: node for node, listed in specs.items() for spec in listed}
+        self._traced_long = {*node_by_daemon.values()}
         declared = {spec.name for listed in specs.values() for spec in listed if spec.data_dirs}
         self._declared = tuple(sorted(declared))
         daemons = {
@@ -188,6 +192,7 @@ class Observer:
         known = self._known.data_dirs
         given = {name: [path.replace("{node}", node) for path in known[name]] for name in known}
         request = {"watches": self._watches, "data_dirs": given, "logs": self._logs}
+        request["is_brief"] = node not in self._traced_long
         report = self._observe(node, request)
         general = partial(re.compile(rf"(?<![^\W_]){re.escape(node)}(?![^\W_])").sub, "{node}")
         found = {name: tuple(map(general, paths)) for name, paths in report["data_dirs"].items()}

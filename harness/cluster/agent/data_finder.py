@@ -20,15 +20,19 @@ from .data_names import alike, is_data
 from .file_calls import FileCalls
 from .open_files import open_for_writing
 
-_LIMIT_S, _AFTER_FIRST_S = 6, 2
+_LIMIT_S = 6
+_AFTER_FIRST_S, _BRIEFLY_S = 2.0, 0.3
+"""How long it goes on once each daemon has shown data: for files that a timer writes, or only for
+those that each request writes. Tracing costs more processor time than the daemon itself."""
 _SHARED = re.compile(
     r"/(etc|home(/[^/]+)?|media|mnt|opt|root|srv|tmp|usr(/local)?(/[^/]+)?"
     r"|var(/(cache|lib|lib/splitbrain|local|opt|spool|tmp))?)?"
 )
 
 
-def find(names: Collection[str], logs: Collection[str]) -> None:
+def find(names: Collection[str], logs: Collection[str], *, is_brief: bool) -> None:
     """Record the places of these daemons as they show, until SIGTERM or the time limit."""
+    further_s = _BRIEFLY_S if is_brief else _AFTER_FIRST_S
     found: dict[str, list[str]] = {}
     installed_s, started_s = Path(__file__).stat().st_ctime, paths.FIRST_START.stat().st_ctime
 
@@ -56,8 +60,8 @@ def find(names: Collection[str], logs: Collection[str]) -> None:
         for name in names:
             if any(Path(f"/proc/{p}/task/{thread}").exists() for p in daemon_records.pids(name)):
                 note(name, os.path.realpath(call[2]), is_synced=call[1] == "sync")
-        if len(found) == len(names) and signal.getitimer(signal.ITIMER_REAL)[0] > _AFTER_FIRST_S:
-            signal.alarm(_AFTER_FIRST_S)
+        if len(found) == len(names) and signal.getitimer(signal.ITIMER_REAL)[0] > further_s:
+            signal.setitimer(signal.ITIMER_REAL, further_s)
 
 
 def place_of(file: Path, installed_s: float, started_s: float) -> str:

@@ -9,6 +9,8 @@ from typing import Any
 
 from . import paths
 
+_LARGE_PRIME = 0x9E3779B97F4A7C55
+
 
 class Layers:
     """The layers of one kind, by name, the oldest first.
@@ -52,6 +54,5 @@ class Layers:
 
 def short_name(layer: str) -> str:
     """Return a name of letters and digits, for chains and files: layers may have any name."""
-    import hashlib  # noqa: PLC0415 - it loads OpenSSL, which would slow down every fork
-
-    return f"layer_{hashlib.sha256(layer.encode()).hexdigest()[:16]}"
+    # A remainder serves as the hash: hashlib loads OpenSSL, which would slow down every later fork.
+    return f"layer_{int.from_bytes(layer.encode(), 'big') % _LARGE_PRIME:016x}"

@@ -23,7 +23,7 @@ def observe(request: dict[str, Any]) -> dict[str, Any]:
     """Return what has been observed, and start or stop the observer.
 
     request: "watches": whether it is to run; "data_dirs": those inferred so far, by daemon; "logs":
-        files that are no data.
+        files that are no data; "is_brief": whether another node traces the same daemons for longer.
     """
     given, names = request["data_dirs"], daemon_records.known()
     if given != paths.read_json(paths.GIVEN_DATA):
@@ -40,7 +40,10 @@ def observe(request: dict[str, Any]) -> dict[str, Any]:
         background.start(paths.OBSERVER, _watch)
         unknown = [n for n in names if n not in given and not daemon_records.data_folders(n)]
         if unknown and not ownership.is_lasting():
-            background.start(paths.FINDER, lambda: data_finder.find(unknown, request["logs"]))
+            logs, is_brief = request["logs"], request.get("is_brief", False)
+            background.start(
+                paths.FINDER, lambda: data_finder.find(unknown, logs, is_brief=is_brief)
+            )
     return {**report, "runs": bool(states - {"T"})}
 
 

@@ -19,6 +19,9 @@ root=$state/root
 # /proc is still the machine's, so this is the process id outside the namespace.
 read -r pid _ < /proc/self/stat
 
+# Most folders exist already, and each program that is not started shortens a reboot.
+folder() { [ -d "$1" ] || mkdir -p "$1"; }
+
 hostname "$name"
 # Daemons may dump a core of 512 MB, unless a program of the machine would collect it.
 case $(cat /proc/sys/kernel/core_pattern 2>/dev/null) in
@@ -39,10 +42,10 @@ overlay() { # PATH STORE SOURCE
 [ -d "$state/top" ] && mount --bind "$state/top" "$root"
 while read -r kind path store source; do
     case $kind in
-        folder | copy) mkdir -p "$root$path" ;;
+        folder | copy) folder "$root$path" ;;
         link) ln -sfn "$source" "$root$path" ;;
         overlay)
-            [ "$path" = / ] || mkdir -p "$root$path"
+            folder "$root$path"
             overlay "$path" "$store" "$source"
             ;;
         part) overlay "$path" "$store" "$source" 2>/dev/null ||
@@ -56,11 +59,11 @@ done < "$state/tree"
 # Databases keep their data outside the overlays. Before Linux 6.6 an overlay in memory accepts
 # O_DIRECT for an open file and then fails to read it, which ends MySQL.
 if [ -d "$stores/data" ]; then
-    mkdir -p "$root/var/lib/splitbrain"
+    folder "$root/var/lib/splitbrain"
     mount --bind "$stores/data" "$root/var/lib/splitbrain"
 fi
 for path in $(cd "$state/kept" 2>/dev/null && find . -type d -links 2); do
-    mkdir -p "$root/$path"
+    folder "$root/$path"
     mount --bind "$state/kept/$path" "$root/$path"
 done
 

@@ -135,8 +135,7 @@ def _hold(size_mb: int) -> None:
     """Hold memory, and keep touching every page of it."""
     memory = bytearray(size_mb * _MB)
     for turn in itertools.count(1):
-        for offset in range(0, len(memory), _PAGE):
-            memory[offset] = turn & 0xFF
+        memory[::_PAGE] = bytes([turn & 0xFF]) * (len(memory) // _PAGE)
         time.sleep(0.1)
 
 
