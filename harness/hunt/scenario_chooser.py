@@ -219,13 +219,21 @@ class ScenarioChooser:
         writer = self._writer(situation, kind)
         if situation.state is State.AT_FILE:
             operation = writer.rng.choice(self._operations_of(situation))
-            alike = (structs.replace(situation, effect=effect) for effect in ENDING)
-            scenario = writer.crash_point(operation, sum(self.misses[point] for point in alike))
+            scenario = writer.crash_point(operation, self._misses_at(situation, kind, operation))
         else:
             scenario = writer.write()
         self.count_by_situation[situation] += 1
         self.count_by_kind.update(step.kind for step in scenario.injects)
         return scenario
+
+    def _misses_at(self, point: Situation, kind: FaultKind, operation: FileOperation) -> int:
+        """Count the misses on the files of an operation: their write and rename come together."""
+        names = {other.name for other in kind.operations if other.files == operation.files}
+        return sum(
+            self.misses[structs.replace(point, effect=effect, other=name)]
+            for name in names
+            for effect in ENDING
+        )
 
     def _writer(self, situation: Situation, kind: FaultKind) -> ScenarioWriter:
         self._written += 1

@@ -195,6 +195,9 @@ class ScenarioWriter:
             states.append(State.ELECTION)
         if self.times.every_s(operation) <= 2 * RARE_S or not can_silence:
             states.append(State.SERVING)
+            # If it then does not come, a timer repeats it, and mostly begins with it at a start.
+            if operation.count_at_start and State.STARTING not in states:
+                states.append(State.STARTING)
         if can_silence:
             states.append(State.CATCHING_UP)
         if can_elect and State.ELECTION not in states:

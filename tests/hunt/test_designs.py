@@ -212,6 +212,27 @@ def test_a_crash_point_that_keeps_missing_is_dropped_and_named(plans, tmp_path):
 
 
 @pytest.mark.thorough
+def test_after_a_miss_all_operations_on_that_file_are_provoked_otherwise(plans, tmp_path):
+    by_timer = tuple(
+        FileOperation("example", call, "members", count=10, count_at_start=2)
+        for call in ("rename", "delete")
+    )
+    observed = Observed(data_dirs=OBSERVED.data_dirs, file_operations=by_timer)
+    planner = Planner(plans(nemeses=("file-crash",)), tmp_path, ["node_count"])
+    hunted(planner, 1, observed=observed)
+
+    def restarts(plan):
+        return {step.params["at_start"] for item in plan.scenarios for step in item.injects}
+
+    first = planner.plan_of(1)
+    assert restarts(first) == {False}
+    planner.learn(
+        TrialResult(plan=first, status=Status.VALID, played=Played(took_hold={0: False})), 0
+    )
+    assert restarts(planner.plan_of(2)) == {True}
+
+
+@pytest.mark.thorough
 def test_one_finding_after_a_power_cut_makes_power_cuts_rare(plans, tmp_path):
     def runs_with_cuts(*incidents):
         planner = Planner(plans(nemeses=("kill", "power")), tmp_path / str(len(incidents)))
