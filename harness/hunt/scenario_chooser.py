@@ -52,6 +52,8 @@ CONSTANT_S, CONSTANT_FACTOR = 1.0, 2.5
 """A crash at a file operation that comes more often needs no waiting, so there is time for more."""
 RARE_FACTOR = 0.1
 """For a file operation that this load is unlikely to reach in time."""
+SURELY_PLAYED = 3
+"""A run has time for so many scenarios, if need be in overtime."""
 LEAST_HEAD_START = 0.3
 """The least random part of a count. From 0, short hunts would often begin with light situations."""
 
@@ -100,11 +102,19 @@ class ScenarioChooser:
             opening += itertools.islice(self._most_urgent(far_behind), 1)
         rounds = zip(*map(self._most_urgent, self._alternating_groups(weighted)), strict=True)
         scenarios = [*opening, *itertools.islice(itertools.chain.from_iterable(rounds), count)]
+        self._bring_service_forward(scenarios)
         if self._is_slow(has_opening=bool(opening)):
             scenarios = [*self._slowness(), *scenarios]
         if not damages_files:
             scenarios += self._last_crash()
         return tuple(scenarios)
+
+    def _bring_service_forward(self, scenarios: list[Scenario]) -> None:
+        """Let one of the first scenarios have answers under a fault, since a verdict needs them."""
+        for index, scenario in enumerate(scenarios):
+            if self.situation_by_name[scenario.situation].leaves_service:
+                scenarios.insert(min(index, SURELY_PLAYED - 1), scenarios.pop(index))
+                return
 
     def _weighted_situations(self) -> dict[Situation, float]:
         failover = self.weights.failover * min(1.0, QUICK_FAILOVER_S / self.times.failover_s)

@@ -117,6 +117,13 @@ class Situation(msgspec.Struct, frozen=True, omit_defaults=True):
         has_wrong_clock = self.state is State.BESIDE and self.other == CLOCK
         return self.effect in ENDING and (self.state is State.CATCHING_UP or has_wrong_clock)
 
+    @property
+    def leaves_service(self) -> bool:
+        """Whether its faults last for a while, during which other nodes can answer."""
+        if self.state in (State.CATCHING_UP, State.LAGGING, State.FAR_BEHIND, State.SURVEY):
+            return True
+        return self.effect not in ENDING and self.who not in (ALL, SINGLE)
+
     def covered(self, count: int) -> Covered:
         """Return its row in a report."""
         nodes = self.who
