@@ -18,7 +18,8 @@
 no shape.
 
 With a role as the target, "one", "group" and "one-way" cut its nodes off from all others. The other
-shapes divide the role, while the nodes of other roles reach both sides.
+shapes divide the role, while the nodes of other roles reach both sides. `params["peers"]`, such as
+another role, cuts only the links with these nodes.
 """
 
 from __future__ import annotations
@@ -65,6 +66,7 @@ class PartitionParameters(msgspec.Struct, frozen=True, kw_only=True):
     shape: Shape | None = None
     direction: Literal["deaf", "mute"] | None = None
     grudge: Any = None
+    peers: str | list[str] = "all"
 
 
 class Partition(NodeFault[PartitionParameters]):
@@ -144,6 +146,8 @@ class Partition(NodeFault[PartitionParameters]):
         else:
             group = _group(shape, fault, view)
             grudge = _grudge_of_group(shape, group, parameters.direction, view)
+        if parameters.peers != "all":
+            grudge = _only_with(targets.resolve(fault.params["peers"], view), grudge, group)
         if not grudge:
             raise HarnessError(f"the partition {fault.id!r} would cut nothing")
         detail: dict[str, Value] = {"shape": shape, "grudge": grudges.to_value(grudge)}
@@ -163,6 +167,13 @@ class Partition(NodeFault[PartitionParameters]):
         grudge = grudges.from_value(pinned, sides)
         proof = network.cut(resolved.fault.id, grudge)
         return Injection(resolved=resolved, proof=proof)
+
+
+def _only_with(peers: Sequence[str], grudge: Grudge, group: Sequence[str]) -> Grudge:
+    """Return the cut links that end at a peer outside the group."""
+    ends = frozenset(peers).difference(group)
+    narrowed = {node: cut if node in ends else cut & ends for node, cut in grudge.items()}
+    return {node: cut for node, cut in narrowed.items() if cut}
 
 
 def _drawable(shape: DrawContext) -> Sequence[str]:

@@ -129,6 +129,13 @@ class FaultKind:
     def can_deliver_partly(self) -> bool:
         return hasattr(self.nemesis, "partial") and len(self.testbed.nodes) > 1
 
+    @property
+    def can_cut_one_role(self) -> bool:
+        """Whether it is a partition that takes the parameter `peers`."""
+        return self.effect == PARTITION and hasattr(
+            getattr(self.nemesis, "parameters", None), "peers"
+        )
+
     @cached_property
     def victims(self) -> Sequence[str]:
         """Whom it can be aimed at."""

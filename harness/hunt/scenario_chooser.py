@@ -299,4 +299,6 @@ def _fits(kind: FaultKind, situation: Situation) -> bool:
         return False
     if situation.state is State.PARTIAL and not kind.can_deliver_partly:
         return False
+    if situation.state is State.ROLE_CUT and not kind.can_cut_one_role:
+        return False
     return situation.who in kind.victims and not (kind.is_trap and kind.operations)

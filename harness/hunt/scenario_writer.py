@@ -51,7 +51,7 @@ from splitbrain.hunt.fault_kinds import (
     of_role,
     plainest,
 )
-from splitbrain.hunt.situations import SILENCING, Situation, State
+from splitbrain.hunt.situations import SILENCING, Situation, State, roles_with_failovers
 from splitbrain.hunt.times import Times
 
 INJECT_S = 3.0
@@ -128,6 +128,8 @@ class ScenarioWriter:
             State.SURVEY: self._survey,
             State.BESIDE: self._beside,
             State.ROLE_AWAY: self._role_away,
+            State.ROLE_CUT: self._role_cut,
+            State.ROLE_CHANGED: self._role_changed,
         }
         state = self.situation.state
         by_state[state](self.kind, self.situation.who)
@@ -171,6 +173,10 @@ class ScenarioWriter:
             trap = self._begin(kind, {"same": away}, {**params, "at_start": False})
             self._steps.append(Heal(away))
             wait_s = TRAP_S + times.restart_s
+        elif state is State.ROLE_CHANGED:
+            trap = self._begin(kind, in_role(kind.role, "all"), {**params, "at_start": False})
+            self._silence(LEADER, rng.choice(roles_with_failovers(self.all_kinds, kind), 3))
+            wait_s = TRAP_S + times.failover_s
         else:
             others = in_role(kind.role, {"others": self._silence(LEADER)})
             trap = self._begin(kind, others, {**params, "at_start": False})
@@ -185,6 +191,8 @@ class ScenarioWriter:
         if operation.call == "write" and self.times.every(operation) < LOG_WRITES:
             return [State.SERVING]
         states = []
+        if not kind.has_leader and roles_with_failovers(self.all_kinds, kind):
+            states.append(State.ROLE_CHANGED)  # a coordinator stores whom it has appointed
         if (operation.count_at_start or 0) >= START_SHARE * operation.count:
             states.append(State.STARTING)
         can_silence = kind.has_spare_node and bool(self._plainest(*SILENCING))
@@ -364,6 +372,24 @@ class ScenarioWriter:
             self._heal_and_wait(fault)
         self._sleep(*SOME_REQUESTS)
 
+    def _role_cut(self, kind: FaultKind, who: str) -> None:
+        """One role takes a node for dead, while the others go on working with it."""
+        self._inject(kind, who, params={"peers": self.situation.other})
+        self._outlast_timeouts()
+        self._sleep(*SOME_REQUESTS)
+
+    def _role_changed(self, kind: FaultKind, who: str) -> None:
+        """This role must remember whom it has replaced, when that node returns or is needed."""
+        role, victim = self.situation.other, self._rng().choice((LEADER, LEADER, FOLLOWER))
+        replaced = self._silence(victim, role)
+        self._outlast_timeouts()
+        self._heal_and_wait(self._inject(kind, who))
+        self._sleep(*INSTANT)
+        if victim == FOLLOWER or self._rng().integer(2):
+            self._silence(LEADER, role)
+        self._steps.append(Heal(replaced))
+        self._outlast_timeouts()
+
     # What the states are made of.
 
     def _lag(self, *, needs_snapshot: bool = True) -> str:
@@ -374,6 +400,11 @@ class ScenarioWriter:
         else:
             self._sleep(SOME_REQUESTS[0], 3 * SOME_REQUESTS[1])
         return away
+
+    def _outlast_timeouts(self) -> None:
+        """Wait until a silent node is given up. There may be no outage that would show when."""
+        self._sleep(self.times.failover_s, 1.5 * self.times.failover_s)
+        self._steps.append(AwaitWrites(SOME_WRITES, self.times.failover_s))
 
     def _await_snapshot(self) -> bool:
         """Add a wait for the next snapshot, if one is likely soon; return whether it was added."""
@@ -393,10 +424,11 @@ class ScenarioWriter:
     def _await_writes(self, count: int, within_s: float) -> None:
         self._steps.append(AwaitWrites(count, within_s, stall_s=self.times.failover_limit_s))
 
-    def _silence(self, who: str) -> str:
+    def _silence(self, who: str, role: str | None = None) -> str:
         """Take a node out altogether. A paused follower would still get all messages later."""
         effects = SILENCING if who == LEADER else (CRASH, PARTITION)
-        kind = self._rng().choice(self._plainest(*effects) or self._plainest(PAUSE))
+        kinds = of_role(self.all_kinds, role or self.kind.role)
+        kind = self._rng().choice(plainest(kinds, *effects) or plainest(kinds, PAUSE))
         return self._inject(kind, kind.nearest_to(who), params=_complete(kind))
 
     def _let_react(self, kind: FaultKind, who: str, fault: str) -> None:

@@ -72,6 +72,8 @@ class State(StrEnum):
     SURVEY = "survey"
     BESIDE = "beside"
     ROLE_AWAY = "role-away"
+    ROLE_CUT = "role-cut"
+    ROLE_CHANGED = "role-changed"
     AT_FILE = "at-file"
 
 
@@ -90,9 +92,17 @@ WORDING = {
     State.SURVEY: "each in turn",
     State.BESIDE: "with {}",
     State.ROLE_AWAY: "{} is away",
+    State.ROLE_CUT: "only from {}",
+    State.ROLE_CHANGED: "{} has just lost a node",
     State.AT_FILE: "at {}",
 }
-_GROUPS = {State.BESIDE: Group.PAIR, State.ROLE_AWAY: Group.PAIR, State.AT_FILE: Group.CRASH_POINT}
+_GROUPS = {
+    State.BESIDE: Group.PAIR,
+    State.ROLE_AWAY: Group.PAIR,
+    State.ROLE_CUT: Group.PAIR,
+    State.ROLE_CHANGED: Group.PAIR,
+    State.AT_FILE: Group.CRASH_POINT,
+}
 
 
 class Situation(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -103,7 +113,7 @@ class Situation(msgspec.Struct, frozen=True, omit_defaults=True):
     state: State = State.SERVING
     role: str | None = None
     other: str = ""
-    """The effect for `BESIDE`, the role for `ROLE_AWAY`, and the file operation for `AT_FILE`."""
+    """The effect for `BESIDE`, the file operation for `AT_FILE`, and else a role."""
 
     @property
     def name(self) -> str:
@@ -185,6 +195,7 @@ def _states(
         yield state, "", weights.sequence * (weights.crash_in_recovery if is_writing else 1.0)
     if who != ALL or kind.effect in ENDING:
         yield from _pairs(kind, who, kinds, weights)
+        yield from _across_roles(kind, who, kinds, weights)
 
 
 def _serving_weight(effect: str, weights: Weights) -> float:
@@ -220,13 +231,35 @@ def _recoveries(kind: FaultKind, who: str, kinds: Sequence[FaultKind]) -> Iterat
 def _pairs(
     kind: FaultKind, who: str, kinds: Sequence[FaultKind], weights: Weights
 ) -> Iterator[tuple[State, str, float]]:
-    """Yield the states with a second fault, on the same nodes or on another role."""
+    """Yield the states with a second fault on the same nodes."""
     for other in plainest(of_role(kinds, kind.role), *_BESIDE.get(kind.effect, ())):
         if who in other.victims:
             # An admin command also outlasts the second fault, in the files that it was changing.
             outlasts = (who == LEADER and kind.effect not in ENDING) or other.effect == ADMIN
             factor = weights.pair_on_living_leader if outlasts else 1.0
             yield State.BESIDE, other.effect, weights.pair * factor
-    for role in kind.context.roles:
+
+
+def _across_roles(
+    kind: FaultKind, who: str, kinds: Sequence[FaultKind], weights: Weights
+) -> Iterator[tuple[State, str, float]]:
+    """Yield the states that involve another role."""
+    roles = [name for name, role in kind.context.roles.items() if role.nodes]
+    for role in roles:
         if role != kind.role and _is_grave(kind) and plainest(of_role(kinds, role), *SILENCING):
             yield State.ROLE_AWAY, role, weights.other_role_away
+        if kind.can_cut_one_role and who != SINGLE and len(roles) > 1:
+            yield State.ROLE_CUT, role, weights.partial_delivery
+    if kind.effect in ENDING and who in (SINGLE, ALL):
+        for role in roles_with_failovers(kinds, beside=kind):
+            yield State.ROLE_CHANGED, role, weights.crash_after_decision
+
+
+def roles_with_failovers(kinds: Sequence[FaultKind], beside: FaultKind) -> Sequence[str]:
+    """Return the other roles whose leader can be deposed, which this kind's role may decide."""
+    return [
+        role
+        for role in beside.context.roles
+        for kind in plainest(of_role(kinds, role), *SILENCING)[:1]
+        if role != beside.role and kind.has_leader and kind.design.may_fail_over
+    ]

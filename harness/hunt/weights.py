@@ -38,6 +38,9 @@ class Weights:
     """For a burst of random faults, which reaches the states that no scenario was written for."""
     other_role_away: float = 1.0
     """For a fault while the nodes of another role, such as a coordinator, cannot help."""
+    crash_after_decision: float = 5.0
+    """For a crash of a role that may just have replaced a node of another. A coordinator writes
+    little else, so this is the only moment at which it can forget something."""
     crash_points: float = 12.0
     """For all file operations together, so that hundreds of them do not take the whole hunt."""
     needs_heavy_load: float = 8.0

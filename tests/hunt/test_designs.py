@@ -9,6 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from msgspec import structs
 
 import splitbrain
 from splitbrain.cluster.embedded import disk
@@ -24,6 +25,7 @@ from splitbrain.hunt.learned import with_learned
 from splitbrain.hunt.planner import Planner
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.trial import TrialResult
+from splitbrain.hunt.weights import Weights
 from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare
 from splitbrain.runtime.outage_probe import OutageProbe
@@ -196,11 +198,32 @@ def test_faults_and_crash_points_are_aimed_within_roles(plans, tmp_path):
     assert scenarios[0].injects[0].target == {"role": "data", "nodes": "leader"}
     assert planner.tested().observed["design of data"] == "an elected leader"
     traps = [scenario for scenario in scenarios if "at write a" in scenario.situation]
-    assert {trap.injects[-1].params["daemon"] for trap in traps} == {"boss", "data"}
-    assert all(f": {trap.injects[-1].params['daemon']}" in trap.situation for trap in traps)
+    daemons = {
+        (trap.situation.split(": ")[1][:4], step.params["daemon"])
+        for trap in traps
+        for step in trap.injects
+        if "call" in step.params
+    }
+    assert daemons == {("boss", "boss"), ("data", "data")}
     assert not [scenario for scenario in scenarios if "broken requests: boss" in scenario.situation]
     both = next(item for item in scenarios if "data leader, boss is away" in item.situation)
     assert [step.target["role"] for step in both.injects] == ["boss", "data"]
+    cut = next(item for item in scenarios if "data leader, only from boss" in item.situation)
+    assert [step.params for step in cut.injects] == [{"peers": "boss"}]
+    after = next(item for item in scenarios if "boss, data has just lost" in item.situation)
+    assert [step.target["role"] for step in after.injects[:2]] == ["data", "boss"]
+
+
+@pytest.mark.thorough
+def test_a_failover_provokes_the_rare_file_operations_of_a_coordinator(plans, tmp_path):
+    observed = structs.replace(OBSERVED, file_operations=(FileOperation("boss", "rename", "a"),))
+    planner = Planner(plans("Roles", nemeses=("kill", "file-crash")), tmp_path)
+    scenarios = hunted(planner, 3, observed=observed)
+    trap = next(item for item in scenarios if "at rename a" in item.situation)
+    assert [(step.kind, *step.target.values()) for step in trap.injects] == [
+        ("file-crash", "boss", "all"),
+        ("kill", "data", "leader"),
+    ]
 
 
 @pytest.mark.thorough
@@ -230,6 +253,17 @@ def test_after_a_miss_all_operations_on_that_file_are_provoked_otherwise(plans, 
         TrialResult(plan=first, status=Status.VALID, played=Played(took_hold={0: False})), 0
     )
     assert restarts(planner.plan_of(2)) == {True}
+
+
+@pytest.mark.thorough
+def test_no_run_is_spent_on_crashes_under_which_nothing_is_served(plans, tmp_path):
+    weights = Weights(crash_points=40, repeated_crashes=5)
+    given = plans(nemeses=("kill", "file-crash"))
+    planner = Planner(given, tmp_path, ["node_count"], weights=weights)
+    hunted(planner, 3)
+    for seed in range(3, 10):
+        first = [scenario.situation for scenario in planner.plan_of(seed).scenarios[:3]]
+        assert not all("at write" in name or "again and again" in name for name in first), seed
 
 
 @pytest.mark.thorough

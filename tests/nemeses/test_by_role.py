@@ -104,6 +104,19 @@ def test_halves_divide_the_role_and_a_group_is_cut_off_from_all() -> None:
     assert alone.fault.target == {"role": "meta", "nodes": "leader"}
 
 
+@pytest.mark.parametrize(
+    ("params", "grudge"),
+    [
+        ({"peers": "master"}, {"n3": ["n5"], "n5": ["n3"]}),
+        ({"peers": "meta"}, {"n4": ["n5"], "n5": ["n4", "n6"], "n6": ["n5"]}),
+        ({"peers": ["n3"], "shape": "one-way", "direction": "mute"}, {"n3": ["n5"]}),
+    ],
+)
+def test_a_leader_can_be_cut_off_from_one_role(params, grudge) -> None:
+    cut = resolve(fault("partition", {"role": "meta", "nodes": "leader"}, **params))
+    assert (cut.nodes, cut.detail["grudge"]) == (("n5",), grudge)
+
+
 def test_packets_can_be_hit_between_two_roles() -> None:
     slow = resolve(fault("packets", "master", delay_ms=5, peers="meta", direction="out"))
     assert slow.detail["ways"] == {"n3": sorted(META)}
