@@ -76,6 +76,8 @@ class FaultKind:
     """The design of its role."""
     operations: Sequence[FileOperation] = ()
     """The file operations of its role at which a crash can be set."""
+    by_admin: frozenset[str] = frozenset()
+    """The names of the file operations that admin commands cause."""
     recorded: frozenset[Effect] = frozenset()
     """What its faults did in earlier runs, if it declares no effects."""
 

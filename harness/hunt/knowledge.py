@@ -39,6 +39,8 @@ from splitbrain.runtime.experiment import Experiment
 
 CRASH_POINT_ATTEMPTS = 2
 """A crash point that has missed so often, and never sprung, is dropped: each miss costs seconds."""
+ADMIN_CALLS = 3
+"""A file operation that has come so often, and only in runs with admin commands, is due to them."""
 FREQUENT_CALLS = 50
 """If a run lacks a file operation that has come so often, its workload writes other files."""
 
@@ -60,6 +62,8 @@ class Knowledge:
         self._point_misses: Counter[tuple[str | None, str]] = Counter()
         self._sprung: set[tuple[str | None, str]] = set()
         self._operations_by_workload: dict[str, set[str]] = {}
+        self._calls_with_admin: Counter[str] = Counter()
+        self._operations_without_admin: set[str] = set()
         self._surveys: Counter[str | None] = Counter()
         self._kinds_by_set_up: dict[str, Sequence[FaultKind]] = {}
 
@@ -83,8 +87,7 @@ class Knowledge:
                 self._sprung.add((situation.role, situation.other))
             elif situation.state is State.AT_FILE and has_cluster:
                 self._point_misses[situation.role, situation.other] += 1
-        if names := {operation.name for operation in result.observed.file_operations}:
-            self._operations_by_workload.setdefault(result.plan.workload, set()).update(names)
+        self._add_file_operations(result)
         self.vain_runs.update(vain_kinds)
         if has_cluster:
             self.left_out |= result.played.left_out
@@ -93,6 +96,16 @@ class Knowledge:
         self.experience.effects |= self._effects
         self.experience.add(result, came_about)
         self.experience.write(self._file)
+
+    def _add_file_operations(self, result: TrialResult) -> None:
+        """Note under which circumstances each file operation has come."""
+        has_admin = any(Effect.ADMINISTERS in effects for effects in result.effects.values())
+        for operation in result.observed.file_operations:
+            self._operations_by_workload.setdefault(result.plan.workload, set()).add(operation.name)
+            if not has_admin:
+                self._operations_without_admin.add(operation.name)
+            elif not operation.at_start:
+                self._calls_with_admin[operation.name] += operation.count
 
     def design_of(self, role: str | None) -> Design:
         """Return the design of a role, or of a system without roles."""
@@ -148,8 +161,14 @@ class Knowledge:
         if reports_leader(self.usual.system):  # its own word is better than a name from a survey
             designs = {role: structs.replace(designs[role], primary=None) for role in roles}
         operations = {role: self._operations_of(role) for role in roles}
+        with_admin = (
+            name for name, calls in self._calls_with_admin.items() if calls >= ADMIN_CALLS
+        )
+        by_admin = frozenset(with_admin) - self._operations_without_admin
         return [
-            replace(kind, design=designs[kind.role], operations=operations[kind.role])
+            replace(
+                kind, design=designs[kind.role], operations=operations[kind.role], by_admin=by_admin
+            )
             for kind in kinds
         ]
 

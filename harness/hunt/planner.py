@@ -170,7 +170,10 @@ class Planner:
         dispensable = {kind.effect for kind in kinds if kind.may_damage}
         for incident in result.incidents:
             suspects = effect_names(effects_behind(incident.triggers[0]))
-            self._repeats.needed |= dispensable.intersection(suspects)
+            failure = incident.symptoms[0].failure
+            self._repeats.suspect(
+                result.findings.get(failure, failure), dispensable.intersection(suspects)
+            )
 
     def _is_single(self, plan: Plan) -> bool:
         return plan.node_count == 1 < self._usual.plan.node_count
@@ -185,7 +188,8 @@ class Planner:
             survey_with = self._known.take_survey(usable)
         # Registers have the strictest checker, and spread over all shards.
         preferred = (REGISTER,) if number == 1 or survey_with else load.workloads
-        workload = self._turns.take(rng, avoided, preferred, is_heavy=load.is_heavy)
+        # A workload that fails keeps its turns: code with one bug often has more.
+        workload = self._turns.take(rng, preferred, is_heavy=load.is_heavy)
         plan = self._varied(workload, seed, number, load, is_survey=survey_with is not None)
         times = self._known.times()
         if load.is_single:

@@ -15,10 +15,11 @@ class Repeats:
     """Finds what the runs with a failure have in common: a workload, an effect, a single node."""
 
     needed: frozenset[str] = frozenset()
-    """The effects that findings need, or are suspected to: these are avoided without a repeat."""
+    """The effects that accepted findings need: these are avoided without a repeat."""
     share: float = USUAL_WEIGHTS.avoided_share
     _runs: Counter[str] = field(default_factory=Counter)
     _common: dict[Hashable, set[str]] = field(default_factory=dict)
+    _suspected: dict[Hashable, set[str]] = field(default_factory=dict)
     _failed: Counter[Hashable] = field(default_factory=Counter)
 
     def add(self, traits: set[str], failures: Iterable[Hashable]) -> None:
@@ -28,6 +29,10 @@ class Repeats:
             self._common[failure] = self._common.get(failure, traits) & traits
             self._failed[failure] += 1
 
+    def suspect(self, failure: Hashable, effects: Iterable[str]) -> None:
+        """Avoid these effects from the first time on, until the failure occurs without them."""
+        self._suspected.setdefault(failure, set()).update(effects)
+
     def avoided(self, rng: Keyed) -> set[str]:
         """Return for most repeated failures the common trait that other runs have had least."""
         rarest = {
@@ -35,6 +40,7 @@ class Repeats:
             for failure, traits in self._common.items()
             if traits and self._failed[failure] > 1
         }
-        return {
-            trait for trait in rarest | self.needed if rng.child(trait).uniform(0, 1) < self.share
-        }
+        traits = rarest | self.needed
+        for failure, effects in self._suspected.items():
+            traits |= effects & self._common.get(failure, effects)
+        return {trait for trait in traits if rng.child(trait).uniform(0, 1) < self.share}

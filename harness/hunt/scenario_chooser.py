@@ -25,6 +25,7 @@ from splitbrain.core.observed import FileOperation
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import Scenario
 from splitbrain.hunt.fault_kinds import (
+    ADMIN,
     ALL,
     CORRUPTION,
     CRASH,
@@ -127,8 +128,12 @@ class ScenarioChooser:
     def _factor_for_load(self, situation: Situation) -> float:
         """Heavy loads cost much, so they are spent on what light ones cannot reach."""
         heavy = self.weights.needs_heavy_load if self.load.is_heavy else 1.0
+        if situation.state is State.REPEATED:  # on a single node, crash points do that with aim
+            return 1.0 if self.load.is_single else heavy
         if situation.state is not State.AT_FILE:
-            return heavy if situation.meets_snapshots or situation.state is State.REPEATED else 1.0
+            return heavy if situation.meets_snapshots else 1.0
+        if any(situation.other in admin.by_admin for admin in plainest(self.kinds, ADMIN)):
+            return CONSTANT_FACTOR  # however rare, it comes on command
         operation = self._operations_of(situation)[0]
         every_s = self.times.every_s(operation)
         if every_s > (2 * RARE_S if self.load.is_heavy else RARE_S):

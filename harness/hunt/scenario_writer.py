@@ -60,6 +60,9 @@ TRAP_S = 2.5
 """How long a crash point is awaited beyond the time in which its operation is expected."""
 LONGEST_TRAP_S = 15.0
 """The node's own limit for that. It is longer, so that the scenario decides when to give up."""
+HOLD_MS, SINGLE_HOLD_MS = (10, 200), (150, 600)
+"""How long a trapped call is held. On a busy machine replies need the longer time to get out, but
+a node with peers would be given up meanwhile."""
 RARE_S = 8.0
 """In the time for a file operation that comes less often, several other faults can be tried."""
 LOG_WRITES = 100
@@ -153,8 +156,9 @@ class ScenarioWriter:
         every_s = times.every_s(operation)
         params = operation.params(after=not rng.integer(3), wait_s=LONGEST_TRAP_S)
         # While one thread is held, others may acknowledge what it has not written.
-        params["hold_ms"] = round(rng.log_uniform(10, 200, 1))
-        if every_s > TRAP_S:
+        hold_ms = SINGLE_HOLD_MS if self.situation.who == SINGLE else HOLD_MS
+        params["hold_ms"] = round(rng.log_uniform(*hold_ms, 1))
+        if every_s > TRAP_S or operation.name in kind.by_admin:
             for admin in self._plainest(ADMIN):
                 self._begin(admin, in_role(kind.role, "all"), {"every_s": SOME_REQUESTS[0]})
         states = self._provocations(operation)
@@ -185,32 +189,35 @@ class ScenarioWriter:
 
     def _provocations(self, operation: FileOperation) -> Sequence[State]:
         """Return the states in which a file operation may come, the likeliest first."""
-        kind = self.kind
         if operation.at_start:
             return [State.STARTING]
         if operation.call == "write" and self.times.every(operation) < LOG_WRITES:
             return [State.SERVING]
-        states = []
+        return [*dict.fromkeys(self._rare_provocations(operation))]
+
+    def _rare_provocations(self, operation: FileOperation) -> Iterator[State]:
+        kind = self.kind
+        if operation.name in kind.by_admin and self._plainest(ADMIN):
+            yield State.SERVING
         if not kind.has_leader and roles_with_failovers(self.all_kinds, kind):
-            states.append(State.ROLE_CHANGED)  # a coordinator stores whom it has appointed
+            yield State.ROLE_CHANGED  # a coordinator stores whom it has appointed
         if (operation.count_at_start or 0) >= START_SHARE * operation.count:
-            states.append(State.STARTING)
+            yield State.STARTING
         can_silence = kind.has_spare_node and bool(self._plainest(*SILENCING))
         calls = {other.call for other in kind.operations if other.files == operation.files}
         # A file that is seldom written, and never replaced, holds votes or terms.
         can_elect = can_silence and kind.has_leader and kind.design.may_fail_over
         if can_elect and calls == {"write"}:
-            states.append(State.ELECTION)
+            yield State.ELECTION
         if self.times.every_s(operation) <= 2 * RARE_S or not can_silence:
-            states.append(State.SERVING)
+            yield State.SERVING
             # If it then does not come, a timer repeats it, and mostly begins with it at a start.
-            if operation.count_at_start and State.STARTING not in states:
-                states.append(State.STARTING)
+            if operation.count_at_start:
+                yield State.STARTING
         if can_silence:
-            states.append(State.CATCHING_UP)
-        if can_elect and State.ELECTION not in states:
-            states.append(State.ELECTION)
-        return states
+            yield State.CATCHING_UP
+        if can_elect:
+            yield State.ELECTION
 
     # The states.
 

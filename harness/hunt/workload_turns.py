@@ -46,17 +46,14 @@ class WorkloadTurns:
     def runs(self) -> Counter[str]:
         return Counter({name: sum(self._turns.get(name, ())) for name in self._weights})
 
-    def take(
-        self, rng: Keyed, avoided: Collection[str], preferred: Collection[str], *, is_heavy: bool
-    ) -> str:
+    def take(self, rng: Keyed, preferred: Collection[str], *, is_heavy: bool) -> str:
         """Return the workload that is furthest behind its share of such loads, and count it."""
 
         def due(name: str) -> float:
             turns = self._turns.get(name, (0, 0))[is_heavy] + rng.child(name).uniform(0.3, 0.7)
             return turns / self._weights[name]
 
-        usable = [name for name in self._weights if name not in self.unfit] or [*self._weights]
-        names = [name for name in usable if name not in avoided] or usable
+        names = [name for name in self._weights if name not in self.unfit] or [*self._weights]
         name = min([name for name in names if name in preferred] or names, key=due)
         light, heavy = self._turns.get(name, (0, 0))
         self._turns[name] = (light, heavy + 1) if is_heavy else (light + 1, heavy)

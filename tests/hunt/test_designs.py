@@ -13,9 +13,11 @@ from msgspec import structs
 
 import splitbrain
 from splitbrain.cluster.embedded import disk
+from splitbrain.core.effects import Effect
 from splitbrain.core.findings import Symptom, Trigger
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke
 from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import AwaitFailover, Played, ProbeOutage, Service
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.design import Design, Leadership, design_of, is_confirmed, majority_of
@@ -24,6 +26,7 @@ from splitbrain.hunt.incidents import Incident
 from splitbrain.hunt.learned import with_learned
 from splitbrain.hunt.planner import Planner
 from splitbrain.hunt.plans import plans_of
+from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.hunt.weights import Weights
 from splitbrain.runs.plan import PlanOptions, make_plan
@@ -46,6 +49,9 @@ from splitbrain.core.roles import Role
 
 class Four(Example):
     usual_nodes = 4
+
+class Compacting(Example):
+    admin_commands = {"compact": "true"}
 
 class Roles(Example):
     roles = {"boss": Role(1), "data": Role(3, clients=True, leader=True)}
@@ -275,6 +281,34 @@ def test_one_finding_after_a_power_cut_makes_power_cuts_rare(plans, tmp_path):
 
     loss = Incident(symptoms=(Symptom("set", "lost-element"),), triggers=(Trigger.POWER_CUT,))
     assert runs_with_cuts(loss) < runs_with_cuts() / 2
+
+
+def test_a_suspect_is_cleared_once_the_failure_occurs_without_it():
+    repeats = Repeats(share=1.0)
+    repeats.add({"watch", "power cut"}, ["gap"])
+    repeats.suspect("gap", ["power cut"])
+    assert repeats.avoided(Keyed.of(0)) == {"power cut"}
+    repeats.add({"watch"}, ["gap"])
+    assert "power cut" not in repeats.avoided(Keyed.of(0))
+
+
+@pytest.mark.thorough
+def test_a_rare_file_operation_of_admin_commands_is_tried_at_once(plans, tmp_path):
+    def with_operations(*operations):
+        return Observed(data_dirs=OBSERVED.data_dirs, file_operations=operations)
+
+    log, copy = (
+        FileOperation("example", "write", "log", 999),
+        FileOperation("example", "rename", "copy", 5),
+    )
+    given = plans("Compacting", nemeses=("kill", "file-crash", "admin"))
+    planner = Planner(given, tmp_path, ["node_count"])
+    hunted(planner, 2, observed=with_operations(log))
+    effects = {"admin": frozenset({Effect.ADMINISTERS})}
+    hunted(planner, 1, first=2, observed=with_operations(log, copy), effects=effects)
+    planner.experience.writes = 100_000
+    traps = [item for item in planner.plan_of(3).scenarios[:8] if "copy" in item.situation]
+    assert [step.kind for step in traps[0].injects] == ["admin", "file-crash"]
 
 
 def test_usual_nodes_are_honoured(plans, tmp_path):
