@@ -116,7 +116,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         number=3, system="etcd", title="revisions diverge",
         source=f"{_ETCD}/14685", affected="3.5.0", repaired="3.5.37",
         failures=_DIVERGED,
-        says="the revision is", has=("^fault admin .*defrag", _fault(_CRASH)),
+        says="the revision is", has=("defragmenting", _fault(_CRASH)),
     ),
     ReleasedBug(
         number=4, system="etcd", title="a read transaction panics",
