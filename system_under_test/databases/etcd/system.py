@@ -56,6 +56,8 @@ _REMOVED = r"\bfailed to find local ID (?:\w+ )?in cluster\b"
 harmless defect of etcd (https://github.com/etcd-io/etcd/issues/21966)."""
 _STOPPING = r'"msg":"listener failed","error":"server is stopping"'
 """How a member exits that learns of its removal while it starts."""
+_NO_PEERS = r"cannot fetch cluster info from peer urls"
+"""How a new member exits if a fault keeps it from reaching the others."""
 
 WITH_STALE_READS: Mapping[str, str | None] = {**STALE_READS, "list-append": "serializable"}
 """Levels with serializable reads. Even a session may read an older state than before, after a
@@ -91,7 +93,7 @@ class Etcd(Database):
     releases = GoModule("etcd", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3/etcdmain")
     facts: ClassVar = {"recovery_bound_s": 15.0}
     admin_commands = admin.COMMANDS
-    log_lines = LogLines(alarming=(_FATAL,), ordinary=(_REMOVED, _STOPPING))
+    log_lines = LogLines(alarming=(_FATAL,), ordinary=(_REMOVED, _STOPPING, _NO_PEERS))
     goals: ClassVar = {
         "leader changed": {"match": "became leader", "count": 2},
         "leader lost": "lost leader",

@@ -25,6 +25,7 @@ SEVERE = (
         ("etcd", '{"level":"panic","msg":"failed to find local ID in cluster members"}', False),
         ("etcd", '{"level":"fatal","msg":"listener failed","error":"server is stopping"}', False),
         ("etcd", '{"level":"fatal","msg":"listener failed","error":"too many open files"}', True),
+        ("etcd", '{"level":"fatal","error":"cannot fetch cluster info from peer urls: x"}', False),
         ("postgres", "PANIC:  could not locate a valid checkpoint record", True),
         ("patroni", "PANIC:  WAL contains references to invalid pages", True),
         ("postgres", "LOG:  server process (PID 71) was terminated by signal 11: x", True),
