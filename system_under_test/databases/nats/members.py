@@ -45,11 +45,15 @@ def next_request(
 ) -> tuple[str, Mapping[str, Any]] | None:
     """Return the request that brings a stream closer to the wanted servers; None if there is none.
 
-    Raises: RefusedError while an earlier change is under way.
+    Raises: RefusedError while an earlier change is under way, or a removal could lose messages.
     """
     members = members_of(information)
     if not members:
         raise RefusedError("the stream has no leader, or its replicas are still being changed")
+    # NATS drops a replica without asking whether the others have its messages.
+    for replica in information["cluster"].get("replicas") or ():
+        if replica.get("current") is False and members.difference(wanted):
+            raise RefusedError(f"{replica['name']} has not caught up")
     if len(members) != len(wanted):
         return "UPDATE", {**information["config"], "num_replicas": len(wanted)}
     if unwanted := sorted(members.difference(wanted)):

@@ -198,18 +198,12 @@ class Nats(Database):
         return next((f"the consumer {name} has no leader" for name in _leaderless(views)), None)
 
     def to_restart(self, topology: Topology, node: str) -> Sequence[str]:
-        """Return the server if it stays out of service after its disk failed.
+        """Return the server, since it stays out of service after its disk failed.
 
-        Earlier releases disable JetStream then; later ones stop the streams that had a write error.
-        A server that does not answer, for example because it is paused, may have done so too.
+        It disables JetStream then, or stops the Raft groups that had a write error. Many releases
+        report the latter only in their log, so asking the server would miss it.
         """
-        address = topology.addresses[node]
-        try:
-            health = _ask(address, "/healthz?details=true")
-            is_out = "write error" in str(health) or _ask(address).get("disabled")
-        except OSError:
-            is_out = True
-        return ("nats",) if is_out else ()
+        return ("nats",)
 
     @staticmethod
     def _no_common_leader(topology: Topology, views: Mapping[str, Any]) -> str | None:

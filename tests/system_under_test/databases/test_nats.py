@@ -12,6 +12,7 @@ from splitbrain.core.client import Ok
 from splitbrain.core.host import Topology
 from splitbrain.system_under_test.client.names import name_of
 from splitbrain.system_under_test.databases.nats import client, system
+from splitbrain.system_under_test.databases.nats.members import RefusedError, next_request
 from splitbrain.system_under_test.databases.nats.system import Nats
 
 ONE = Topology(addresses={"n1": "127.0.0.1"})
@@ -26,26 +27,17 @@ def report(monkeypatch, json_server):
     return content
 
 
-@pytest.mark.parametrize(
-    ("view", "daemons"),
-    [
-        ({"disabled": True}, ("nats",)),
-        ({"errors": [{"error": "node write error: input/output error"}]}, ("nats",)),
-        ({"errors": [{"error": "not current"}]}, ()),
-        ({}, ()),
-    ],
-)
-def test_a_server_that_disabled_jetstream_is_restarted(report, view, daemons):
-    report.update(view)
-    assert Nats().to_restart(ONE, "n1") == daemons
-
-
-def test_a_server_that_does_not_answer_is_restarted(monkeypatch):
-    def paused(*_):
-        raise TimeoutError
-
-    monkeypatch.setattr(system, "_ask", paused)
+def test_a_server_is_restarted_after_disk_errors_even_if_it_reports_none(report):
+    report.update(status="ok")
     assert Nats().to_restart(ONE, "n1") == ("nats",)
+
+
+def test_no_replica_is_dropped_while_another_one_catches_up():
+    replicas = [{"name": "n2", "current": True}, {"name": "n3", "current": False}]
+    stream = {"config": {"num_replicas": 3}, "cluster": {"leader": "n1", "replicas": replicas}}
+    with pytest.raises(RefusedError, match="n3 has not caught up"):
+        next_request(stream, ["n1", "n3"], (2, 10))
+    assert next_request(stream, ["n1", "n2", "n3", "n4"], (2, 10))[0] == "UPDATE"
 
 
 @pytest.mark.parametrize(("leader", "primaries"), [("n1", ("n1",)), ("n2", ()), (None, ())])
