@@ -190,8 +190,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_JEPSEN}/nats-2.12.1", affected="2.10.22", repaired="2.10.23",
         failures=(_TOTAL_LOSS,),
         has=(_fault(_CRASH), _no_fault(_POWER, _DAMAGE)),
-        miss="The stream vanished twice, but in runs with power cuts, which explain that too. It "
-        "needs more runs with crashes alone.",
+        miss="It needs many runs with crashes alone, since a power cut would explain it too.",
     ),
     ReleasedBug(
         number=18, system="nats", title="one damaged file loses messages",
@@ -269,7 +268,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         source="https://github.com/redis/redis/pull/13793", affected="7.4.0", repaired="8.6.0",
         failures=_LOSS,
         has=("^option waitaof=true", "^nodes 1$", _fault(_POWER), _no_fault(_DAMAGE)),
-        miss="A single node with `waitaof` must start again after a power cut. In both such runs "
-        "its log was torn instead; it needs more of them.",
+        miss="A single node with `waitaof` must start again after a power cut, which often "
+        "tears its log instead.",
     ),
 )  # fmt: skip
