@@ -45,7 +45,7 @@ while read -r kind path store source; do
         folder | copy) folder "$root$path" ;;
         link) ln -sfn "$source" "$root$path" ;;
         overlay)
-            folder "$root$path"
+            [ "$path" = / ] || folder "$root$path"
             overlay "$path" "$store" "$source"
             ;;
         part) overlay "$path" "$store" "$source" 2>/dev/null ||
