@@ -1,14 +1,14 @@
 """The runs of `run` that are each stored and shown: in this process, or on several clusters.
 
-Both ways perform a run alike, and show the results in the order of their seeds. They differ in how
-they end. In this process, Ctrl-C reaches the run itself, and `--keep` holds its hosts. In a pool,
-Ctrl-C stops all runs, whose results are still shown, and a lost worker costs only its own run.
+One loop shows the results in the order of their seeds. The two ways differ in how a run can end. In
+this process, Ctrl-C reaches the run itself, and `--keep` holds its hosts. In a pool, Ctrl-C stops
+all runs, whose results are still shown, and a lost worker costs only its own run.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -20,7 +20,7 @@ from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.exit_code import FAILED, UNKNOWN, worst_code
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.report.live import LiveReport
-from splitbrain.runs.batch import started
+from splitbrain.runs.batch import Pending, started
 from splitbrain.runs.execute import execute
 from splitbrain.runs.lingering import LingeringHosts
 from splitbrain.runs.prepare import prepare
@@ -30,8 +30,19 @@ from splitbrain.runs.replay import RepeatedRun
 
 class _Performed(NamedTuple):
     result: RunResult
-    hosts: LingeringHosts | None
-    is_interrupted: bool
+    hosts: LingeringHosts | None = None
+    is_interrupted: bool = False
+
+
+class _Lost(NamedTuple):
+    """A run without a result."""
+
+    code: int
+    ends_series: bool
+
+
+_Run = Callable[[ExitStack], _Performed | _Lost]
+"""Waits for one run. Its hosts stay until the stack is closed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,55 +57,69 @@ class RunSeries:
 
     def in_turn(self, plans: Sequence[Plan], results: Results) -> int:
         """Execute plans until the hosts of one are held; return the exit code."""
-        quiet = results.as_json
-        for plan in plans:
-            with ExitStack() as up:
-                with LiveReport(console(stderr=quiet), quiet=quiet) as report:
-                    result, hosts, is_interrupted = self._perform(plan, self.store, report, up)
-                if hosts is not None and self.keeping.holds(result, hosts):
-                    results.add(result)
-                    self.keeping.hold(result, hosts, code := results.finish())
-                    return code
-            results.add(result)
-            if is_interrupted or result.refused:
-                break
-        return results.finish()
+        runs = [partial(self._here, plan, quiet=results.as_json) for plan in plans]
+        return self._show(nullcontext(runs), results)
 
     def in_parallel(
         self, plans: Sequence[Plan], results: Results, workers: int | None, dask: str | None
     ) -> int:
         """Execute plans on a pool of clusters; return the exit code."""
+        return self._show(self._pooled(plans, workers, dask, quiet=results.as_json), results)
+
+    def _show(self, series: AbstractContextManager[Sequence[_Run]], results: Results) -> int:
+        codes = []
+        with series as runs:
+            for run in runs:
+                with ExitStack() as up:
+                    outcome = run(up)
+                    if isinstance(outcome, _Lost):
+                        codes.append(outcome.code)
+                        if outcome.ends_series:
+                            break
+                        continue
+                    result, hosts, is_interrupted = outcome
+                    if hosts is not None and self.keeping.holds(result, hosts):
+                        results.add(result)
+                        self.keeping.hold(result, hosts, code := results.finish())
+                        return code
+                results.add(result)
+                if is_interrupted or result.refused:
+                    break
+        return worst_code([results.finish(), *codes])
+
+    def _here(self, plan: Plan, up: ExitStack, *, quiet: bool) -> _Performed:
+        with LiveReport(console(stderr=quiet), quiet=quiet) as report:
+            return self._perform(plan, self.store, report, up)
+
+    @contextmanager
+    def _pooled(
+        self, plans: Sequence[Plan], workers: int | None, dask: str | None, *, quiet: bool
+    ) -> Iterator[Sequence[_Run]]:
         from splitbrain.cli.many_runs import show_clusters  # noqa: PLC0415 - slow for a single run
         from splitbrain.executors import ExecutorLostError, WorkerDiedError  # noqa: PLC0415
         from splitbrain.report.many_runs import ProgressLine  # noqa: PLC0415
         from splitbrain.workers.call import NoHostsError  # noqa: PLC0415
         from splitbrain.workers.pool import Pool  # noqa: PLC0415
 
+        def wait(pool: Pool, done: int, pending: Pending, _: ExitStack) -> _Performed | _Lost:
+            try:
+                with ProgressLine(console(stderr=quiet), quiet=quiet) as line:
+                    show_clusters(pool, line, partial(str, f"{done} of {len(plans)} runs"))
+                    return _Performed(pending())
+            except (WorkerDiedError, NoHostsError) as error:
+                return _Lost(say(f"seed {plans[done].seed}: {error}", FAILED), ends_series=False)
+            except ExecutorLostError as error:
+                return _Lost(say(str(error), FAILED), ends_series=True)
+            except (InterruptedRunError, KeyboardInterrupt):
+                return _Lost(UNKNOWN, ends_series=True)
+
         for warning in prepare(plans[0]).warnings:  # reports errors once, too
             say(f"warning: {warning}", 0)
-        codes, quiet = [], results.as_json
         with (
             Pool(plans[:1], self.store, workers, dask) as pool,
             started(self._on_worker, plans, self.store) as runs,
         ):
-            for done, pending in enumerate(runs):
-                try:
-                    with ProgressLine(console(stderr=quiet), quiet=quiet) as line:
-                        show_clusters(pool, line, partial(str, f"{done} of {len(runs)} runs"))
-                        result = pending()
-                except (WorkerDiedError, NoHostsError) as error:
-                    codes.append(say(f"seed {plans[done].seed}: {error}", FAILED))
-                    continue
-                except ExecutorLostError as error:
-                    codes.append(say(str(error), FAILED))
-                    break
-                except (InterruptedRunError, KeyboardInterrupt):
-                    codes.append(UNKNOWN)
-                    break
-                results.add(result)
-                if result.refused:
-                    break
-        return worst_code([results.finish(), *codes])
+            yield [partial(wait, pool, done, pending) for done, pending in enumerate(runs)]
 
     def _on_worker(self, plan: Plan, *, store: Path, monitor: Monitor) -> RunResult:
         with ExitStack() as up:
