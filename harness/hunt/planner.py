@@ -69,7 +69,7 @@ from splitbrain.hunt.tested import tested
 from splitbrain.hunt.times import RunCosts, Times
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.hunt.weights import USUAL_WEIGHTS, Weights
-from splitbrain.hunt.workload_turns import REGISTER, TRANSACTIONS, WorkloadTurns
+from splitbrain.hunt.workload_turns import ACCUMULATING, REGISTER, TRANSACTIONS, WorkloadTurns
 from splitbrain.runs.prepare import failover_of
 
 LIGHT_RATE_HZ = 150.0
@@ -202,6 +202,8 @@ class Planner:
             return plan  # its run says why it cannot start
         if not kinds:
             return plan
+        if not self._shows_damage(workload, load):
+            avoided.add(CORRUPTION)
         allowed = self._allowed(self._known.for_workload(kinds, workload), load, avoided)
         return self._with_faults(plan, allowed, times, load, survey_with)
 
@@ -216,6 +218,12 @@ class Planner:
         if load is LIGHT and self._known.design_of(None).leadership is Leadership.NONE:
             return replace(load, has_one_key=True)  # only racing reads show replicas that differ
         return load
+
+    def _shows_damage(self, workload: str, load: RunLoad) -> bool:
+        """Return whether a run suits damaged files: they lose old writes, which must matter."""
+        usable = self._plans.keys() - self._turns.unfit.keys()
+        is_best = workload in ACCUMULATING or usable.isdisjoint(ACCUMULATING)
+        return is_best and not load.lags_far  # that run has a fault of its own
 
     def _is_surveying(self) -> bool:
         openings = (plan.scenarios[0] for plan in self._under_way.values() if plan.scenarios)

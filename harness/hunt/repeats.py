@@ -9,6 +9,10 @@ from dataclasses import dataclass, field
 from splitbrain.core.randomness import Keyed
 from splitbrain.hunt.weights import USUAL_WEIGHTS
 
+FREQUENT = 1 / 3
+"""A trait is avoided if this share of its runs has the failure. A rarer failure hides little, and
+its few runs mostly share a trait by chance."""
+
 
 @dataclass(slots=True)
 class Repeats:
@@ -34,13 +38,17 @@ class Repeats:
         self._suspected.setdefault(failure, set()).update(effects)
 
     def avoided(self, rng: Keyed) -> set[str]:
-        """Return for most repeated failures the common trait that other runs have had least."""
-        rarest = {
-            min(rng.shuffled(sorted(traits)), key=self._runs.__getitem__)
-            for failure, traits in self._common.items()
-            if traits and self._failed[failure] > 1
-        }
-        traits = rarest | self.needed
+        """Return the traits that the next run should lack.
+
+        A failure that is put down to its workload costs no fault its turns.
+        """
+        traits = {*self.needed}
+        for failure, common in self._common.items():
+            if common and self._failed[failure] > 1:
+                # Of what its runs share, the trait that other runs have had least explains it best.
+                rarest = min(rng.shuffled(sorted(common)), key=self._runs.__getitem__)
+                if self._failed[failure] >= FREQUENT * self._runs[rarest]:
+                    traits.add(rarest)
         for failure, effects in self._suspected.items():
             traits |= effects & self._common.get(failure, effects)
         return {trait for trait in traits if rng.child(trait).uniform(0, 1) < self.share}

@@ -31,6 +31,7 @@ from splitbrain.hunt.fault_kinds import (
     CRASH,
     DISK,
     DNS,
+    FOLLOWER,
     LEADER,
     ONE,
     POWER_CUT,
@@ -86,14 +87,7 @@ class ScenarioChooser:
         opening = [*self._survey(), *self._new_kinds([*weighted])]
         damages_files = any(kind.effect == CORRUPTION for kind in self.kinds)
         if damages_files:
-            # Damage on a second node, or a crash of all others, is more than systems promise.
-            weighted = {
-                situation: 1.0
-                for situation in weighted
-                if situation.state is State.SERVING
-                and situation.who != ALL
-                and situation.effect != CORRUPTION
-            }
+            weighted = dict.fromkeys(_after_damage([*weighted]), 1.0)
         far_behind = {
             situation: weighted.pop(situation)
             for situation in [*weighted]
@@ -292,6 +286,19 @@ class ScenarioChooser:
                 situation = Situation(kind.effect, who, role=kind.role)
                 yield self._writer(situation, kind).last(in_role(role, "all"))
                 return
+
+
+def _after_damage(situations: Sequence[Situation]) -> Sequence[Situation]:
+    """Return what may follow damaged files: changes of the leader, until the damaged node leads."""
+    # Damage on a second node, or a crash of all others, is more than systems promise.
+    tolerated = [
+        situation
+        for situation in situations
+        if situation.state is State.SERVING
+        and situation.who != ALL
+        and situation.effect != CORRUPTION
+    ]
+    return [situation for situation in tolerated if situation.who != FOLLOWER] or tolerated
 
 
 def _fits(kind: FaultKind, situation: Situation) -> bool:

@@ -56,8 +56,8 @@ class Weights:
     """Of runs with power cuts, and of those with wrong clocks. Damage can hide other bugs."""
     damage_share: float = 0.45
     """The same for disk faults, member changes and lost disks, which take longer."""
-    corruption_share: float = 0.15
-    """The same for damaged files, which rule out most other faults of their run."""
+    corruption_share: float = 0.4
+    """The same for damaged files, of the runs whose workload shows the loss of an old write."""
     avoided_share: float = 0.8
     """Of runs without what a finding needs. The others may show a second bug that needs it too."""
 

@@ -311,6 +311,31 @@ def test_a_workload_with_several_known_failures_still_has_runs():
     assert 10 < sum(not repeats.avoided(Keyed.of(seed)) for seed in range(100)) < 30
 
 
+def test_a_fault_is_no_longer_avoided_once_most_of_its_runs_lack_the_failure():
+    repeats = Repeats(share=1.0)
+    for workload in ("set", "log"):
+        repeats.add({workload, "partition"}, ["diverged"])
+    assert repeats.avoided(Keyed.of(0)) == {"partition"}
+    for _ in range(5):
+        repeats.add({"set", "partition"}, [])
+    assert repeats.avoided(Keyed.of(0)) == set()
+
+
+@pytest.mark.thorough
+def test_files_are_damaged_where_a_loss_shows_and_then_the_leader_changes(tmp_path):
+    plans = hunted(Planner(planned("nats"), tmp_path), 40)
+    damaged = [plan for plan in plans if "corruption?" in plan.nemeses]
+    assert {plan.workload for plan in damaged} == {"set"}
+    later = {scenario.situation for plan in damaged for scenario in plan.scenarios[1:]}
+    assert later == {"crash: leader, serving", "pause: leader, serving"}
+
+
+@pytest.mark.thorough
+def test_files_are_damaged_under_registers_if_there_is_no_other_workload(tmp_path):
+    plans = hunted(Planner(planned("nats", ("register",)), tmp_path), 12)
+    assert any("corruption?" in plan.nemeses for plan in plans)
+
+
 def test_a_driver_that_may_crash_is_kept_out_of_the_hunts_process(monkeypatch, tmp_path):
     use_empty_releases(monkeypatch.setattr, tmp_path)
     options = PlanOptions(cluster="embedded", system="kafka", seed=0)
