@@ -87,6 +87,13 @@ class AwaitRecovery(msgspec.Struct, frozen=True, tag="await-recovery"):
     """
 
 
+class AwaitRejoin(msgspec.Struct, frozen=True, tag="await-rejoin"):
+    """Wait until the nodes of a healed fault take writes again, if they ever did."""
+
+    fault: str
+    within_s: Seconds
+
+
 class Sleep(msgspec.Struct, frozen=True, tag="sleep"):
     """Let time pass."""
 
@@ -101,7 +108,15 @@ class Heal(msgspec.Struct, frozen=True, tag="heal"):
 
 
 Step = (
-    Inject | AwaitFault | AwaitFailover | AwaitWrites | AwaitRecovery | ProbeOutage | Sleep | Heal
+    Inject
+    | AwaitFault
+    | AwaitFailover
+    | AwaitWrites
+    | AwaitRecovery
+    | AwaitRejoin
+    | ProbeOutage
+    | Sleep
+    | Heal
 )
 
 

@@ -248,6 +248,7 @@ class Planner:
             fixed.add("parameters")
         if load.mostly_writes:
             base = with_parameter(base, "reads", 1)
+            base = with_parameter(base, "sends", 5)  # the writes of a log
         if load.has_one_key and not is_survey:
             base = with_parameter(base, "concurrent_keys", 1)
         # Some bugs need several options together.

@@ -22,6 +22,7 @@ from splitbrain.core.scenario import (
     AwaitFailover,
     AwaitFault,
     AwaitRecovery,
+    AwaitRejoin,
     AwaitWrites,
     Heal,
     Inject,
@@ -73,6 +74,8 @@ SNAPSHOT_WRITES = 1000
 """Logs are commonly kept for 1,000 to 10,000 entries. A heavy load waits for the former."""
 FAR_WRITES, FAR_S = (6000, 6000, 11_000), 45.0
 """A follower that is far behind has missed more than 5,000 or 10,000, if that takes no longer."""
+REJOIN_S = 30.0
+"""TCP doubles its pauses, so after a cut of half a minute it may be silent for as long again."""
 SOME_WRITES = 20
 """After so many writes, each node that is up has stored some."""
 DAMAGES = 3
@@ -291,6 +294,7 @@ class ScenarioWriter:
             self._steps.append(AwaitRecovery())
             self._inject(kind, who, {"same": away})
         else:
+            self._steps.append(AwaitRejoin(away, REJOIN_S))
             self._sleep(*RECONNECTION)
 
     def _starting(self, kind: FaultKind, who: str) -> None:

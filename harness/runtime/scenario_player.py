@@ -12,6 +12,7 @@ from splitbrain.core.scenario import (
     AwaitFailover,
     AwaitFault,
     AwaitRecovery,
+    AwaitRejoin,
     AwaitWrites,
     Heal,
     Inject,
@@ -61,7 +62,12 @@ class ScenarioPlayer:
         return None if self._is_over or self.floor is None else "the last scenario was not over"
 
     def latest_end_s(self) -> float:
-        return 2 * (self.pacer.time_limit_s + self.pacer.recovery_bound_s)
+        pacer = self.pacer
+        steps = (step for scenario in self.scenarios for step in scenario.steps)
+        # A node may take longer to rejoin than the system takes to recover.
+        rejoins_s = [step.within_s for step in steps if isinstance(step, AwaitRejoin)]
+        usual_s = 2 * (pacer.time_limit_s + pacer.recovery_bound_s)
+        return usual_s + max(rejoins_s, default=0.0) * pacer.pace
 
     def play(self) -> Waiting[None]:
         """Play the scenarios. A system that stops serving gets no fault that might repair it."""
@@ -125,6 +131,9 @@ class ScenarioPlayer:
             case AwaitRecovery():
                 yield from self.pacer.await_recovery(self.has_exited_daemon)
                 return not self.pacer.has_outage
+            case AwaitRejoin(fault, within_s):
+                nodes, service = scheduler.entry(fault).nodes, self.pacer.service
+                yield from self.pacer.until(lambda: service.writes_again_on(nodes), within_s)
             case Sleep(s):
                 yield from self.pacer.sleep(s)
         return True

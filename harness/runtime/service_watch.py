@@ -10,7 +10,7 @@ from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, Jo
 from splitbrain.core.operation import POLL, READ
 from splitbrain.core.operation_kinds import LEAST_FAILURES, READ_ONLY_TXN, kind_of, outage_outcomes
 
-_READS = (READ.name, POLL.name, READ_ONLY_TXN)
+_READS = (READ.name, POLL.name, READ_ONLY_TXN, "watch", "receive", "leased")
 _UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 LEAST_UNANSWERED = 3
 """A kind of operation that was tried less often is too rare to wait for."""
@@ -84,7 +84,9 @@ class ServiceWatch:
     _since: int = 0
     _written_ns: int | None = None
     _all_replies: int = 0
-    _in_flight: dict[int, str] = field(default_factory=dict)
+    _in_flight: dict[int, tuple[str, str | None]] = field(default_factory=dict)
+    """The kind and the node of each open operation."""
+    _last_write_by_node: dict[str | None, int] = field(default_factory=dict)
     _kinds: defaultdict[str, _KindState] = field(default_factory=lambda: defaultdict(_KindState))
     _under_way: set[str] = field(default_factory=set)
     _active: set[str] = field(default_factory=set)
@@ -118,6 +120,11 @@ class ServiceWatch:
             for kind, state in self._kinds.items()
         )
 
+    def writes_again_on(self, nodes: Collection[str]) -> bool:
+        """Return whether each of the nodes that ever took a write has taken one since `restart`."""
+        last = self._last_write_by_node
+        return all(last[node] >= self._since for node in nodes if node in last)
+
     def stalled_kind(self) -> str | None:
         """Return a kind of operation that once worked, and now fails while others succeed."""
         for kind, state in self._kinds.items():
@@ -131,18 +138,19 @@ class ServiceWatch:
         records, self._offset = self.source(self._offset)
         for record in records:
             if isinstance(record, Invoke):
-                self._in_flight[self._index] = kind = kind_of(record.f, record.argument)
+                kind = kind_of(record.f, record.argument)
+                self._in_flight[self._index] = kind, record.node
                 self._kinds[kind].tried += 1
                 if self._sample.is_open and record.node not in self._sample.down:
                     self._sample.size += 1
                     self._sample.pending.add(self._index)
             elif isinstance(record, Complete):
-                self._completed(record, self._in_flight.pop(record.invoke))
+                self._completed(record, *self._in_flight.pop(record.invoke))
             elif isinstance(record, FaultEvent):
                 self._changed(record)
             self._index += 1
 
-    def _completed(self, reply: Complete, kind: str) -> None:
+    def _completed(self, reply: Complete, kind: str, node: str | None) -> None:
         state = self._kinds[kind]
         has_failed = reply.outcome in outage_outcomes(kind, marks_refusals=state.marks_refusals)
         if reply.invoke in self._sample.pending:
@@ -154,7 +162,7 @@ class ServiceWatch:
         if reply.outcome == "ok":
             state.has_worked = True
             state.marks_refusals |= not reply.applied
-            self._succeeded(reply, kind)
+            self._succeeded(reply, kind, reply.served_by or node)
         elif has_failed:
             if not state.failures:
                 state.replies_before = self._all_replies
@@ -163,12 +171,13 @@ class ServiceWatch:
         state.failures = 0
         state.is_answered |= reply.invoke >= self._since
 
-    def _succeeded(self, reply: Complete, kind: str) -> None:
+    def _succeeded(self, reply: Complete, kind: str, node: str | None) -> None:
         self._all_replies += 1
         self.replies += reply.invoke >= self._since
         self.during_faults += bool(self._active) and reply.invoke > self._active_since
         if kind not in _READS:
             self.all_writes += 1
+            self._last_write_by_node[node] = self._index
             self.writes += reply.invoke >= self._since
             gap_s = (reply.time_ns - (self._written_ns or reply.time_ns)) / 1e9
             self.outage_s, self._written_ns = max(self.outage_s, gap_s), reply.time_ns

@@ -23,6 +23,7 @@ from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.scenario import (
     AwaitFailover,
     AwaitFault,
+    AwaitRejoin,
     Heal,
     Inject,
     Played,
@@ -45,7 +46,7 @@ KILLS: Mapping[str, str] = {"power": "kill", "reboot": "kill", "file-power": "fi
 MOST_COMPANIONS = 4
 """No situation is built of more faults. A longer scenario is a series of them, or a burst."""
 
-_ABOUT_A_FAULT = (AwaitFault, AwaitFailover, ProbeOutage, Heal)
+_ABOUT_A_FAULT = (AwaitFault, AwaitFailover, AwaitRejoin, ProbeOutage, Heal)
 _ROUND = re.compile(r"-round\d+$")
 
 

@@ -11,6 +11,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.scenario import (
     AwaitFailover,
     AwaitFault,
+    AwaitRejoin,
     Heal,
     Inject,
     Played,
@@ -111,3 +112,13 @@ def test_the_load_ends_early_if_the_system_stays_down():
     first, *_, last = run.evidence.history
     assert last.start_ns - first.start_ns < 100e9
     assert run.verdicts["recovery"].valid
+
+
+@pytest.mark.thorough
+def test_the_load_goes_on_until_a_node_has_rejoined_or_the_wait_is_over():
+    def took_s(*steps):
+        scenario = hitting("cut", "partition", "leader", Sleep(2.0), *steps)
+        return played(scenario, time_limit_s=3.0)[1].took_s[0]
+
+    kept_down = (Inject("down", "kill", {"same": "cut"}), AwaitFault("down", 1.0), Heal("cut", 1.0))
+    assert took_s(*kept_down) < 60 < took_s(*kept_down, AwaitRejoin("cut", 60.0))
