@@ -31,7 +31,6 @@ from splitbrain.hunt.fault_kinds import (
     CRASH,
     DISK,
     DNS,
-    FOLLOWER,
     LEADER,
     ONE,
     POWER_CUT,
@@ -289,7 +288,7 @@ class ScenarioChooser:
 
 
 def _after_damage(situations: Sequence[Situation]) -> Sequence[Situation]:
-    """Return what may follow damaged files: changes of the leader, until the damaged node leads."""
+    """Return what may follow damaged files. The damaged node may lead by then, and is to stay."""
     # Damage on a second node, or a crash of all others, is more than systems promise.
     tolerated = [
         situation
@@ -298,7 +297,7 @@ def _after_damage(situations: Sequence[Situation]) -> Sequence[Situation]:
         and situation.who != ALL
         and situation.effect != CORRUPTION
     ]
-    return [situation for situation in tolerated if situation.who != FOLLOWER] or tolerated
+    return [situation for situation in tolerated if situation.who != LEADER] or tolerated
 
 
 def _fits(kind: FaultKind, situation: Situation) -> bool:

@@ -80,6 +80,8 @@ SOME_WRITES = 20
 """After so many writes, each node that is up has stored some."""
 DAMAGES = 3
 """So many files are damaged, since most places in a file are never read again."""
+HANDOVERS = 8
+"""After so many restarts of others, a given one of three nodes leads in nine cases of ten."""
 REPETITIONS = (3, 4, 6)
 """How often a crash is repeated: enough to meet a recovery from a recovery."""
 BURST_FAULTS, BURST_WIDTH = 10, 3
@@ -244,8 +246,19 @@ class ScenarioWriter:
         self._sleep(*FILLING)
         stops = self._plainest(CRASH)
         first = self._inject(stops[0] if stops else kind, who)
-        for _ in range(DAMAGES):
-            self._inject(kind, who, {"same": first})
+        damages = [self._inject(kind, who, {"same": first}) for _ in range(DAMAGES)]
+        if not (stops and kind.has_leader and kind.design.may_fail_over):
+            return
+        for fault in (*damages, first):
+            self._heal_and_wait(fault)
+        # Only the others are restarted, so that once it leads, it also answers the final reads.
+        another = in_role(kind.role, {"others": first, "size": 1})
+        for _ in range(HANDOVERS):
+            self._steps.append(AwaitRecovery())
+            self._sleep(*SOME_REQUESTS)
+            stop = self._inject(stops[0], who, another)
+            self._steps.append(AwaitWrites(SOME_WRITES, self.times.failover_limit_s))
+            self._heal_and_wait(stop)
 
     def _elected(self, kind: FaultKind, who: str) -> None:
         """The old leader returns, with whatever it could not commit, as the new one fails."""

@@ -322,12 +322,14 @@ def test_a_fault_is_no_longer_avoided_once_most_of_its_runs_lack_the_failure():
 
 
 @pytest.mark.thorough
-def test_files_are_damaged_where_a_loss_shows_and_then_the_leader_changes(tmp_path):
+def test_files_are_damaged_where_a_loss_shows_and_their_node_comes_to_lead(tmp_path):
     plans = hunted(Planner(planned("nats"), tmp_path), 40)
     damaged = [plan for plan in plans if "corruption?" in plan.nemeses]
     assert {plan.workload for plan in damaged} == {"set"}
     later = {scenario.situation for plan in damaged for scenario in plan.scenarios[1:]}
-    assert later == {"crash: leader, serving", "pause: leader, serving"}
+    assert later == {"crash: follower, serving", "pause: follower, serving"}
+    first, *_, last = damaged[0].scenarios[0].injects
+    assert (last.kind, last.target) == ("stop", {"others": first.id, "size": 1})
 
 
 @pytest.mark.thorough
