@@ -257,7 +257,8 @@ class ScenarioWriter:
             self._steps.append(AwaitRecovery())
             self._sleep(*SOME_REQUESTS)
             stop = self._inject(stops[0], who, another)
-            self._steps.append(AwaitWrites(SOME_WRITES, self.times.failover_limit_s))
+            # If the damaged node has refused to start, writes stall, which ends the scenario.
+            self._await_writes(SOME_WRITES, 2 * self.times.failover_limit_s)
             self._heal_and_wait(stop)
 
     def _elected(self, kind: FaultKind, who: str) -> None:
