@@ -67,7 +67,8 @@ def suspects_of(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Sequence[Suspe
     suspects = []
     for fault in earlier:
         effect, distance = gravest_effect(fault), 0
-        if fault.healed_ns is not None and fault.healed_ns < from_ns:
+        is_permanent = effect is Effect.DAMAGES_FILES  # healing does not repair the files
+        if not is_permanent and fault.healed_ns is not None and fault.healed_ns < from_ns:
             distance = 1 + sum(fault.healed_ns < step_ns < from_ns for step_ns in steps_ns)
         if effect in LASTING:
             weight = _LASTING_WEIGHT * _LASTING_FADING**distance

@@ -348,3 +348,11 @@ def test_a_node_is_called_the_leader_only_if_something_showed_that(way, victim):
     evidence = Evidence(faults=((0, event),), facts={"observed": {"guesses": {way: 3}}})
     [incident] = incidents_of(replace(BAD_CATCH_UP, evidence=evidence))
     assert [str(suspect) for suspect in incident.suspects] == [f"a crash of {victim}"]
+
+
+def test_damaged_files_stay_the_suspect_for_a_loss_many_faults_later():
+    stops = [("stop", "n3", at, at + 2) for at in range(10, 60, 10)]
+    result = run([("corruption", "n1", 2, 3), *stops], missed("lost-element", 45, 70))
+    [entry] = hunted([result]).summary().failures
+    assert entry.suspects[0].kind == "corruption"
+    assert [*entry.triggers] == ["corruption"]
