@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
 from lone import Lone, append, sent
 
-from splitbrain.system_under_test.reference.node.raft.messages import Append, AppendReply
+from splitbrain.system_under_test.reference.node.raft.messages import (
+    Append,
+    AppendReply,
+    Install,
+    InstallReply,
+)
 
 
 def settled() -> Lone:
@@ -87,6 +93,31 @@ def test_answers_of_followers_in_an_older_term_confirm_nothing() -> None:
     token = node.ask("read")
     node.hear("n2", AppendReply(term=0, round=9, previous_index=0, matched=1))
     assert node.reply(token) is None
+
+
+OLD_PIECE = Install(
+    term=1,
+    round=9,
+    index=1,
+    entry_term=1,
+    hash="0" * 16,
+    digest="0" * 16,
+    size=2,
+    offset=0,
+    piece="{",
+)
+
+
+@pytest.mark.parametrize(
+    ("late", "kind"), [(append(1, round_=9), AppendReply), (OLD_PIECE, InstallReply)]
+)
+def test_the_refusal_of_a_message_from_an_earlier_leadership_confirms_nothing(late, kind) -> None:
+    leader = Lone(term=2).lead()
+    leader.agree("n2", 0)
+    leader.agree("n2", 1)
+    (refusal,) = sent(Lone(term=leader.core.term).hear("n2", late), kind)
+    leader.hear("n3", refusal)
+    assert leader.reply(leader.ask("read")) is None
 
 
 def test_reads_do_not_change_the_log() -> None:

@@ -7,7 +7,7 @@ from ..effects import Persist
 from .elections import Elections
 from .leadership import Leadership
 from .log import Base
-from .messages import AppendReply, Install, InstallReply
+from .messages import Append, AppendReply, Install, InstallReply
 from .progress import Progress
 from .snapshot import IncomingSnapshot, Snapshot
 from .state import Role
@@ -128,9 +128,16 @@ class SnapshotTransfers(Elections):
 
     def _want_piece(self, sender: str, message: Install, offset: int) -> None:
         reply = InstallReply(
-            term=self.term, round=message.round, index=message.index, offset=offset
+            term=self.term, round=self._confirmed_round(message), index=message.index, offset=offset
         )
         self._outbox.send(sender, reply)
+
+    def _confirmed_round(self, message: Append | Install) -> int:
+        """Return the read round for a reply: none if the message is from an earlier term.
+
+        Its sender may lead again by now, and counts its rounds anew in each term.
+        """
+        return message.round if message.term == self.term else 0
 
     def _acknowledge(self, leader: str, number: int, previous_index: int, matched: int) -> None:
         reply = AppendReply(

@@ -59,7 +59,7 @@ class Replication(SnapshotTransfers):
     def _refusal(self, message: Append, term: int | None, index: int) -> AppendReply:
         return AppendReply(
             term=self.term,
-            round=message.round,
+            round=self._confirmed_round(message),
             previous_index=message.previous_index,
             matched=None,
             conflict_term=term,
