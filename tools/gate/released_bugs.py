@@ -197,8 +197,8 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_JEPSEN}/nats-2.12.1", affected="2.12.1",
         failures=(*_LOSS, _TOTAL_LOSS),
         has=(_fault("corruption"), "!^nodes 1$", _no_fault(_POWER)),
-        miss="A bit must flip in a message on a follower, which must then lead. That happens in "
-        "about one of four runs with a damaged follower, and a hunt has one or two.",
+        miss="A bit must flip in a message on a follower, which must then lead. Most flips "
+        "hit other data, and a hunt has few runs with damaged files.",
     ),
     ReleasedBug(
         number=19, system="nats", title="messages are acknowledged before a sync",
