@@ -220,7 +220,7 @@ class Planner:
         return load
 
     def _shows_damage(self, workload: str, load: RunLoad) -> bool:
-        """Return whether a run suits damaged files: they lose old writes, which must matter."""
+        """Return whether a run would notice that a damaged file has lost an old write."""
         usable = self._plans.keys() - self._turns.unfit.keys()
         is_best = workload in ACCUMULATING or usable.isdisjoint(ACCUMULATING)
         return is_best and not load.lags_far  # that run has a fault of its own

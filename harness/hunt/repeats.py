@@ -40,12 +40,12 @@ class Repeats:
     def avoided(self, rng: Keyed) -> set[str]:
         """Return the traits that the next run should lack.
 
-        A failure that is put down to its workload costs no fault its turns.
+        If the workload explains a failure best, no fault is avoided for it.
         """
         traits = {*self.needed}
         for failure, common in self._common.items():
             if common and self._failed[failure] > 1:
-                # Of what its runs share, the trait that other runs have had least explains it best.
+                # The rarest trait that all of its runs share explains it best.
                 rarest = min(rng.shuffled(sorted(common)), key=self._runs.__getitem__)
                 if self._failed[failure] >= FREQUENT * self._runs[rarest]:
                     traits.add(rarest)

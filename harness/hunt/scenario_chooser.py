@@ -288,7 +288,7 @@ class ScenarioChooser:
 
 
 def _after_damage(situations: Sequence[Situation]) -> Sequence[Situation]:
-    """Return what may follow damaged files. The damaged node may lead by then, and is to stay."""
+    """Return the situations that may follow damaged files, without deposing the damaged node."""
     # Damage on a second node, or a crash of all others, is more than systems promise.
     tolerated = [
         situation

@@ -81,7 +81,7 @@ SOME_WRITES = 20
 DAMAGES = 3
 """So many files are damaged, since most places in a file are never read again."""
 HANDOVERS = 8
-"""After so many restarts of others, a given one of three nodes leads in nine cases of ten."""
+"""So many restarts of the two other nodes give a damaged node a 90 % chance to lead."""
 REPETITIONS = (3, 4, 6)
 """How often a crash is repeated: enough to meet a recovery from a recovery."""
 BURST_FAULTS, BURST_WIDTH = 10, 3
