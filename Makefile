@@ -226,7 +226,7 @@ PLUGINS := --disable-plugin-autoload -p splitbrain.pytest_plugin -p timeout -p h
 # The tests that need no hosts, in three parts.
 FAST := -q $(PLUGINS) $(QUICK) -p no:cacheprovider -m 'not slow and not embedded and not browser and not wheel and not vagrant and not containers and not kubernetes and not replay'
 JUDGING := tests/checkers tests/system_under_test
-COMMANDS := $(addprefix tests/,catalog checking cli demos docs executors hunt project releases runs shrinking)
+COMMANDS := $(addprefix tests/,catalog checking cli demos docs executors hunt planner project releases runs shrinking)
 test-judging: install
 	$(BIN)/python -m pytest $(FAST) $(JUDGING)
 

@@ -195,7 +195,7 @@ def hunt(
     from splitbrain.hunt.branches import Branches  # noqa: PLC0415
     from splitbrain.hunt.earlier_failures import folder_of  # noqa: PLC0415
     from splitbrain.hunt.hunt import Hunt  # noqa: PLC0415
-    from splitbrain.hunt.planner import Planner  # noqa: PLC0415
+    from splitbrain.planner.planner import Planner  # noqa: PLC0415
     from splitbrain.report.hunt_ci_files import write_ci_files  # noqa: PLC0415
     from splitbrain.runs.plan import make_plan  # noqa: PLC0415
 

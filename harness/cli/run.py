@@ -295,7 +295,7 @@ def _with_learned(plan: Plan, store: Path) -> Plan:
     """Return a plan with what hunts have learned about its system, and say what that is."""
     if not any(store.glob("*-hunt")):  # the planner takes long to import
         return plan
-    from splitbrain.hunt.learned import with_learned  # noqa: PLC0415
+    from splitbrain.planner.learned import with_learned  # noqa: PLC0415
 
     plan, used = with_learned(plan, store)
     if used:

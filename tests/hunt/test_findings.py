@@ -25,12 +25,12 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Status, invalid
 from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.fault_kinds import POWER_CUT, effect_names
 from splitbrain.hunt.findings import Findings, Occurrence
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.incidents import Incident, incidents_of
-from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.trial import StoredFailure, trial_result
+from splitbrain.planner.fault_kinds import POWER_CUT, effect_names
+from splitbrain.planner.repeats import Repeats
 from splitbrain.report.hunt_ci_files import write_ci_files
 from splitbrain.report.many_runs import show_many_runs
 from splitbrain.shrinking.attempts import attempt_of, triggers_in

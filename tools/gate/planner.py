@@ -30,12 +30,12 @@ from splitbrain.gate.outcome import seed_of_run
 from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.findings import Finding
 from splitbrain.hunt.hunt import Chooser, Hunt
-from splitbrain.hunt.planner import Planner
 from splitbrain.hunt.plans import plan_in_turn, plans_of
 from splitbrain.hunt.runner import in_this_process
 from splitbrain.hunt.search import search
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.hunt.weights import RULES, USUAL_WEIGHTS
+from splitbrain.planner.planner import Planner
+from splitbrain.planner.weights import RULES, USUAL_WEIGHTS
 from splitbrain.runs.plan import PlanOptions
 
 PLANNER, RANDOM, CORRECT = "planner", "random", "correct"

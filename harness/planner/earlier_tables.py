@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from splitbrain.hunt.fault_kinds import ALL, ANY, FOLLOWER, LEADER, SINGLE
-from splitbrain.hunt.situations import Situation, State
+from splitbrain.planner.fault_kinds import ALL, ANY, FOLLOWER, LEADER, SINGLE
+from splitbrain.planner.situations import Situation, State
 
 _VICTIMS = {"leader": LEADER, "follower": FOLLOWER, "all": ALL, "single node": SINGLE, "any": ANY}
 _STATES = {

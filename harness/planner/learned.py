@@ -10,8 +10,8 @@ from splitbrain import catalog
 from splitbrain.core.episode import FAILOVER
 from splitbrain.core.role_systems import reports_leader
 from splitbrain.core.run import Plan
-from splitbrain.hunt.design import Leadership, majority_of
-from splitbrain.hunt.experience import Experience, file_of
+from splitbrain.planner.design import Leadership, majority_of
+from splitbrain.planner.experience import Experience, file_of
 from splitbrain.runs.prepare import failover_of
 
 

@@ -20,15 +20,15 @@ from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import AwaitFailover, Played, ProbeOutage, Service
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.design import Design, Leadership, design_of, is_confirmed, majority_of
-from splitbrain.hunt.experience import file_of
 from splitbrain.hunt.incidents import Incident
-from splitbrain.hunt.learned import with_learned
-from splitbrain.hunt.planner import Planner
 from splitbrain.hunt.plans import plans_of
-from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.hunt.weights import Weights
+from splitbrain.planner.design import Design, Leadership, design_of, is_confirmed, majority_of
+from splitbrain.planner.experience import file_of
+from splitbrain.planner.learned import with_learned
+from splitbrain.planner.planner import Planner
+from splitbrain.planner.repeats import Repeats
+from splitbrain.planner.weights import Weights
 from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare
 from splitbrain.runtime.outage_probe import OutageProbe

@@ -10,11 +10,11 @@ from splitbrain.core.abilities import abilities_of
 from splitbrain.core.operation import CAS, WRITE
 from splitbrain.core.role_systems import reports_leader
 from splitbrain.coverage.summary import Tested
-from splitbrain.hunt.design import Leadership, is_confirmed
-from splitbrain.hunt.fault_kinds import FaultKind
-from splitbrain.hunt.knowledge import Knowledge
-from splitbrain.hunt.situations import situations_of
-from splitbrain.hunt.weights import Weights
+from splitbrain.planner.design import Leadership, is_confirmed
+from splitbrain.planner.fault_kinds import FaultKind
+from splitbrain.planner.knowledge import Knowledge
+from splitbrain.planner.situations import situations_of
+from splitbrain.planner.weights import Weights
 
 _POINTS_NAMED = 5
 """More names of file operations would not fit the line."""

@@ -14,7 +14,7 @@ import msgspec
 
 from splitbrain.core.effects import Effect
 from splitbrain.coverage.summary import Covered, Group
-from splitbrain.hunt.fault_kinds import (
+from splitbrain.planner.fault_kinds import (
     ADMIN,
     ALL,
     ANY,
@@ -37,7 +37,7 @@ from splitbrain.hunt.fault_kinds import (
     of_role,
     plainest,
 )
-from splitbrain.hunt.weights import Weights
+from splitbrain.planner.weights import Weights
 
 SILENCING = (CRASH, PAUSE, PARTITION)
 """The effects that keep a node from taking part for as long as they last."""

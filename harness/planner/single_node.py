@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from splitbrain.core.observed import FileOperation
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.fault_kinds import ADMIN, CRASH, DISK, POWER_CUT, FaultKind
 from splitbrain.hunt.trial import TrialResult
+from splitbrain.planner.fault_kinds import ADMIN, CRASH, DISK, POWER_CUT, FaultKind
 
 _AT_FIRST = 8
 """About so many crash points fit into one run."""

@@ -9,8 +9,8 @@ from statistics import fmean, median
 from splitbrain.core.episode import FAILOVER
 from splitbrain.core.observed import FileOperation
 from splitbrain.core.system import System, recovery_bound_s
-from splitbrain.hunt.experience import Experience
 from splitbrain.hunt.trial import TrialResult
+from splitbrain.planner.experience import Experience
 from splitbrain.runs.prepare import failover_of
 
 LEAST_FAILOVER_S, LEAST_RESTART_S = 0.3, 0.1

@@ -20,9 +20,10 @@ from splitbrain.core.role_systems import reports_leader
 from splitbrain.core.run import Plan
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.design import VOTES, Design, Leadership, design_of, is_confirmed
-from splitbrain.hunt.experience import Experience
-from splitbrain.hunt.fault_kinds import (
+from splitbrain.hunt.trial import TrialResult
+from splitbrain.planner.design import VOTES, Design, Leadership, design_of, is_confirmed
+from splitbrain.planner.experience import Experience
+from splitbrain.planner.fault_kinds import (
     CRASH,
     FOLLOWER,
     LEADER,
@@ -32,9 +33,8 @@ from splitbrain.hunt.fault_kinds import (
     kinds_of,
     with_recorded,
 )
-from splitbrain.hunt.situations import Situation, State
-from splitbrain.hunt.times import Times, times_of
-from splitbrain.hunt.trial import TrialResult
+from splitbrain.planner.situations import Situation, State
+from splitbrain.planner.times import Times, times_of
 from splitbrain.runtime.experiment import Experiment
 
 CRASH_POINT_ATTEMPTS = 2

@@ -32,7 +32,7 @@ from splitbrain.core.scenario import (
     Step,
 )
 from splitbrain.core.value import Value
-from splitbrain.hunt.fault_kinds import (
+from splitbrain.planner.fault_kinds import (
     ADMIN,
     ALL,
     CLOCK,
@@ -52,8 +52,8 @@ from splitbrain.hunt.fault_kinds import (
     of_role,
     plainest,
 )
-from splitbrain.hunt.situations import SILENCING, Situation, State, roles_with_failovers
-from splitbrain.hunt.times import Times
+from splitbrain.planner.situations import SILENCING, Situation, State, roles_with_failovers
+from splitbrain.planner.times import Times
 
 INJECT_S = 3.0
 """How long a fault may take to take hold on a busy machine, once there is a leader to hit."""

@@ -24,7 +24,7 @@ from splitbrain.core.fault import in_role
 from splitbrain.core.observed import FileOperation
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import Scenario
-from splitbrain.hunt.fault_kinds import (
+from splitbrain.planner.fault_kinds import (
     ADMIN,
     ALL,
     CORRUPTION,
@@ -39,11 +39,11 @@ from splitbrain.hunt.fault_kinds import (
     FaultKind,
     plainest,
 )
-from splitbrain.hunt.loads import RunLoad
-from splitbrain.hunt.scenario_writer import RARE_S, ScenarioWriter
-from splitbrain.hunt.situations import ENDING, SILENCING, Situation, State, situations_of
-from splitbrain.hunt.times import Times
-from splitbrain.hunt.weights import Weights
+from splitbrain.planner.loads import RunLoad
+from splitbrain.planner.scenario_writer import RARE_S, ScenarioWriter
+from splitbrain.planner.situations import ENDING, SILENCING, Situation, State, situations_of
+from splitbrain.planner.times import Times
+from splitbrain.planner.weights import Weights
 
 QUICK_FAILOVER_S = 1.5
 """Slower failovers weigh less in proportion, so that they get about the same share of time."""

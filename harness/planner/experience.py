@@ -17,10 +17,10 @@ from splitbrain.core.observed import Observed
 from splitbrain.core.run import Plan
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.design import VOTES, Design, majority_of
-from splitbrain.hunt.earlier_tables import situation_of_label
-from splitbrain.hunt.situations import Situation
 from splitbrain.hunt.trial import TrialResult
+from splitbrain.planner.design import VOTES, Design, majority_of
+from splitbrain.planner.earlier_tables import situation_of_label
+from splitbrain.planner.situations import Situation
 from splitbrain.store.reading import read_json_file
 from splitbrain.store.run_directory import RunDirectory, family_of
 

@@ -10,10 +10,10 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.fault_kinds import CRASH, experiment_of, kinds_of, plainest
-from splitbrain.hunt.planner import Planner
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.trial import TrialResult, try_plan
+from splitbrain.planner.fault_kinds import CRASH, experiment_of, kinds_of, plainest
+from splitbrain.planner.planner import Planner
 from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare
 

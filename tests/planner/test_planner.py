@@ -21,10 +21,10 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.scenario import AwaitFailover, AwaitRecovery, AwaitWrites, Played
 from splitbrain.core.verdict import Failure, Status, unknown
-from splitbrain.hunt.planner import Planner
 from splitbrain.hunt.plans import plans_of
-from splitbrain.hunt.repeats import Repeats
 from splitbrain.hunt.trial import SEARCH_S, TrialResult, prepare_for_hosts
+from splitbrain.planner.planner import Planner
+from splitbrain.planner.repeats import Repeats
 from splitbrain.runs.plan import PlanOptions
 from splitbrain.runs.prepare import prepare
 from splitbrain.store.run_directory import plan_from_value, plan_to_value

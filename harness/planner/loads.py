@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, replace
 
-from splitbrain.hunt.weights import Weights
-from splitbrain.hunt.workload_turns import ACCUMULATING, CATCHING_UP, TRANSACTIONS
+from splitbrain.planner.weights import Weights
+from splitbrain.planner.workload_turns import ACCUMULATING, CATCHING_UP, TRANSACTIONS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

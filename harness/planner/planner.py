@@ -42,9 +42,11 @@ from splitbrain.core.scenario import Scenario
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.summary import Tested
-from splitbrain.hunt.design import Leadership
-from splitbrain.hunt.experience import file_of
-from splitbrain.hunt.fault_kinds import (
+from splitbrain.hunt.seeded_plan import plan_of_seed, with_parameter
+from splitbrain.hunt.trial import TrialResult
+from splitbrain.planner.design import Leadership
+from splitbrain.planner.experience import file_of
+from splitbrain.planner.fault_kinds import (
     ADMIN,
     CLOCK,
     CORRUPTION,
@@ -58,18 +60,16 @@ from splitbrain.hunt.fault_kinds import (
     effect_names,
     experiment_of,
 )
-from splitbrain.hunt.knowledge import Knowledge
-from splitbrain.hunt.loads import HEAVY, LIGHT, WRITING, RunLoad, load_of
-from splitbrain.hunt.repeats import Repeats
-from splitbrain.hunt.scenario_chooser import ScenarioChooser
-from splitbrain.hunt.seeded_plan import plan_of_seed, with_parameter
-from splitbrain.hunt.single_node import SingleNode
-from splitbrain.hunt.situations import Situation, State
-from splitbrain.hunt.tested import tested
-from splitbrain.hunt.times import RunCosts, Times
-from splitbrain.hunt.trial import TrialResult
-from splitbrain.hunt.weights import USUAL_WEIGHTS, Weights
-from splitbrain.hunt.workload_turns import ACCUMULATING, REGISTER, TRANSACTIONS, WorkloadTurns
+from splitbrain.planner.knowledge import Knowledge
+from splitbrain.planner.loads import HEAVY, LIGHT, WRITING, RunLoad, load_of
+from splitbrain.planner.repeats import Repeats
+from splitbrain.planner.scenario_chooser import ScenarioChooser
+from splitbrain.planner.single_node import SingleNode
+from splitbrain.planner.situations import Situation, State
+from splitbrain.planner.tested import tested
+from splitbrain.planner.times import RunCosts, Times
+from splitbrain.planner.weights import USUAL_WEIGHTS, Weights
+from splitbrain.planner.workload_turns import ACCUMULATING, REGISTER, TRANSACTIONS, WorkloadTurns
 from splitbrain.runs.prepare import failover_of
 
 LIGHT_RATE_HZ = 150.0

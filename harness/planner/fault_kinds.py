@@ -16,10 +16,10 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Inject
 from splitbrain.core.value import Value
-from splitbrain.hunt.design import Design
 from splitbrain.nemeses.by_role import contexts_for
 from splitbrain.nemeses.corruption import Corruption
 from splitbrain.nemeses.even_schedule import checked
+from splitbrain.planner.design import Design
 from splitbrain.runs.prepare import draw_context, prepare
 from splitbrain.runtime.experiment import Experiment
 from splitbrain.runtime.testbed import make_testbed

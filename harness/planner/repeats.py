@@ -7,7 +7,7 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 
 from splitbrain.core.randomness import Keyed
-from splitbrain.hunt.weights import USUAL_WEIGHTS
+from splitbrain.planner.weights import USUAL_WEIGHTS
 
 FREQUENT = 1 / 3
 """A trait is avoided if this share of its runs has the failure. A rarer failure hides little, and
