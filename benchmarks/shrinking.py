@@ -35,9 +35,9 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.shrinking.oracle import SimulatedOracle
 from splitbrain.shrinking.shrinker import LEAST_NODES, of_nodes
 from splitbrain.shrinking.stored_run import at_their_times, shrink
-from splitbrain.shrinking.trial import SimulatedTrial
 
 T = TypeVar("T")
 Fails = Callable[[Plan], bool]
@@ -100,7 +100,7 @@ def by(method: str, shrunk: Shrunk, path: Path, limit_s: float) -> Row:
     assert plan.bug is not None
     bug = catalog.bug(plan.bug)
     whole = at_their_times(plan, stored)
-    trial = SimulatedTrial(
+    oracle = SimulatedOracle(
         Failure(checker=bug.checker, anomaly=bug.anomaly),
         lambda: time.process_time() - began_s < limit_s,
         RUN_LIMIT,
@@ -109,9 +109,9 @@ def by(method: str, shrunk: Shrunk, path: Path, limit_s: float) -> Row:
 
     def fails(smaller: Plan) -> bool:
         nonlocal least
-        if not trial.may_go_on():
+        if not oracle.may_go_on():
             raise TimeIsUp
-        if trial.fails(smaller) is None:
+        if oracle.fails(smaller) is None:
             return False
         least = smaller
         return True
@@ -124,9 +124,9 @@ def by(method: str, shrunk: Shrunk, path: Path, limit_s: float) -> Row:
         faults=(len(whole.schedule or ()), len(least.schedule or ())),
         operations=(len(whole.operations or ()), len(least.operations or ())),
         nodes=(whole.node_count, least.node_count),
-        runs=trial.runs,
+        runs=oracle.runs,
         seconds=time.process_time() - began_s,
-        is_finished=trial.may_go_on(),
+        is_finished=oracle.may_go_on(),
     )
 
 

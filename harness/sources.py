@@ -12,7 +12,6 @@ APART = (
     "gate/",
     "cli/",
     "demos/",
-    "findings.py",
     "web/",
     "cluster/vagrant/",
     "vagrant_files/",

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from splitbrain.checkers.shared.checker import HistoryChecker, UnsupportedHistoryError
-from splitbrain.checkers.shared.findings import Findings, final_phase, has_settled
+from splitbrain.checkers.shared.findings import AnomalyCollector, final_phase, has_settled
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
@@ -32,7 +32,7 @@ class Leases(HistoryChecker):
     unchecked = "items that nobody created, and late expiry before the system has settled"
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
-        found, name = Findings(), Phrases().name
+        found, name = AnomalyCollector(), Phrases().name
         done = [operation for operation in history if operation.took_effect]
         leases = {_item(lease): lease for lease in done if lease.f == "lease"}
         reads = [(read, _items(read)) for read in done if read.f == "leased"]
@@ -59,7 +59,9 @@ class Leases(HistoryChecker):
         nothing = "no item was created and read"
         return found.verdict(min(len(leases), len(reads)), nothing, leases=len(leases))
 
-    def _check_end(self, reads: Sequence[Operation], found: Findings, *, is_settled: bool) -> None:
+    def _check_end(
+        self, reads: Sequence[Operation], found: AnomalyCollector, *, is_settled: bool
+    ) -> None:
         """Judge the last read at each node."""
         for read in {read.node: read for read in reads}.values():
             waited_s = (read.start_ns - reads[0].start_ns) / 1e9

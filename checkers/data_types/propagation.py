@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.checkers.shared.findings import Findings, final_phase, unsettled_reason
+from splitbrain.checkers.shared.findings import AnomalyCollector, final_phase, unsettled_reason
 from splitbrain.checkers.shared.phrases import Phrases, counted
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
@@ -41,7 +41,7 @@ class Propagation(HistoryChecker):
         # An add of unknown outcome that only final reads show may just have been slow.
         known = _first_shown([item for item in done if item.invoke_index < final[0]], added)
         last = {item.node: item for item in reads if item.invoke_index > final[0]}
-        found, lost = Findings(), set[Value]()
+        found, lost = AnomalyCollector(), set[Value]()
         for node in dict.fromkeys(item.node for item in history):
             if node not in last:
                 found.reasons.append(f"{node} could not be read at the end")

@@ -17,7 +17,7 @@ from typing import Any, cast
 import msgspec
 
 from splitbrain.checkers.shared.checker import HistoryChecker, UnsupportedHistoryError
-from splitbrain.checkers.shared.findings import Findings
+from splitbrain.checkers.shared.findings import AnomalyCollector
 from splitbrain.checkers.shared.phrases import counted, shown
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
@@ -48,7 +48,7 @@ class Watch(HistoryChecker):
     unchecked = "lost events of updates of unknown outcome, and watches that fall silent"
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
-        found, by_key = Findings(), defaultdict[str, list[Operation]](list)
+        found, by_key = AnomalyCollector(), defaultdict[str, list[Operation]](list)
         for operation in history:
             by_key[repr(operation.key)].append(operation)
         events = 0
@@ -65,7 +65,7 @@ class Watch(HistoryChecker):
 class _Store:
     """The revisions that updates were answered with, and how far each watch has come in them."""
 
-    def __init__(self, operations: Iterable[Operation], found: Findings) -> None:
+    def __init__(self, operations: Iterable[Operation], found: AnomalyCollector) -> None:
         self._found = found
         self._updates: dict[int, Operation] = {}
         self._changes: dict[int, Sequence[Change]] = {}

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias, cast
 
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import Findings, unsettled_reason
+from splitbrain.checkers.shared.findings import AnomalyCollector, unsettled_reason
 from splitbrain.core.evidence import Evidence, Need, Trace
 from splitbrain.core.verdict import Verdict
 
@@ -36,7 +36,7 @@ class Actors(DataclassChecker):
 
     def check(self, evidence: Evidence) -> Verdict:
         """Check every guarantee. Traces with gaps are left out."""
-        findings = Findings()
+        findings = AnomalyCollector()
         complete: dict[str, Trace] = {}
         for node, trace in sorted((evidence.traces or {}).items()):
             findings.reasons += [f"the trace of {node}: {gap}" for gap in trace.gaps]
@@ -78,7 +78,11 @@ def _records(traces: Iterable[Trace], event: str | None = None) -> list[Record]:
 
 
 def _check_watches(
-    traces: Iterable[Trace], nodes: Mapping[str, _Node], findings: Findings, *, settled: bool
+    traces: Iterable[Trace],
+    nodes: Mapping[str, _Node],
+    findings: AnomalyCollector,
+    *,
+    settled: bool,
 ) -> None:
     """Check that each watch gets one notice, about an actor that is gone, and none is missing.
 
@@ -160,7 +164,7 @@ class _Node:
     senders: by message, the path of the actor that sent it, or "".
     """
 
-    def __init__(self, findings: Findings, senders: Mapping[Identifier, str]) -> None:
+    def __init__(self, findings: AnomalyCollector, senders: Mapping[Identifier, str]) -> None:
         self.lives: dict[Identifier, _Life] = {}
         self.start = 0
         self.handled: dict[Identifier, Record] = {}

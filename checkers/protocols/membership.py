@@ -16,7 +16,7 @@ from splitbrain.checkers.protocols.members.life import Reading
 from splitbrain.checkers.protocols.members.outages import Outages, clocks_of
 from splitbrain.checkers.protocols.members.rules import broken_rules
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import Findings
+from splitbrain.checkers.shared.findings import AnomalyCollector
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.journal import FaultState
@@ -40,7 +40,7 @@ class Membership(DataclassChecker):
         readings = [Reading.of(trace) for _, trace in sorted((evidence.traces or {}).items())]
         if not readings:
             return unknown("no node left a trace")
-        findings = Findings()
+        findings = AnomalyCollector()
         findings.reasons += [
             f"the trace of {item.node}: {gap}" for item in readings for gap in item.gaps
         ]

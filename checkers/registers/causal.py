@@ -21,7 +21,7 @@ from splitbrain.checkers.registers.models import CAUSAL_MODELS
 from splitbrain.checkers.registers.real_time import by_index, estimated_order
 from splitbrain.checkers.registers.register_checker import RegisterChecker, RegisterHistory
 from splitbrain.checkers.registers.sequential import fits
-from splitbrain.checkers.shared.findings import Findings
+from splitbrain.checkers.shared.findings import AnomalyCollector
 
 
 @dataclass(frozen=True)
@@ -34,7 +34,7 @@ class Causal(RegisterChecker):
     name = "causal"
     choices: ClassVar = {"model": CAUSAL_MODELS}
 
-    def _judge(self, case: RegisterHistory, findings: Findings) -> None:
+    def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
         findings.stats["model"] = self.model
         past = Past(case.accesses)
         missed = causally_missed(case, past, findings)

@@ -20,7 +20,7 @@ from dataclasses import replace
 
 from splitbrain.checkers.registers.linearizability.lost_writes import LostWrite, lost_write_of
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import Findings
+from splitbrain.checkers.shared.findings import AnomalyCollector
 from splitbrain.checkers.shared.other_form import other_form
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.evidence import Evidence, Need
@@ -48,7 +48,7 @@ class Deletions(DataclassChecker):
         if others:
             reason = f"only read, write and delete are supported, not {', '.join(others)}"
             return unknown(reason, operations=len(operations))
-        findings = Findings()
+        findings = AnomalyCollector()
         phrases = Phrases(min((item.start_ns for item in operations), default=0))
         keys: dict[str, list[Operation]] = defaultdict(list)
         for item in operations:
@@ -96,7 +96,11 @@ class _Key:
     """
 
     def __init__(
-        self, operations: Sequence[Operation], initial: Value, phrases: Phrases, findings: Findings
+        self,
+        operations: Sequence[Operation],
+        initial: Value,
+        phrases: Phrases,
+        findings: AnomalyCollector,
     ) -> None:
         self._operations, self._phrases, self._findings = operations, phrases, findings
         self._initial = canonical(initial)

@@ -8,7 +8,7 @@ import numpy as np
 
 from splitbrain.checkers.registers.causal_order.reads_from import Accesses, dense
 from splitbrain.checkers.registers.register_checker import RegisterHistory
-from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings
+from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.verdict import Anomaly
 
@@ -122,7 +122,7 @@ def stale_reads(spans: Spans) -> tuple[Integers, Integers]:
 
 
 def add_stale_reads(
-    case: RegisterHistory, read: Integers, write: Integers, findings: Findings
+    case: RegisterHistory, read: Integers, write: Integers, findings: AnomalyCollector
 ) -> None:
     """Add pairs from `stale_reads` as anomalies. An update of an old value loses the newer one."""
     is_update = case.accesses.writes[read]
@@ -153,7 +153,7 @@ def future_reads(spans: Spans) -> Integers:
     return found
 
 
-def add_future_reads(case: RegisterHistory, spans: Spans, findings: Findings) -> None:
+def add_future_reads(case: RegisterHistory, spans: Spans, findings: AnomalyCollector) -> None:
     """Add the reads from the future as anomalies."""
     reads = future_reads(spans)
     anomalies = []

@@ -21,7 +21,7 @@ from splitbrain.checkers.registers.register_keys import (
     too_few_operations,
 )
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings, anomaly
+from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector, anomaly
 from splitbrain.checkers.shared.key_batches import summed
 from splitbrain.checkers.shared.other_form import hint
 from splitbrain.checkers.shared.phrases import Phrases, shown
@@ -63,7 +63,7 @@ class RegisterChecker(DataclassChecker):
         return (history,)
 
     def _check(self, cases: Iterable[RegisterHistory]) -> Verdict:
-        findings, stats = Findings(), dict[str, Value]()
+        findings, stats = AnomalyCollector(), dict[str, Value]()
         reads, sessions, is_split = 0, 0, False
         for case in cases:
             findings.reasons += [*case.registers.reasons, *_ambiguous_reads(case)]
@@ -86,7 +86,7 @@ class RegisterChecker(DataclassChecker):
         findings.stats |= stats
         return findings.verdict()
 
-    def _judge(self, case: RegisterHistory, findings: Findings) -> None:
+    def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
         raise NotImplementedError
 
 
@@ -156,7 +156,7 @@ class RegisterHistory:
         }
 
 
-def require_reads(count: int, findings: Findings) -> None:
+def require_reads(count: int, findings: AnomalyCollector) -> None:
     """Add a reason if no read was checked and the verdict would be valid."""
     if not (count or findings.reasons or findings.anomalies):
         findings.reasons.append("no read and no compare-and-set was seen that could be wrong")
@@ -184,7 +184,7 @@ def _value_read(operation: Operation) -> Value:
     return operation.result
 
 
-def _add_unwritten_values(case: RegisterHistory, findings: Findings) -> None:
+def _add_unwritten_values(case: RegisterHistory, findings: AnomalyCollector) -> None:
     """Add the reads of values never written, or only by operations that failed or were refused."""
     for has_failed in (False, True):
         reads = [pair for pair in case.accesses.thin_air if (pair[1] >= 0) is has_failed]

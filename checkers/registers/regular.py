@@ -23,7 +23,7 @@ from splitbrain.checkers.registers.real_time import (
     stale_reads,
 )
 from splitbrain.checkers.registers.register_checker import RegisterChecker, RegisterHistory
-from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings
+from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector
 from splitbrain.checkers.shared.key_batches import key_batches, summed
 from splitbrain.core.history import History
 from splitbrain.core.verdict import LOST_WRITES
@@ -40,7 +40,7 @@ class Regular(RegisterChecker):
     def _parts(self, history: History) -> Iterable[History]:
         return key_batches(history)
 
-    def _judge(self, case: RegisterHistory, findings: Findings) -> None:
+    def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
         spans = by_index(case.accesses)
         read, write = stale_reads(spans)
         if len(read) or len(case.accesses.ambiguous):

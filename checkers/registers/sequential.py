@@ -28,7 +28,7 @@ from splitbrain.checkers.registers.total_order.schedule import schedule
 from splitbrain.checkers.registers.total_order.search import OutOfBudgetError, Search
 from splitbrain.checkers.registers.total_order.single_key import add_single_key_violations
 from splitbrain.checkers.registers.version_order import versions
-from splitbrain.checkers.shared.findings import Findings
+from splitbrain.checkers.shared.findings import AnomalyCollector
 from splitbrain.core.columns import Integers
 from splitbrain.core.delta_debugging import reduced
 from splitbrain.core.errors import UsageError
@@ -53,7 +53,7 @@ class Sequential(RegisterChecker):
         if self.budget < 0:
             raise UsageError("sequential needs a budget of 0 steps or more")
 
-    def _judge(self, case: RegisterHistory, findings: Findings) -> None:
+    def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
         findings.stats["route"] = "none" if len(case.accesses) else "nothing to order"
         if not len(case.accesses):
             return
@@ -82,7 +82,7 @@ class _Decision:
     """The limit that was reached."""
 
 
-def _decide(case: RegisterHistory, findings: Findings, budget: int) -> _Decision:
+def _decide(case: RegisterHistory, findings: AnomalyCollector, budget: int) -> _Decision:
     """Decide whether a total order exists; add the anomalies that prove there is none."""
     past = Past(case.accesses)
     for name, rank in _guesses(past):
@@ -200,7 +200,7 @@ def _reduced(case: RegisterHistory, budget: int) -> Integers:
 def _has_no_order(case: RegisterHistory, budget: int) -> bool:
     if not len(case.accesses) or case.accesses.thin_air:
         return False
-    return _decide(case, Findings(), budget).in_order is False
+    return _decide(case, AnomalyCollector(), budget).in_order is False
 
 
 def _part(case: RegisterHistory, rows: Integers) -> RegisterHistory:

@@ -26,7 +26,7 @@ from splitbrain.checkers.registers.causal_order.bad_patterns import describe_pat
 from splitbrain.checkers.registers.causal_order.causal_past import Past, nearest
 from splitbrain.checkers.registers.register_checker import RegisterChecker, RegisterHistory
 from splitbrain.checkers.registers.version_order import Versions, versions
-from splitbrain.checkers.shared.findings import Findings
+from splitbrain.checkers.shared.findings import AnomalyCollector
 from splitbrain.checkers.shared.observations import effect
 from splitbrain.checkers.shared.phrases import shown
 from splitbrain.checkers.shared.positions import running_maximum
@@ -47,7 +47,7 @@ class _SessionGuarantee(RegisterChecker):
     of_reads = False
     of_others = False
 
-    def _judge(self, case: RegisterHistory, findings: Findings) -> None:
+    def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
         accesses = case.accesses
         past, order = Past(accesses), versions(accesses)
         if past.ancestry.is_cyclic:

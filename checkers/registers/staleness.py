@@ -31,7 +31,7 @@ from splitbrain.checkers.registers.register_checker import (
     RegisterHistory,
     require_reads,
 )
-from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings
+from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.errors import UsageError
 from splitbrain.core.value import Value
@@ -66,7 +66,7 @@ class Staleness(RegisterChecker):
             return figures(**case.stats(), **measured)
         return super()._check(cases)
 
-    def _judge(self, case: RegisterHistory, findings: Findings) -> None:
+    def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
         spans, zones = by_index(case.accesses), Zones.of(case.accesses)
         lag = _Lag.of(spans)
         findings.stats.update(_figures(spans, lag, zones))
@@ -193,7 +193,7 @@ class Zones:
 
 
 def _check_delta(
-    case: RegisterHistory, zones: Zones | None, delta_ms: float, findings: Findings
+    case: RegisterHistory, zones: Zones | None, delta_ms: float, findings: AnomalyCollector
 ) -> None:
     if zones is None:
         findings.reasons.append("the history has no times, so delta is unknown")
@@ -269,7 +269,9 @@ class _Lag:
         return cls(read=reads, least=1 + np.maximum(least, 0), most=1 + most)
 
 
-def _check_k(case: RegisterHistory, spans: Spans, lag: _Lag, k: int, findings: Findings) -> None:
+def _check_k(
+    case: RegisterHistory, spans: Spans, lag: _Lag, k: int, findings: AnomalyCollector
+) -> None:
     exceeded = np.flatnonzero(lag.least > k)
     least, most = int(lag.least.max(initial=1)), int(lag.most.max(initial=1))
     if len(exceeded):

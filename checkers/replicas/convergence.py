@@ -15,7 +15,7 @@ from splitbrain.checkers.replicas.dump import Cell, Dumps, KeyAtLevel
 from splitbrain.checkers.replicas.readings import compare_readings
 from splitbrain.checkers.replicas.replica_evidence import are_repaired, listed, shown_cell
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import Findings, unsettled_reason
+from splitbrain.checkers.shared.findings import AnomalyCollector, unsettled_reason
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Verdict, unknown
@@ -34,7 +34,7 @@ class Convergence(DataclassChecker):
         if unsettled is not None:
             return unknown(unsettled)
         dumps = Dumps.of(evidence.dumps or {}, evidence.traces or {})
-        findings = Findings(reasons=dumps.missing)
+        findings = AnomalyCollector(reasons=dumps.missing)
         differing = 0
         for name in dumps.cells:
             if are_repaired(name[0], evidence.facts):
@@ -86,7 +86,7 @@ def _replicas(dumps: Dumps, name: KeyAtLevel) -> tuple[list[str], list[Cell]]:
     return absent, [held[node] for node in replicas if node in held]
 
 
-def _compare(dumps: Dumps, name: KeyAtLevel, findings: Findings) -> None:
+def _compare(dumps: Dumps, name: KeyAtLevel, findings: AnomalyCollector) -> None:
     level, key = name
     absent, present = _replicas(dumps, name)
     if absent:

@@ -30,7 +30,7 @@ from splitbrain.checkers.replicas.replica_evidence import (
 )
 from splitbrain.checkers.replicas.trace import Acked
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import Findings, unsettled_reason
+from splitbrain.checkers.shared.findings import AnomalyCollector, unsettled_reason
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
@@ -47,7 +47,7 @@ class Durability(DataclassChecker):
     def check(self, evidence: Evidence) -> Verdict:
         assert evidence.history is not None
         replicas = ReplicaEvidence.of(evidence)
-        findings = Findings(reasons=[*replicas.missing])
+        findings = AnomalyCollector(reasons=[*replicas.missing])
         unsettled, untraced = unsettled_reason(evidence), 0
         for keys in replicas.parts(evidence.history):
             assert keys.history is not None
@@ -186,7 +186,7 @@ class _Search:
     """The operations by key and value."""
     facts: Mapping[str, Value]
     contexts: Mapping[KeyAtLevel, Contexts]
-    findings: Findings
+    findings: AnomalyCollector
     pasts: dict[tuple[str, KeyAtLevel], Past] = field(default_factory=dict)
     """Causal pasts of the cells examined so far, by node and key."""
 

@@ -17,7 +17,7 @@ from splitbrain.checkers.replicas.dump import dot_name
 from splitbrain.checkers.replicas.replica_evidence import KeyEvidence, ReplicaEvidence, listed
 from splitbrain.checkers.replicas.trace import Acked
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import Findings
+from splitbrain.checkers.shared.findings import AnomalyCollector
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Verdict
@@ -31,7 +31,7 @@ class Quorum(DataclassChecker):
 
     def check(self, evidence: Evidence) -> Verdict:
         replicas = ReplicaEvidence.of(evidence)
-        findings = Findings(reasons=[*replicas.missing])
+        findings = AnomalyCollector(reasons=[*replicas.missing])
         for keys in replicas.parts():
             for write in keys.writes.acked:
                 _check_replicas(write, keys, evidence.facts, findings)
@@ -49,7 +49,7 @@ def _describe(write: Acked) -> str:
 
 
 def _check_replicas(
-    write: Acked, evidence: KeyEvidence, facts: Mapping[str, Value], findings: Findings
+    write: Acked, evidence: KeyEvidence, facts: Mapping[str, Value], findings: AnomalyCollector
 ) -> None:
     """Check W, and that a write went to the replicas of its key and to no other node."""
     replicas = evidence.dumps.replicas(write.name)
@@ -79,7 +79,7 @@ def _check_replicas(
 
 
 def _check_durable(
-    write: Acked, evidence: KeyEvidence, facts: Mapping[str, Value], findings: Findings
+    write: Acked, evidence: KeyEvidence, facts: Mapping[str, Value], findings: AnomalyCollector
 ) -> None:
     """Check that W distinct replicas acknowledged a write, after they had made it durable."""
     is_sloppy = facts.get("sloppy") is True and write.level == "eventual"

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import msgspec
 
-from splitbrain.checkers.shared.findings import Findings, unsettled_reason
+from splitbrain.checkers.shared.findings import AnomalyCollector, unsettled_reason
 from splitbrain.checkers.shared.phrases import listed
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
@@ -31,7 +31,7 @@ def compare_readings(evidence: Evidence) -> Verdict | None:
         nodes = {node: msgspec.convert(dumps[node], NodeReadings) for node in dumps}
     except msgspec.ValidationError:
         return None
-    findings, parts = Findings(), by_part(nodes)
+    findings, parts = AnomalyCollector(), by_part(nodes)
     findings.notes += [f"{node} was not read: {it.error}" for node, it in nodes.items() if it.error]
     is_damaged = any(Effect.DAMAGES_FILES in life.effects for life in fault_lives(evidence.faults))
     for part, readings in parts.items():

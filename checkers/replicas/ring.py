@@ -19,7 +19,7 @@ import msgspec
 from splitbrain.checkers.replicas.dump import Cell, Dumps, Natural
 from splitbrain.checkers.replicas.replica_evidence import listed, shown_cell
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import Findings
+from splitbrain.checkers.shared.findings import AnomalyCollector
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Verdict
@@ -60,7 +60,7 @@ class Ring(DataclassChecker):
 
     def check(self, evidence: Evidence) -> Verdict:
         dumps = Dumps.of(evidence.dumps or {}, evidence.traces or {})
-        findings = Findings(reasons=dumps.missing)
+        findings = AnomalyCollector(reasons=dumps.missing)
         members = sorted({name for own in dumps.members.values() for name in own})
         rings: dict[str, _Ring] = {}
         for node in dumps.members:
@@ -139,7 +139,7 @@ def shares(points: Points, bits: int) -> dict[str, float]:
     return {node: part / whole for node, part in sorted(parts.items())}
 
 
-def _check_agreement(rings: Mapping[str, _Ring], findings: Findings) -> None:
+def _check_agreement(rings: Mapping[str, _Ring], findings: AnomalyCollector) -> None:
     first, *others = sorted(rings)
     for other in others:
         if rings[other] != rings[first]:
@@ -152,7 +152,9 @@ def _check_agreement(rings: Mapping[str, _Ring], findings: Findings) -> None:
             return
 
 
-def _check_options(ring: _Ring, count: int, facts: Mapping[str, Value], findings: Findings) -> int:
+def _check_options(
+    ring: _Ring, count: int, facts: Mapping[str, Value], findings: AnomalyCollector
+) -> int:
     """Compare a ring with the options, and return how many replicas a key must have."""
     n = facts.get("n")
     options = (
@@ -179,7 +181,7 @@ def _check_options(ring: _Ring, count: int, facts: Mapping[str, Value], findings
 
 
 def _check_balance(
-    points: Points, members: Sequence[str], vnodes: int, bits: int, findings: Findings
+    points: Points, members: Sequence[str], vnodes: int, bits: int, findings: AnomalyCollector
 ) -> None:
     """Check whether chance explains each node's share, if the ring has far more room than points.
 
@@ -205,7 +207,7 @@ def _check_balance(
 
 
 def _check_replicas(
-    cell: Cell, ring: _Ring, members: Sequence[str], n: int, findings: Findings
+    cell: Cell, ring: _Ring, members: Sequence[str], n: int, findings: AnomalyCollector
 ) -> None:
     wanted = replicas_of(cell.key, ring.points, members, ring.bits, n)
     found = list(cell.replicas)

@@ -23,7 +23,7 @@ from splitbrain.checkers.replicas.replica_evidence import (
 )
 from splitbrain.checkers.replicas.trace import Acked
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import Findings, unsettled_reason
+from splitbrain.checkers.shared.findings import AnomalyCollector, unsettled_reason
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, canonical
@@ -42,7 +42,7 @@ class Siblings(DataclassChecker):
             return unknown(unsettled)
         assert evidence.history is not None
         replicas = ReplicaEvidence.of(evidence)
-        findings = Findings(reasons=[*replicas.missing])
+        findings = AnomalyCollector(reasons=[*replicas.missing])
         for keys in replicas.parts(evidence.history):
             _check_keys(keys, evidence.facts, findings)
         most = [max(len(cell.versions) for cell in own) for own in _with_siblings(replicas.dumps)]
@@ -61,7 +61,7 @@ def _with_siblings(dumps: Dumps) -> Iterator[Sequence[Cell]]:
             yield [*own.values()]
 
 
-def _check_keys(keys: KeyEvidence, facts: Mapping[str, Value], findings: Findings) -> None:
+def _check_keys(keys: KeyEvidence, facts: Mapping[str, Value], findings: AnomalyCollector) -> None:
     assert keys.history is not None
     written = _written(keys.history)
     acked: dict[KeyAtLevel, list[Acked]] = defaultdict(list)
@@ -138,7 +138,7 @@ class _Key:
         """Return whether the node of a cell must have received a write."""
         return self.is_repaired or cell.node in write.acks or cell.seen.covers(write.dot)
 
-    def check(self, cell: Cell, findings: Findings) -> None:
+    def check(self, cell: Cell, findings: AnomalyCollector) -> None:
         held = {version.dot: version for version in cell.versions}
         key, evidence = canonical(cell.key), self.evidence
         for write in self.acked:

@@ -18,7 +18,7 @@ from splitbrain.checkers.replicas.replica_evidence import (
 )
 from splitbrain.checkers.replicas.trace import Acked, Traces
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checkers.shared.findings import Findings
+from splitbrain.checkers.shared.findings import AnomalyCollector
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.value import canonical, same
 from splitbrain.core.verdict import Verdict
@@ -33,7 +33,7 @@ class VectorClocks(DataclassChecker):
     def check(self, evidence: Evidence) -> Verdict:
         replicas = ReplicaEvidence.of(evidence)
         traces, versions = replicas.traces, 0
-        findings = Findings(reasons=[*replicas.missing])
+        findings = AnomalyCollector(reasons=[*replicas.missing])
         held = Buckets[tuple[Version, Cell]](traces.buckets, traces.folder)
         for cell in replicas.dumps.all_cells():
             _check_cell(cell, findings)
@@ -53,7 +53,7 @@ class VectorClocks(DataclassChecker):
         )
 
 
-def _check_cell(cell: Cell, findings: Findings) -> None:
+def _check_cell(cell: Cell, findings: AnomalyCollector) -> None:
     where = f"{cell.node}'s key {canonical(cell.key)} ({cell.level})"
     for version in cell.versions:
         if not cell.seen.covers(version.dot):
@@ -73,7 +73,7 @@ def _check_cell(cell: Cell, findings: Findings) -> None:
                 )
 
 
-def _check_contexts(traces: Traces, acked: Sequence[Acked], findings: Findings) -> None:
+def _check_contexts(traces: Traces, acked: Sequence[Acked], findings: AnomalyCollector) -> None:
     for write in acked:
         if write.context.covers(write.dot):
             findings.add(
@@ -88,7 +88,7 @@ def _check_duplicates(
     traces: Traces,
     acked: Sequence[Acked],
     held: Iterable[tuple[Version, Cell]],
-    findings: Findings,
+    findings: AnomalyCollector,
 ) -> None:
     """Check that each dot identifies one key and one value."""
     uses: Iterator[tuple[Acked | Version, Acked | Cell]] = chain(
@@ -113,7 +113,7 @@ def _check_duplicates(
         )
 
 
-def _check_restarts(traces: Traces, findings: Findings) -> None:
+def _check_restarts(traces: Traces, findings: AnomalyCollector) -> None:
     """Check that each boot of a node gives higher numbers than the boots before it.
 
     Writes are acknowledged out of order, so numbers are compared only between boots.

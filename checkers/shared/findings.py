@@ -20,7 +20,7 @@ SHOWN = 5
 """Limit on the anomalies of one name that are shown. The others are counted."""
 
 PROOFS_SHOWN = 3
-"""The same for anomalies added to `Findings`: searching for their proofs can take long."""
+"""The same for anomalies added to `AnomalyCollector`: searching for their proofs can take long."""
 
 REASONS_SHOWN = 20
 
@@ -34,7 +34,7 @@ Description = tuple[str, Sequence[Operation]]
 
 
 @dataclass(slots=True)
-class Findings:
+class AnomalyCollector:
     """What a checker found so far."""
 
     anomalies: list[Anomaly] = field(default_factory=list)
@@ -104,8 +104,8 @@ def verdict_of(
     reasons: Sequence[str] = (),
     notes: Sequence[str] = (),
 ) -> Verdict:
-    """Return the verdict. reasons, notes: as in `Findings`."""
-    findings = Findings(reasons=[*reasons], notes=[*notes], stats={**stats})
+    """Return the verdict. reasons, notes: as in `AnomalyCollector`."""
+    findings = AnomalyCollector(reasons=[*reasons], notes=[*notes], stats={**stats})
     for kind in violations:
         if len(kind.items):
             shown = kind.items[: max(0, SHOWN - findings.counts[kind.name])]

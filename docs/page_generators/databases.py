@@ -88,7 +88,7 @@ def findings(name: str) -> str:
     """Return a database's known findings."""
     own = [finding for finding in catalog.findings() if finding.system == name]
     rows = [
-        (f"`{finding.name}`", f"{finding.claim} ([source]({finding.source}))")
+        (f"`{finding.name}`", f"{finding.summary} ([source]({finding.source}))")
         for finding in own
         if finding.checker is not None
     ]

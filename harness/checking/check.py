@@ -12,7 +12,6 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checking.chosen_model import has_own_state, require_model
-from splitbrain.checking.explained import known_findings
 from splitbrain.checking.final_reads import with_final_facts
 from splitbrain.checking.history_file import check_file
 from splitbrain.checking.judge import STREAMED, judge_all, overall, result_to_value
@@ -41,6 +40,7 @@ from splitbrain.core.resource_limits import USUAL, Limits, within
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status, Verdict, judged_from_value, unknown
+from splitbrain.findings.explained import known_findings
 from splitbrain.formats.imported import Imported
 from splitbrain.formats.read import read_history
 from splitbrain.formats.recognize import history_in

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from splitbrain.checkers.shared.compose import judging
-from splitbrain.checking.crash_signatures import with_logged_signatures
 from splitbrain.checking.lost_evidence import affecting, limited, with_missing_evidence
 from splitbrain.checking.overload import unless_overloaded
 from splitbrain.core.evidence import LEFTOVER, Evidence, missing_evidence, with_gaps
@@ -15,6 +14,7 @@ from splitbrain.core.run import RunResult
 from splitbrain.core.spill_file import drop_mapped_pages
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Status, Verdict, unknown, verdict_to_value, worst
+from splitbrain.findings.crash_signatures import with_logged_signatures
 from splitbrain.signals import raise_noted
 from splitbrain.version import __version__
 

@@ -18,10 +18,10 @@ from splitbrain.core.fault import Schedule
 from splitbrain.core.findings import Needs
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure, Status
+from splitbrain.findings.failures import unknown_reason_of
 from splitbrain.runs.batch import Pending, started
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.execute import execute
-from splitbrain.runs.failures import unknown_reason_of
 from splitbrain.store.run_directory import resolved_of
 
 REPETITIONS = 3
@@ -29,7 +29,7 @@ _OF_ACCESS = ("port", "user", "database", "tls", "emulated")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Attempt:
+class Repetition:
     """A run that repeats a failure, or the control."""
 
     seed: int
@@ -51,10 +51,10 @@ class Claim:
     """A stored run that has the anomaly."""
     seed: int
     """Of the first run that had it."""
-    again: list[Attempt] = field(default_factory=list)
+    again: list[Repetition] = field(default_factory=list)
     difference: str | None = None
     """What the control does differently; None if there is no control."""
-    control: Attempt | None = None
+    control: Repetition | None = None
     needs: Needs | None = None
     """The experiments of shrinking, if they stand for the repetitions and the control."""
 
@@ -81,7 +81,7 @@ class Claim:
         return abilities_of(system).documentation
 
     def _missing_runs(self) -> Iterator[str]:
-        failed = sum(attempt.has_failed for attempt in self.again)
+        failed = sum(repetition.has_failed for repetition in self.again)
         if not self.again:
             yield "No time was left to repeat it with other seeds."
         elif failed < REPETITIONS:
@@ -139,9 +139,9 @@ def examine(
     with started(execute, [*again, *(other[1:] if other else ())], run.path.parents[1]) as pending:
         for repeated, result in zip(again, pending, strict=False):
             if time.monotonic() < deadline_s and not time_is_up():
-                claim.again.append(_attempt(repeated, failure, result))
+                claim.again.append(_repetition(repeated, failure, result))
         if other is not None:
-            claim.difference, claim.control = other[0], _attempt(other[1], failure, pending[-1])
+            claim.difference, claim.control = other[0], _repetition(other[1], failure, pending[-1])
     failed = [one.run for one in claim.again if one.has_failed and one.run is not None]
     # The plan of a repetition names each fault and its nodes, so it is the best one to repeat.
     claim.run = min(failed, key=lambda one: len(claim.anomaly_of(one).operations), default=run)
@@ -166,14 +166,14 @@ def _control_of(plan: Plan) -> tuple[str, Plan] | None:
     return None
 
 
-def _attempt(plan: Plan, failure: Failure, pending: Pending) -> Attempt:
-    too_late = Attempt(seed=plan.seed, result="not run: the hunt's time was up")
+def _repetition(plan: Plan, failure: Failure, pending: Pending) -> Repetition:
+    too_late = Repetition(seed=plan.seed, result="not run: the hunt's time was up")
     if time_is_up():
         return too_late
     try:
         result = pending()
     except HarnessError as error:
-        return Attempt(seed=plan.seed, result=f"not run: {error}")
+        return Repetition(seed=plan.seed, result=f"not run: {error}")
     if result.interrupted and time_is_up():
         return too_late
     if result.interrupted:
@@ -185,7 +185,7 @@ def _attempt(plan: Plan, failure: Failure, pending: Pending) -> Attempt:
     ]
     reason = unknown_reason_of(result)
     why = result.failure or "; ".join(found) or (reason.reason if reason else "")
-    return Attempt(
+    return Repetition(
         seed=plan.seed,
         result=f"{result.status.value}{f' ({why})' if why else ''}",
         has_failed=failure.found(result.verdicts) is not None,

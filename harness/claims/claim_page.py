@@ -153,7 +153,9 @@ def _promise(claim: Claim) -> str:
         is_control = finding.checker is None
         same = (finding.system, finding.workload) == (plan.system, plan.workload)
         if is_control and same and {**finding.options} == {**plan.options}:
-            return f"{finding.claim[0].upper()}{finding.claim[1:]} ([source]({finding.source}))."
+            return (
+                f"{finding.summary[0].upper()}{finding.summary[1:]} ([source]({finding.source}))."
+            )
     if failure.checker in _PLAIN:
         return _PLAIN[failure.checker]
     level = CheckedLevel.of_facts(claim.run.evidence.facts)

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import click
 
-from splitbrain.checking.accepted import AcceptedFinding, add_accepted, as_toml
 from splitbrain.cli.options import ACCEPTED, ACCEPTED_FILE, STORE
-from splitbrain.core.effects import Effect
+from splitbrain.core.effects import Effect, gravest
 from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import VALID
-from splitbrain.core.findings import EFFECT_NAMES, Trigger
+from splitbrain.core.findings import Trigger
+from splitbrain.findings.accepted import AcceptedFinding, add_accepted, as_toml
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary, read_summary
 
 
@@ -73,5 +73,5 @@ def _latest(store: Path, name: str) -> tuple[str, HuntedFailure]:
 def _to_avoid(finding: HuntedFailure) -> tuple[Effect, ...]:
     """Return the gravest effect that a finding needs. One is enough to keep it from recurring."""
     faults = finding.needs.faults if finding.needs else finding.suspects[:1]
-    effects = {fault.effect for fault in faults}
-    return tuple(effect for effect in EFFECT_NAMES if effect in effects)[:1]
+    effect = gravest({fault.effect for fault in faults})
+    return () if effect is Effect.UNKNOWN else (effect,)

@@ -42,7 +42,7 @@ def findings(_: click.Context, __: click.Parameter, typed: str) -> list[Completi
     """Complete the names of known findings."""
     from splitbrain import catalog  # noqa: PLC0415
 
-    return _matching({item.name: item.claim for item in catalog.findings()}, typed)
+    return _matching({item.name: item.summary for item in catalog.findings()}, typed)
 
 
 def runs(context: click.Context, _: click.Parameter, typed: str) -> list[CompletionItem]:

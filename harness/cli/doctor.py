@@ -35,7 +35,7 @@ _NEED_ROOT = ("apt-get ", "RUNLEVEL=1 apt-get ", "modprobe ", "mount ")
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class Diagnosis:
     """The result of one check."""
 
     subject: str
@@ -59,24 +59,24 @@ def packages_of(systems: Sequence[str]) -> Mapping[str, Sequence[str]]:
     return {name: abilities_of(catalog.system(name, {}, seed=0)).packages for name in systems}
 
 
-def examine(needed: Mapping[str, Sequence[str]]) -> Sequence[Finding]:
+def examine(needed: Mapping[str, Sequence[str]]) -> Sequence[Diagnosis]:
     """Check every kind of cluster, the helpers, and the packages that systems need."""
     helper = helper_status()
     found = [
         *(
-            Finding(*line, is_cluster=True)
+            Diagnosis(*line, is_cluster=True)
             for name, kind in _without_source().items()
             for line in kind.examine(name)
         ),
-        _finding("porcupine", () if helper is None else (("the Porcupine helper", helper),)),
+        _diagnosis("porcupine", () if helper is None else (("the Porcupine helper", helper),)),
     ]
     for name, packages in needed.items():
         advice = f"splitbrain doctor --fix --system {name}"
         missing = [(f"the package {package}", advice) for package in missing_here(packages)]
         if abilities_of(catalog.system(name, {}, seed=0)).refuses_root:
             missing += other_users_lack()
-        found.append(_finding(name, missing))
-    return [_with_sudo(finding) for finding in found]
+        found.append(_diagnosis(name, missing))
+    return [_with_sudo(diagnosis) for diagnosis in found]
 
 
 def _without_source() -> Mapping[str, ClusterKind]:
@@ -84,29 +84,29 @@ def _without_source() -> Mapping[str, ClusterKind]:
     return {name: kind for name, kind in catalog.cluster_kinds().items() if not kind.patterns}
 
 
-def _with_sudo(finding: Finding) -> Finding:
-    """Return a finding about this machine with commands that work for this user."""
+def _with_sudo(diagnosis: Diagnosis) -> Diagnosis:
+    """Return a diagnosis about this machine with commands that work for this user."""
     if os.geteuid() == 0:
-        return finding
+        return diagnosis
     rows = [
         (what, f"sudo {line}" if line.startswith(_NEED_ROOT) else line)
-        for what, line in finding.missing
+        for what, line in diagnosis.missing
     ]
-    return replace(finding, missing=rows)
+    return replace(diagnosis, missing=rows)
 
 
-def _finding(subject: str, missing: Sequence[tuple[str, str]]) -> Finding:
-    return Finding(subject, "MISSING" if missing else "OK", missing)
+def _diagnosis(subject: str, missing: Sequence[tuple[str, str]]) -> Diagnosis:
+    return Diagnosis(subject, "MISSING" if missing else "OK", missing)
 
 
-def examine_hosts(source: str) -> Sequence[Finding]:
+def examine_hosts(source: str) -> Sequence[Diagnosis]:
     """Check the hosts of an inventory, or what another kind of cluster needs; changes nothing.
 
     Raises: UsageError for an inventory that cannot be used.
     """
     kind = catalog.cluster_kind(source)
-    findings = [Finding(*line) for line in kind.examine(source)]
-    return findings if kind.patterns else [*map(_with_sudo, findings)]
+    diagnoses = [Diagnosis(*line) for line in kind.examine(source)]
+    return diagnoses if kind.patterns else [*map(_with_sudo, diagnoses)]
 
 
 def install_missing(
@@ -114,7 +114,7 @@ def install_missing(
 ) -> None:
     """Install missing packages and build the helper, with progress messages.
 
-    What could not be installed is reported, and remains in the findings.
+    What could not be installed is reported, and remains in the diagnoses.
     Raises: SetupError when virtual machines cannot be set up, since a failed build leaves no trace.
     """
     if cluster is not None and (fix := catalog.cluster_kind(cluster).fix) is not None:
@@ -162,17 +162,17 @@ def doctor(*, fix: bool, systems: tuple[str, ...], cluster: str | None, as_json:
     leave_program_network()
     if fix:
         install_missing(lambda line: click.echo(line, err=as_json), needed, cluster)
-    findings = examine(needed) if cluster is None else examine_hosts(cluster)
+    diagnoses = examine(needed) if cluster is None else examine_hosts(cluster)
     with ignoring_closed_pipe():
         if as_json:
-            for finding in findings:
-                click.echo(json.dumps(finding.to_value()))
+            for diagnosis in diagnoses:
+                click.echo(json.dumps(diagnosis.to_value()))
         else:
-            rows = [(item.subject, item.status, item.missing) for item in findings]
+            rows = [(item.subject, item.status, item.missing) for item in diagnoses]
             show_doctor(console(), rows)
     if cluster is not None:
-        return INVALID if any(item.status == "MISSING" for item in findings) else VALID
-    usable = [item for item in findings if item.is_cluster and item.status != "MISSING"]
+        return INVALID if any(item.status == "MISSING" for item in diagnoses) else VALID
+    usable = [item for item in diagnoses if item.is_cluster and item.status != "MISSING"]
     return VALID if usable else INVALID
 
 

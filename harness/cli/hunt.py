@@ -42,10 +42,10 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.names import listed_names
 
 if TYPE_CHECKING:
-    from splitbrain.checking.accepted import AcceptedFinding
     from splitbrain.core.run import Plan
     from splitbrain.coverage.goals import Goal
-    from splitbrain.hunt.earlier_failures import KnownFailure
+    from splitbrain.findings.accepted import AcceptedFinding
+    from splitbrain.findings.earlier import EarlierFinding
     from splitbrain.hunt.hunt import Hunt
     from splitbrain.hunt.runner import Runner
     from splitbrain.runs.plan import PlanOptions
@@ -192,8 +192,8 @@ def hunt(
     from splitbrain.cli.many_runs import show_search  # noqa: PLC0415
     from splitbrain.cli.trust import trust_plans  # noqa: PLC0415
     from splitbrain.coverage.coverage import Coverage  # noqa: PLC0415
+    from splitbrain.findings.earlier import folder_of  # noqa: PLC0415
     from splitbrain.hunt.branches import Branches  # noqa: PLC0415
-    from splitbrain.hunt.earlier_failures import folder_of  # noqa: PLC0415
     from splitbrain.hunt.hunt import Hunt  # noqa: PLC0415
     from splitbrain.planner.planner import Planner  # noqa: PLC0415
     from splitbrain.report.hunt_ci_files import write_ci_files  # noqa: PLC0415
@@ -242,7 +242,7 @@ def hunt(
 
 def _accepted_findings(file: Path | None, system: str) -> Sequence[AcceptedFinding]:
     """Return what the user has accepted of a system. Only a file that was named must exist."""
-    from splitbrain.checking.accepted import read_accepted  # noqa: PLC0415
+    from splitbrain.findings.accepted import read_accepted  # noqa: PLC0415
 
     if file is None and not ACCEPTED_FILE.exists():
         return ()
@@ -251,12 +251,12 @@ def _accepted_findings(file: Path | None, system: str) -> Sequence[AcceptedFindi
 
 def _to_recheck(
     store: Path, first: Plan, given: PlanOptions, accepted: Sequence[AcceptedFinding]
-) -> Sequence[KnownFailure]:
+) -> Sequence[EarlierFinding]:
     """Return the stored findings that are not accepted, for the build that is tested now."""
-    from splitbrain.hunt.earlier_failures import known_failures  # noqa: PLC0415
+    from splitbrain.findings.earlier import earlier_findings  # noqa: PLC0415
 
     waiting = []
-    for known in known_failures(store, first.system):
+    for known in earlier_findings(store, first.system):
         if any(finding.covers(known.symptom, known.triggers) for finding in accepted):
             continue
         plan = replace(known.plan, options={**known.plan.options, **given.options})

@@ -84,7 +84,7 @@ def list_names(
             for bug in catalog.bugs()
         ]
     elif what == "findings":
-        rows = [{"name": item.name, "summary": item.claim} for item in catalog.findings()]
+        rows = [{"name": item.name, "summary": item.summary} for item in catalog.findings()]
     elif what == "releases":
         rows = _releases(str(system), named_values("--option", options))
     else:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault import Schedule
 from splitbrain.core.findings import Trigger
+from splitbrain.core.former_names import warn_once
 from splitbrain.core.value import Value
 
 _DEFECTS = frozenset({"bugs", "reads", "timestamps"})
@@ -16,7 +17,7 @@ system depend on clocks."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _KnownFailure:
+class CatalogEntry:
     """The common fields of both catalogues; fields without a description are as in `Plan`."""
 
     name: str
@@ -29,7 +30,7 @@ class _KnownFailure:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PlantedBug(_KnownFailure):
+class PlantedBug(CatalogEntry):
     """One entry of the bug catalogue.
 
     Its options are the bug itself, disabled safeguards that would mask it, and options per node.
@@ -65,10 +66,10 @@ class Cause:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KnownFinding(_KnownFailure):
+class KnownFinding(CatalogEntry):
     """One entry of the catalogue of findings."""
 
-    claim: str
+    summary: str
     """What happens, in a sentence."""
     source: str
     """A link to the report."""
@@ -104,3 +105,9 @@ class KnownFinding(_KnownFailure):
     node_count: int = 3
     time_limit_s: float = 20.0
     interval_s: float | None = None
+
+    @property
+    def claim(self) -> str:
+        """The name that `summary` had in earlier releases."""
+        warn_once("KnownFinding.claim", "KnownFinding.summary")
+        return self.summary

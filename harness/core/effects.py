@@ -2,12 +2,15 @@
 
 Before a run, `declared_effects` says what a nemesis may do. Afterwards, each `FaultLife` of
 `fault_lives(evidence.faults)` says what its fault did, and to which nodes.
+
+A new effect needs a member of `Effect` and a row in `EFFECTS`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from enum import StrEnum
+from collections.abc import Container, Mapping
+from dataclasses import dataclass
+from enum import Enum, StrEnum, auto
 
 
 class Effect(StrEnum):
@@ -37,13 +40,150 @@ class Effect(StrEnum):
     """Its nemesis acts without facets, and declares nothing. That excuses no anomaly."""
 
 
-STOPPING = frozenset({Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS, Effect.REBOOTS})
+class Trigger(StrEnum):
+    """The circumstances of an anomaly. docs/guides/findings.md defines each."""
+
+    POWER_CUT = "power-cut"
+    DISK_ERROR = "disk-error"
+    CORRUPTION = "corruption"
+    WIPE = "wipe"
+    UPGRADE = "upgrade"
+    MEMBERSHIP = "membership"
+    CLOCK = "clock"
+    ADMIN = "admin"
+    FULL_CRASH = "full-crash"
+    ISOLATED_READ = "isolated-read"
+    INTERRUPTED_REQUEST = "interrupted-request"
+    LAGGING_NODE = "lagging-node"
+    OUTAGE = "outage"
+    SLOWNESS = "slowness"
+    OTHER_FAULT = "other-fault"
+    ANY = "any"
+    """It came before the first fault, and so may come under any circumstances."""
+
+
+class Impact(Enum):
+    """How long an effect matters."""
+
+    MILD = auto()
+    """It only makes races last longer. Hunts keep such faults for a whole run, so one is near to
+    nearly every anomaly."""
+    PASSING = auto()
+    """It disturbs the system until it is healed."""
+    LASTING = auto()
+    """It changes what a node has stored. The damage may show long after it is healed."""
+
+
+@dataclass(frozen=True, slots=True)
+class EffectRow:
+    """What reports, findings and the planner need to know about one effect."""
+
+    noun: str
+    """What reports call a fault with it; "" if they name the fault by its kind."""
+    on_node: str
+    """What happened to a node. `{shape}` stands for details, such as the size of a skew."""
+    label: str
+    """Its name in the table of situations. Stores keep it, so it must not change. Effects with
+    the same label are the same to the planner; "" if the planner goes by the kind of the fault."""
+    trigger: Trigger
+    """The trigger of an anomaly that comes with it, unless its operations show more."""
+    impact: Impact = Impact.PASSING
+    preposition: str = "on"
+    """Joins the noun and the nodes: a crash "of" the leader, but stress "on" the leader."""
+    stops_node: bool = False
+    """Whether the node certainly does not answer meanwhile."""
+    leaves_traces: bool = False
+    """Whether a host may differ from a new one after healing. A lasting effect always does."""
+
+
+EFFECTS: Mapping[Effect, EffectRow] = {
+    Effect.LOSES_ALL_DATA: EffectRow(
+        "a wiped disk", "got an empty disk", "lost disk", Trigger.WIPE, Impact.LASTING
+    ),
+    Effect.DAMAGES_FILES: EffectRow(
+        "a corrupted file",
+        "had its data damaged{shape}",
+        "corruption",
+        Trigger.CORRUPTION,
+        Impact.LASTING,
+    ),
+    Effect.LOSES_UNSYNCED: EffectRow(
+        "a power cut", "lost power", "power cut", Trigger.POWER_CUT, Impact.LASTING, "of"
+    ),
+    Effect.DENIES_WRITES: EffectRow(
+        "a disk error", "had a disk fault{shape}", "disk fault", Trigger.DISK_ERROR, Impact.LASTING
+    ),
+    Effect.UPGRADES: EffectRow(
+        "an upgrade", "was upgraded{shape}", "upgrade", Trigger.UPGRADE, Impact.LASTING, "of"
+    ),
+    Effect.CHANGES_MEMBERS: EffectRow(
+        "a membership change",
+        "had a change of its membership",
+        "member change",
+        Trigger.MEMBERSHIP,
+        Impact.LASTING,
+        "of",
+    ),
+    Effect.CHANGES_CLOCKS: EffectRow(
+        "a wrong clock",
+        "had its clock changed{shape}",
+        "clock skew",
+        Trigger.CLOCK,
+        leaves_traces=True,
+    ),
+    Effect.REBOOTS: EffectRow(
+        "a reboot",
+        "was rebooted",
+        "crash",
+        Trigger.OUTAGE,
+        preposition="of",
+        stops_node=True,
+        leaves_traces=True,
+    ),
+    Effect.ENDS_PROCESS: EffectRow(
+        "a crash", "was killed", "crash", Trigger.OUTAGE, preposition="of", stops_node=True
+    ),
+    Effect.PAUSES_PROCESS: EffectRow(
+        "a pause", "was paused", "pause", Trigger.OUTAGE, preposition="of", stops_node=True
+    ),
+    Effect.CUTS_MESSAGES: EffectRow(
+        "a partition", "was hit by a partition", "partition", Trigger.OUTAGE, preposition="of"
+    ),
+    Effect.ADMINISTERS: EffectRow(
+        "an admin command", "was given a command{shape}", "admin command", Trigger.ADMIN
+    ),
+    Effect.BREAKS_REQUESTS: EffectRow(
+        "interrupted requests",
+        "had requests interrupted",
+        "broken requests",
+        Trigger.INTERRUPTED_REQUEST,
+    ),
+    Effect.DELAYS_MESSAGES: EffectRow(
+        "late or lost packets",
+        "had its packets disturbed{shape}",
+        "late packets",
+        Trigger.SLOWNESS,
+        Impact.MILD,
+    ),
+    Effect.SLOWS_DISK: EffectRow(
+        "a slow disk", "had a disk fault{shape}", "disk fault", Trigger.SLOWNESS, Impact.MILD
+    ),
+    Effect.BREAKS_DNS: EffectRow(
+        "a DNS fault", "had a DNS fault{shape}", "DNS fault", Trigger.SLOWNESS, Impact.MILD
+    ),
+    Effect.SLOWS_PROCESS: EffectRow(
+        "stress", "was under stress{shape}", "stress", Trigger.SLOWNESS, Impact.MILD
+    ),
+    Effect.UNKNOWN: EffectRow("", "", "", Trigger.OTHER_FAULT, leaves_traces=True),
+    Effect.HOLDS_DOWN: EffectRow("", "", "", Trigger.OTHER_FAULT),  # it only qualifies another
+}
+"""One row for each effect, the gravest first. A fault is named by the gravest of its effects."""
+
+STOPPING = frozenset(effect for effect, row in EFFECTS.items() if row.stops_node)
 """The effects under which a node does not answer."""
-TRANSIENT = frozenset(
-    {Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS, Effect.HOLDS_DOWN, Effect.SLOWS_PROCESS}
-    | {Effect.CUTS_MESSAGES, Effect.DELAYS_MESSAGES, Effect.BREAKS_REQUESTS, Effect.BREAKS_DNS}
-    | {Effect.ADMINISTERS, Effect.SLOWS_DISK}
-)
+MILD = frozenset(effect for effect, row in EFFECTS.items() if row.impact is Impact.MILD)
+LASTING = frozenset(effect for effect, row in EFFECTS.items() if row.impact is Impact.LASTING)
+TRANSIENT = frozenset(effect for effect, row in EFFECTS.items() if not row.leaves_traces) - LASTING
 """Those that leave nothing behind once they are healed and the system has settled."""
 KILL: tuple[Effect, ...] = (Effect.ENDS_PROCESS, Effect.HOLDS_DOWN)
 REBOOT: tuple[Effect, ...] = (Effect.ENDS_PROCESS, Effect.REBOOTS)
@@ -70,6 +210,12 @@ OF_OLDER_RUNS: Mapping[str, tuple[Effect, ...]] = {
     "branch": (),
 }
 """By kind, the effects of faults whose journal records none."""
+
+
+def gravest(effects: Container[Effect]) -> Effect:
+    """Return the effect that names a fault with these effects; `UNKNOWN` if none has a name."""
+    named = (effect for effect, row in EFFECTS.items() if row.noun and effect in effects)
+    return next(named, Effect.UNKNOWN)
 
 
 def declared_effects(nemesis: object) -> frozenset[Effect]:

@@ -8,11 +8,11 @@ The name of an anomaly therefore says little about its cause, and the faults tha
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from enum import StrEnum
 
 import msgspec
 
-from splitbrain.core.effects import Effect
+from splitbrain.core.effects import EFFECTS, Effect
+from splitbrain.core.effects import Trigger as Trigger  # noqa: PLC0414 - findings are named by it
 from splitbrain.core.verdict import Anomaly, Failure, Verdict, found_anomalies
 
 OUTAGES = frozenset(
@@ -20,49 +20,6 @@ OUTAGES = frozenset(
     | {"crash-in-log"}
 )
 """The anomalies in which a system stops working. In all others it does something wrong."""
-
-EFFECT_NAMES: Mapping[Effect, str] = {
-    Effect.LOSES_ALL_DATA: "a wiped disk",
-    Effect.DAMAGES_FILES: "a corrupted file",
-    Effect.LOSES_UNSYNCED: "a power cut",
-    Effect.DENIES_WRITES: "a disk error",
-    Effect.UPGRADES: "an upgrade",
-    Effect.CHANGES_MEMBERS: "a membership change",
-    Effect.CHANGES_CLOCKS: "a wrong clock",
-    Effect.REBOOTS: "a reboot",
-    Effect.ENDS_PROCESS: "a crash",
-    Effect.PAUSES_PROCESS: "a pause",
-    Effect.CUTS_MESSAGES: "a partition",
-    Effect.ADMINISTERS: "an admin command",
-    Effect.BREAKS_REQUESTS: "interrupted requests",
-    Effect.DELAYS_MESSAGES: "late or lost packets",
-    Effect.SLOWS_DISK: "a slow disk",
-    Effect.BREAKS_DNS: "a DNS fault",
-    Effect.SLOWS_PROCESS: "stress",
-}
-"""What reports call a fault with each effect, the gravest effect first."""
-
-
-class Trigger(StrEnum):
-    """The circumstances of an anomaly. docs/guides/findings.md defines each."""
-
-    POWER_CUT = "power-cut"
-    DISK_ERROR = "disk-error"
-    CORRUPTION = "corruption"
-    WIPE = "wipe"
-    UPGRADE = "upgrade"
-    MEMBERSHIP = "membership"
-    CLOCK = "clock"
-    ADMIN = "admin"
-    FULL_CRASH = "full-crash"
-    ISOLATED_READ = "isolated-read"
-    INTERRUPTED_REQUEST = "interrupted-request"
-    LAGGING_NODE = "lagging-node"
-    OUTAGE = "outage"
-    SLOWNESS = "slowness"
-    OTHER_FAULT = "other-fault"
-    ANY = "any"
-    """It came before the first fault, and so may come under any circumstances."""
 
 
 class Symptom(msgspec.Struct, frozen=True):
@@ -130,16 +87,9 @@ class NeededFault(msgspec.Struct, frozen=True):
     """Those nodes in words, such as "the leader" or "all nodes"."""
 
     def __str__(self) -> str:
-        name = EFFECT_NAMES.get(self.effect, f"the fault {self.kind}")
-        if not self.target:
-            return name
-        return f"{name} {'of' if self.effect in _OF_NODES else 'on'} {self.target}"
-
-
-_OF_NODES = frozenset(
-    {Effect.LOSES_UNSYNCED, Effect.REBOOTS, Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS}
-    | {Effect.CUTS_MESSAGES, Effect.UPGRADES, Effect.CHANGES_MEMBERS}
-)
+        row = EFFECTS[self.effect]
+        name = row.noun or f"the fault {self.kind}"
+        return f"{name} {row.preposition} {self.target}" if self.target else name
 
 
 def faults_text(faults: Sequence[NeededFault]) -> str:

@@ -15,21 +15,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf
 
-from splitbrain.core.effects import Effect
+from splitbrain.core.effects import LASTING, MILD, Effect, gravest
 from splitbrain.core.fault_history import FaultLife
-from splitbrain.core.findings import EFFECT_NAMES, OUTAGES, NeededFault
+from splitbrain.core.findings import OUTAGES, NeededFault
 from splitbrain.core.operation import Operation
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
-
-LASTING = frozenset(
-    {Effect.LOSES_ALL_DATA, Effect.DAMAGES_FILES, Effect.LOSES_UNSYNCED, Effect.DENIES_WRITES}
-    | {Effect.UPGRADES, Effect.CHANGES_MEMBERS}
-)
-"""Effects that change what a node has stored. The damage may show long after they are healed."""
-MILD = frozenset(
-    {Effect.DELAYS_MESSAGES, Effect.SLOWS_DISK, Effect.SLOWS_PROCESS, Effect.BREAKS_DNS}
-)
-"""Effects that make races last longer. Hunts keep some for a whole run, so they are always near."""
 
 _MILD_WEIGHT = 0.2
 """Puts a mild fault behind the two last ordinary faults before the anomaly."""
@@ -141,8 +131,7 @@ def nodes_of(anomaly: Anomaly) -> frozenset[str]:
 
 def gravest_effect(fault: FaultLife) -> Effect:
     """Return the effect that reports name a fault by."""
-    effects = fault.effects
-    return next((effect for effect in EFFECT_NAMES if effect in effects), Effect.UNKNOWN)
+    return gravest(fault.effects)
 
 
 def described(fault: FaultLife, node_count: int, *, knows_leader: bool = True) -> NeededFault:

@@ -109,7 +109,6 @@ MERGED: Mapping[str, str] = {
 """By module of the package: the former modules that were merged into it."""
 
 MODULES: Mapping[str, tuple[str, ...]] = {
-    "splitbrain.findings": ("splitbrain.gate.findings",),
     **{
         f"splitbrain.{former}": (f"splitbrain.{now}",)
         for now, names in MERGED.items()
@@ -253,6 +252,10 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     "splitbrain.core.system": {
         "JudgedBy": "splitbrain.core.system:DeclaresCheckers",
         "Speaks": "splitbrain.core.system:DeclaresOperations",
+    },
+    "splitbrain.findings": {
+        name: f"splitbrain.gate.findings:{name}"
+        for name in ("as_expected", "described", "entry", "main", "result_of", "update")
     },
     "splitbrain.generators": _GENERATORS,
     "splitbrain.generators.workers": _GENERATORS,

@@ -16,13 +16,13 @@ from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.summary import of_goals
 from splitbrain.executors import Job
+from splitbrain.findings.failures import UnknownReason, by_reason
 from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.search import Search
 from splitbrain.hunt.trial import TrialResult, trial_result
 from splitbrain.report.many_runs import seeds_line
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.failures import UnknownReason, by_reason
 from splitbrain.runs.simulate import simulate
 from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.summary_file import CampaignSummary, FailureGroup

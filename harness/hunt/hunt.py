@@ -1,7 +1,7 @@
 """The hunt: executes varying plans until time is over, and turns their failures into findings.
 
 It has three phases. With `--known` it first looks whether the findings of earlier hunts are still
-there. Then it performs the runs that a `Chooser` plans, and groups what fails (`findings.py`).
+there. Then it performs the runs that a `Chooser` plans, and groups what fails (`findings/`).
 Last, in time set aside for it, experiments show which faults each finding needs. Simulated runs
 disturb no others, so their findings are shrunk at once.
 """
@@ -28,17 +28,18 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.coverage import Coverage
 from splitbrain.coverage.summary import Tested
-from splitbrain.hunt.earlier_failures import KnownFailure, file_of, remember
-from splitbrain.hunt.findings import Finding, Findings, Occurrence
-from splitbrain.hunt.incidents import incidents_of
+from splitbrain.findings.earlier import EarlierFinding, file_of, remember
+from splitbrain.findings.failures import NOT_RUN, UnknownReason, by_reason
+from splitbrain.findings.grouping import Finding, Findings, Occurrence
+from splitbrain.findings.incidents import incidents_of
+from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.hunt.runner import PoolRunner, Runner
 from splitbrain.hunt.search import Search
-from splitbrain.hunt.trial import StoredFailure, TrialResult, record, shrink_stored, try_plan
+from splitbrain.hunt.trial import TrialResult, record, shrink_stored, try_plan
 from splitbrain.report.durations import clock_text
 from splitbrain.report.headline import count_text
 from splitbrain.report.situations import observed_text
 from splitbrain.runs.deadline import stopping_runs_when
-from splitbrain.runs.failures import NOT_RUN, UnknownReason, by_reason
 from splitbrain.shrinking.recheck import Presence, recheck
 from splitbrain.shrinking.stored_run import plan_to_repeat
 from splitbrain.store.run_copy import keep_summary
@@ -97,7 +98,7 @@ class Hunt(Search):
     shrinks: bool = True
     valid_mb: float = float("inf")
     """The room that is left for valid runs; of further ones only summaries are kept."""
-    known: Sequence[KnownFailure] = ()
+    known: Sequence[EarlierFinding] = ()
     accepted: Sequence[KnownFinding] = ()
     findings: Findings = field(default_factory=Findings)
     version: str | None = None
@@ -210,7 +211,7 @@ class Hunt(Search):
                 return
             self._recheck(known, waiting=len(self.known) - number)
 
-    def _recheck(self, known: KnownFailure, waiting: int) -> None:
+    def _recheck(self, known: EarlierFinding, waiting: int) -> None:
         """Check whether an earlier finding is still there. waiting: how many share the time."""
         limit_s = None
         if self.limit_s is not None and not catalog.cluster_kind(known.plan.cluster).reproducible:
@@ -416,7 +417,9 @@ class Hunt(Search):
         with _recording_errors(finding):
             symptom, triggers = finding.shrunk_symptom, finding.triggers
             remember(
-                KnownFailure(file=file, symptom=symptom, plan=plan, triggers=triggers, needs=needs)
+                EarlierFinding(
+                    file=file, symptom=symptom, plan=plan, triggers=triggers, needs=needs
+                )
             )
             finding.file = file
 

@@ -18,10 +18,10 @@ from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
 from splitbrain.executors.executor import keep_busy
+from splitbrain.findings.failures import UnknownReason
 from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.runs.deadline import stopping_runs_when
-from splitbrain.runs.failures import UnknownReason
 from splitbrain.store.run_directory import require_store
 from splitbrain.store.summary_file import Summary, SummaryFile
 

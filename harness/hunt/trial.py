@@ -21,7 +21,7 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.fault import BRANCH
-from splitbrain.core.findings import Needs, Symptom
+from splitbrain.core.findings import Symptom
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.journal import FaultState
 from splitbrain.core.observed import Observed, observed_in
@@ -31,10 +31,11 @@ from splitbrain.core.scenario import Played
 from splitbrain.core.verdict import Checker, Failure, Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import Goal, goals_in, reached
-from splitbrain.hunt.incidents import Incident, incidents_of
+from splitbrain.findings.failures import UnknownReason, failures_of, reasons_of, unknown_reason_of
+from splitbrain.findings.incidents import Incident, incidents_of
+from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.failures import UnknownReason, failures_of, reasons_of, unknown_reason_of
 from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.stored_run import shrink
@@ -99,26 +100,6 @@ class TrialResult:
     """Whether the run continued from a branch, or saved one."""
     endings: frozenset[Ending] = frozenset()
     """How operations ended, if the run took place in an emulated machine."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StoredFailure:
-    """A failing run in the store, shrunk if possible."""
-
-    plan: Plan
-    """The smallest that fails."""
-    path: Path
-    """Its run."""
-    copies: tuple[RunCopy, ...] = ()
-    """Runs that are still to be written to the store, the smallest last."""
-    counts: dict[str, tuple[int, int]] = field(default_factory=dict)
-    """For "faults", and for exact runs "operations" and "nodes", the numbers before and after."""
-    needs: Needs | None = None
-    incident: Incident | None = None
-    """How the finding shows in the shrunk run."""
-    why_not: str | None = None
-    """Why it was not shrunk."""
-    interrupted: bool = False
 
 
 def try_plan(

@@ -8,7 +8,7 @@ from functools import cached_property
 
 from splitbrain import catalog
 from splitbrain.core.abilities import abilities_of
-from splitbrain.core.effects import TRANSIENT, Effect, declared_effects
+from splitbrain.core.effects import EFFECTS, TRANSIENT, Effect, declared_effects, gravest
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Aims, At, DrawContext, Fault, Nemesis, Schedule, Varies, in_role
 from splitbrain.core.observed import FileOperation, Observed
@@ -34,29 +34,19 @@ ANY = "any"
 """The nodes that the nemesis chooses."""
 _TARGETS = {LEADER: "leader", FOLLOWER: "one-follower", ALL: "all"}
 
-CRASH, POWER_CUT, PAUSE, PARTITION = "crash", "power cut", "pause", "partition"
-CLOCK, PACKETS, DISK, ADMIN = "clock skew", "late packets", "disk fault", "admin command"
-REQUESTS, MEMBERS, CORRUPTION = "broken requests", "member change", "corruption"
-STRESS, DNS = "stress", "DNS fault"
-_NAMES = {
-    Effect.UPGRADES: "upgrade",
-    Effect.DAMAGES_FILES: CORRUPTION,
-    Effect.LOSES_ALL_DATA: "lost disk",
-    Effect.LOSES_UNSYNCED: POWER_CUT,
-    Effect.ENDS_PROCESS: CRASH,
-    Effect.PAUSES_PROCESS: PAUSE,
-    Effect.CUTS_MESSAGES: PARTITION,
-    Effect.CHANGES_MEMBERS: MEMBERS,
-    Effect.CHANGES_CLOCKS: CLOCK,
-    Effect.DENIES_WRITES: DISK,
-    Effect.SLOWS_DISK: DISK,
-    Effect.DELAYS_MESSAGES: PACKETS,
-    Effect.BREAKS_REQUESTS: REQUESTS,
-    Effect.ADMINISTERS: ADMIN,
-    Effect.BREAKS_DNS: DNS,
-    Effect.SLOWS_PROCESS: STRESS,
-}
-"""What the table of situations calls each effect, the gravest first."""
+CRASH = EFFECTS[Effect.ENDS_PROCESS].label
+POWER_CUT = EFFECTS[Effect.LOSES_UNSYNCED].label
+PAUSE = EFFECTS[Effect.PAUSES_PROCESS].label
+PARTITION = EFFECTS[Effect.CUTS_MESSAGES].label
+CLOCK = EFFECTS[Effect.CHANGES_CLOCKS].label
+PACKETS = EFFECTS[Effect.DELAYS_MESSAGES].label
+DISK = EFFECTS[Effect.DENIES_WRITES].label
+ADMIN = EFFECTS[Effect.ADMINISTERS].label
+REQUESTS = EFFECTS[Effect.BREAKS_REQUESTS].label
+MEMBERS = EFFECTS[Effect.CHANGES_MEMBERS].label
+CORRUPTION = EFFECTS[Effect.DAMAGES_FILES].label
+STRESS = EFFECTS[Effect.SLOWS_PROCESS].label
+DNS = EFFECTS[Effect.BREAKS_DNS].label
 _DRAWS = 12
 """How often a nemesis is asked for a fault that keeps its target."""
 
@@ -93,7 +83,7 @@ class FaultKind:
     @cached_property
     def effect(self) -> str:
         """Its gravest effect; its own name if none is known."""
-        return next((_NAMES[one] for one in _NAMES if one in self.effects), self.name)
+        return EFFECTS[gravest(self.effects)].label or self.name
 
     @property
     def may_damage(self) -> bool:
@@ -306,4 +296,4 @@ def plainest(kinds: Sequence[FaultKind], *effects: str) -> list[FaultKind]:
 
 def effect_names(effects: Iterable[Effect]) -> Sequence[str]:
     """Return what the table of situations calls these effects."""
-    return [_NAMES[effect] for effect in effects if effect in _NAMES]
+    return [EFFECTS[effect].label for effect in effects if EFFECTS[effect].label]

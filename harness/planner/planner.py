@@ -33,7 +33,6 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checking.client_fit import unfit_reason
-from splitbrain.checking.triggers import effects_behind
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
 from splitbrain.core.randomness import Keyed
@@ -42,6 +41,7 @@ from splitbrain.core.scenario import Scenario
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.summary import Tested
+from splitbrain.findings.triggers import effects_behind
 from splitbrain.hunt.seeded_plan import plan_of_seed, with_parameter
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.planner.design import Leadership
@@ -118,8 +118,8 @@ class Planner:
         self._limit_s, self._weights = limit_s or math.inf, weights
         experiments = {plan.workload: experiment_of(plan) for plan in plans}
         self._usual = experiments[first.workload]
-        self._known = Knowledge(self._usual, file_of(store, first))
-        self.experience = self._known.experience
+        self._knowledge = Knowledge(self._usual, file_of(store, first))
+        self.experience = self._knowledge.experience
         functions = {name: ready.vocabulary.functions for name, ready in experiments.items()}
         self._turns = WorkloadTurns(functions, self.experience.turns)
         self._repeats = Repeats(frozenset(effect_names(avoided)), weights.avoided_share)
@@ -127,7 +127,7 @@ class Planner:
         self._judged_workloads: set[str] = set()
         self._under_way: dict[int, Plan] = {}
         self._situation_by_name: dict[str, Situation] = {}
-        kinds = self._known.usual_kinds()
+        kinds = self._knowledge.usual_kinds()
         self._has_faults = bool(kinds)
         has_choice = first.node_count > 1 and "node_count" not in self._fixed
         has_crashes = any(kind.effect == CRASH for kind in kinds)
@@ -146,7 +146,7 @@ class Planner:
 
     def learn(self, result: TrialResult, new: int) -> None:
         workload = result.plan.workload
-        self._known.add(result, self._situation_by_name)
+        self._knowledge.add(result, self._situation_by_name)
         self._costs.add(result)
         unfit = unfit_reason(result.run.verdicts) if result.run else None
         if unfit is not None and workload not in self._judged_workloads:
@@ -157,10 +157,10 @@ class Planner:
 
     def tested(self) -> Tested:
         waiting = [name for name in self._plans if name not in self._judged_workloads]
-        return tested(self._known, self._weights, waiting, self._turns.unfit)
+        return tested(self._knowledge, self._weights, waiting, self._turns.unfit)
 
     def _learn_failures(self, result: TrialResult) -> None:
-        kinds = [kind for kind in self._known.usual_kinds() if kind.name in result.faults]
+        kinds = [kind for kind in self._knowledge.usual_kinds() if kind.name in result.faults]
         traits = {result.plan.workload, *(kind.effect for kind in kinds)}
         if self._is_single(result.plan):
             traits.add(SINGLE)
@@ -184,27 +184,29 @@ class Planner:
         load = self._load_of(number, avoided)
         survey_with = None
         if number > 1 and not (load.is_heavy or CRASH in avoided or self._is_surveying()):
-            usable = [kind for kind in self._known.usual_kinds() if self._known.may_work(kind)]
-            survey_with = self._known.take_survey(usable)
+            usable = [
+                kind for kind in self._knowledge.usual_kinds() if self._knowledge.may_work(kind)
+            ]
+            survey_with = self._knowledge.take_survey(usable)
         # Registers have the strictest checker, and spread over all shards.
         preferred = (REGISTER,) if number == 1 or survey_with else load.workloads
         # A workload that fails keeps its turns: code with one bug often has more.
         workload = self._turns.take(rng, preferred, is_heavy=load.is_heavy)
         plan = self._varied(workload, seed, number, load, is_survey=survey_with is not None)
-        times = self._known.times()
+        times = self._knowledge.times()
         if load.is_single:
             times = replace(times, failover_s=min(times.failover_s, SINGLE_FAILOVER_S))
         plan = self._with_load(plan, times, left_s, is_heavy=load.is_heavy or not self._has_faults)
         times = replace(times, writes_hz=self._costs.writes_hz(plan.rate_hz))
         try:
-            kinds = self._known.kinds_for(plan, times.failover_s)
+            kinds = self._knowledge.kinds_for(plan, times.failover_s)
         except UsageError:
             return plan  # its run says why it cannot start
         if not kinds:
             return plan
         if not self._shows_damage(workload, load):
             avoided.add(CORRUPTION)
-        allowed = self._allowed(self._known.for_workload(kinds, workload), load, avoided)
+        allowed = self._allowed(self._knowledge.for_workload(kinds, workload), load, avoided)
         return self._with_faults(plan, allowed, times, load, survey_with)
 
     def _load_of(self, number: int, avoided: Collection[str]) -> RunLoad:
@@ -215,7 +217,7 @@ class Planner:
             return LIGHT
         if load is HEAVY and (self._usual.plan.rate_hz or math.inf) <= LIGHT_RATE_HZ:
             return WRITING  # its situations would wait for writes that do not come
-        if load is LIGHT and self._known.design_of(None).leadership is Leadership.NONE:
+        if load is LIGHT and self._knowledge.design_of(None).leadership is Leadership.NONE:
             return replace(load, has_one_key=True)  # only racing reads show replicas that differ
         return load
 
@@ -289,7 +291,7 @@ class Planner:
         self, kinds: Sequence[FaultKind], load: RunLoad, avoided: Collection[str]
     ) -> Sequence[FaultKind]:
         """Narrow the kinds down for a run. A rule that would leave none is ignored."""
-        kinds = [kind for kind in kinds if self._known.may_work(kind)] or kinds
+        kinds = [kind for kind in kinds if self._knowledge.may_work(kind)] or kinds
         if load.is_single:
             kinds = [
                 replace(kind, operations=self._single.operations(kind.operations))
@@ -315,7 +317,7 @@ class Planner:
             for other in self._under_way.values()
             for scenario in other.scenarios[: math.ceil(other.time_limit_s / scenario_s)]
         ]
-        count_by_situation = self._known.count_by_situation()
+        count_by_situation = self._knowledge.count_by_situation()
         count_by_situation.update(map(self._situation_of, expected))
         count_by_kind = self._count_by_kind(kinds, expected, count_by_situation)
         chooser = ScenarioChooser(
@@ -326,7 +328,7 @@ class Planner:
             rng=rng.child("scenarios"),
             count_by_situation=count_by_situation,
             count_by_kind=count_by_kind,
-            misses=self._known.misses,
+            misses=self._knowledge.misses,
             # What a power cut loses would hide all else that a workload's first run shows.
             may_end_with_power_cut=self._turns.runs[plan.workload] > 1,
             survey_with=survey_with,
@@ -364,7 +366,7 @@ class Planner:
             if situation.who != SINGLE and situation.state is not State.THROUGHOUT
         }
         for kind in kinds:
-            if self._known.vain_runs[kind.name] >= KIND_ATTEMPTS:
+            if self._knowledge.vain_runs[kind.name] >= KIND_ATTEMPTS:
                 counts[kind.name] += 1
             elif len(kind.context.nodes) > 1 and kind.effect not in effects_on_cluster:
                 counts[kind.name] = 0

@@ -4,31 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from splitbrain.core.effects import Effect
+from splitbrain.core.effects import EFFECTS, gravest
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.value import Value
 
 NAMES_SHOWN = 4
 
-_EFFECTS = {
-    Effect.LOSES_ALL_DATA: "got an empty disk",
-    Effect.DAMAGES_FILES: "had its data damaged{shape}",
-    Effect.LOSES_UNSYNCED: "lost power",
-    Effect.REBOOTS: "was rebooted",
-    Effect.UPGRADES: "was upgraded{shape}",
-    Effect.ENDS_PROCESS: "was killed",
-    Effect.PAUSES_PROCESS: "was paused",
-    Effect.CUTS_MESSAGES: "was hit by a partition",
-    Effect.CHANGES_CLOCKS: "had its clock changed{shape}",
-    Effect.DELAYS_MESSAGES: "had its packets disturbed{shape}",
-    **dict.fromkeys((Effect.DENIES_WRITES, Effect.SLOWS_DISK), "had a disk fault{shape}"),
-    Effect.BREAKS_DNS: "had a DNS fault{shape}",
-    Effect.SLOWS_PROCESS: "was under stress{shape}",
-    Effect.CHANGES_MEMBERS: "had a change of its membership",
-    Effect.ADMINISTERS: "was given a command{shape}",
-    Effect.BREAKS_REQUESTS: "had requests interrupted",
-}
-"""The gravest first."""
 _MORE_EXACTLY = {
     "stop": "was stopped",
     "restart": "was first killed",
@@ -47,8 +28,9 @@ def effect_on(fault: FaultLife, node: str) -> str:
     if isinstance(daemon, str):  # the other daemons of the node went on
         return f"had a {fault.kind} of its {daemon}"
     shape = f" ({fault.shape})" if fault.shape else ""
-    texts = (text.format(shape=shape) for one, text in _EFFECTS.items() if node in fault.hit(one))
-    return _MORE_EXACTLY.get(fault.kind) or next(texts, f"was hit by {fault.kind}")
+    effect = gravest([effect for effect in fault.effects if node in fault.hit(effect)])
+    text = EFFECTS[effect].on_node.format(shape=shape)
+    return _MORE_EXACTLY.get(fault.kind) or text or f"was hit by {fault.kind}"
 
 
 def _cut_off(grudge: Value, node: str) -> str | None:

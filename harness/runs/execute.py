@@ -15,7 +15,6 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.checking.explained import known_findings
 from splitbrain.checking.judge import judge_run, overall, result_to_value
 from splitbrain.checking.warnings import warnings_of
 from splitbrain.core.crash import located_error
@@ -27,6 +26,7 @@ from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import goals_in, reached
+from splitbrain.findings.explained import known_findings
 from splitbrain.report.page import PAGE
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.early_stop import early_stop, require_streamed

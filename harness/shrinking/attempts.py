@@ -12,7 +12,6 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checkers.every_run.stats import Stats
-from splitbrain.checking.triggers import rule_out_one_cause, triggers_of
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.findings import NeededFault, Symptom, Tally, Trigger, symptoms_of
@@ -21,6 +20,7 @@ from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Played, Scenario
 from splitbrain.core.suspects import described, earliest, suspects_of
 from splitbrain.core.verdict import Status
+from splitbrain.findings.triggers import rule_out_one_cause, triggers_of
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.report.reason import Reasons
 from splitbrain.runs.deadline import stopping_runs_when, time_is_up

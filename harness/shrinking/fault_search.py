@@ -17,9 +17,9 @@ from dataclasses import dataclass, field, replace
 from statistics import median
 
 from splitbrain.checkers.shared.phrases import counted
+from splitbrain.core.effects import LASTING
 from splitbrain.core.findings import Tally
 from splitbrain.core.run import Plan
-from splitbrain.core.suspects import LASTING
 from splitbrain.shrinking.attempts import Attempt, Attempts, tally_of
 from splitbrain.shrinking.excerpts import (
     KILLS,

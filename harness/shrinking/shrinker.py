@@ -15,6 +15,7 @@ from splitbrain.core.operation import Operation
 from splitbrain.core.run import LIMITS, Plan, PlannedOperation, RunResult, planned_of
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Failure
+from splitbrain.shrinking.oracle import Oracle
 from splitbrain.shrinking.plan_edits import (
     fault_times,
     free_workers,
@@ -25,7 +26,6 @@ from splitbrain.shrinking.plan_edits import (
     with_pause_after,
     with_round_times,
 )
-from splitbrain.shrinking.trial import Trial
 
 LEAST_NODES = 3
 ROUNDS = 4
@@ -60,17 +60,17 @@ class Shrinker:
     plan: Plan
     result: RunResult
     target: Failure
-    trial: Trial
+    oracle: Oracle
     thresholds: Mapping[str, int] = field(default_factory=dict)
     """Options of the plan's system that may be lowered, each with its minimum."""
     defaults: Mapping[str, object] = field(default_factory=dict)
     """The defaults of such options, as far as they are known."""
     is_slow: bool = False
-    """A trial takes about a minute: leave out those that rarely succeed, such as other seeds."""
+    """A run takes about a minute: leave out those that rarely succeed, such as other seeds."""
     _rejected: set[str] = field(default_factory=set)
 
     def shrink(self) -> None:
-        """Make the plan as small as possible within the trial's limits."""
+        """Make the plan as small as possible within the oracle's limits."""
         options = self.plan.options
         self._lower_thresholds(options)
         self._drop_nodes()
@@ -116,7 +116,7 @@ class Shrinker:
                 break
 
     def shrink_slowly(self) -> None:
-        """Remove faults and operations with few trials, in the order of what they gain."""
+        """Remove faults and operations with few runs, in the order of what they gain."""
         self._drop_faults()
         if len(self._operations) > FEW:
             self.keep_proof()
@@ -125,9 +125,9 @@ class Shrinker:
 
     def try_plan(self, plan: Plan) -> bool:
         """Adopt a plan if it still fails; return whether it does."""
-        if plan == self.plan or repr(plan) in self._rejected or not self.trial.may_go_on():
+        if plan == self.plan or repr(plan) in self._rejected or not self.oracle.may_go_on():
             return False
-        result = self.trial.fails(plan)
+        result = self.oracle.fails(plan)
         if result is None:
             self._rejected.add(repr(plan))
             return False
@@ -278,7 +278,7 @@ class Shrinker:
     def _drop_ranges(self) -> None:
         """Remove ranges of neighbours, if there are few operations: some can only go together."""
         length = 0 if self.is_slow else len(self._operations) - 1
-        while 1 < length < MANY and self.trial.may_go_on():
+        while 1 < length < MANY and self.oracle.may_go_on():
             operations = self._operations
             indexes = range(len(operations) - length + 1)
             rests = [(*operations[:index], *operations[index + length :]) for index in indexes]
@@ -296,7 +296,7 @@ class Shrinker:
             operations = [item for item in self._operations if id(item) in left]
             return rest if self.try_plan(self._with(operations)) else None
 
-        reduced(groups, without, self.trial.may_go_on)
+        reduced(groups, without, self.oracle.may_go_on)
 
     # -- faults
 
@@ -312,7 +312,7 @@ class Shrinker:
             )
             return rest if self.try_plan(with_faults(self.plan, rest)) else None
 
-        reduced(self._faults, without, self.trial.may_go_on)
+        reduced(self._faults, without, self.oracle.may_go_on)
 
     def round_faults(self) -> None:
         """Give faults short durations and round times, if the plan still fails."""
@@ -359,7 +359,7 @@ class Shrinker:
     def _cut_end(self) -> None:
         """End the load as early as possible, and remove later operations."""
         least, most = LIMITS["time_limit_s"][0], self.plan.time_limit_s
-        while most - least > END_S and self.trial.may_go_on():
+        while most - least > END_S and self.oracle.may_go_on():
             limit_s = round((least + most) / 2, 1)
             if not least < limit_s < most:
                 return
@@ -374,7 +374,7 @@ class Shrinker:
                 least = limit_s
 
     def _cut_beginning(self) -> None:
-        """Remove the time before the first event, which every later trial would spend again.
+        """Remove the time before the first event, which every later run would spend again.
 
         Only whole seconds are removed, so that periodic actions of nodes keep their times.
         """

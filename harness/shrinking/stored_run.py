@@ -29,10 +29,10 @@ from splitbrain.runs.replay import differs
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.attempts import attempt_of, faults_of, suspects_in, tally_of
 from splitbrain.shrinking.excerpts import Candidate, excerpts_of, without_faults
+from splitbrain.shrinking.oracle import EmulatedOracle, Oracle, SimulatedOracle, target_of
 from splitbrain.shrinking.plan_edits import at_recorded_times, with_faults
 from splitbrain.shrinking.real_nodes import shrink_on_real_nodes
 from splitbrain.shrinking.shrinker import Shrinker
-from splitbrain.shrinking.trial import EmulatedTrial, SimulatedTrial, Trial, target_of
 from splitbrain.signals import collected_interrupts
 from splitbrain.store.needs_file import read_needs, write_needs
 from splitbrain.store.run_directory import load_run, resolved_of
@@ -100,19 +100,19 @@ def shrink(
                 return now() - began < limit_s
             return processor_s() - worked < limit_s and now() - began < limit_s * BUSY
 
-        trial: SimulatedTrial | EmulatedTrial
+        oracle: SimulatedOracle | EmulatedOracle
         if is_simulated:
-            trial = SimulatedTrial(target, has_time, RUN_LIMIT, pressed, say=say)
-            _require_deterministic(plan, stored, trial)
-            shrinker = _reproducible(plan, stored, trial)
+            oracle = SimulatedOracle(target, has_time, RUN_LIMIT, pressed, say=say)
+            _require_deterministic(plan, stored, oracle)
+            shrinker = _reproducible(plan, stored, oracle)
             rest = shrinker.shrink
         else:
-            trial = EmulatedTrial(target, has_time, say=say)
-            shrinker = _reproducible(plan, stored, trial, is_slow=True)
+            oracle = EmulatedOracle(target, has_time, say=say)
+            shrinker = _reproducible(plan, stored, oracle, is_slow=True)
             rest = shrinker.shrink_slowly
         try:
             rest()
-            is_minimal = trial.may_go_on()
+            is_minimal = oracle.may_go_on()
             if is_simulated:
                 shrinker.add_pauses()
         except KeyboardInterrupt:
@@ -128,7 +128,7 @@ def shrink(
         result=result,
         checker=target.checker,
         anomaly=target.anomaly,
-        runs=trial.runs,
+        runs=oracle.runs,
         seconds=now() - began,
         faults=(len(stored.schedule or ()), len(shrinker.plan.schedule or ())),
         operations=(len(first or ()), len(last or ())),
@@ -253,33 +253,33 @@ def _expected(plan: Plan) -> str | None:
     return None if plan.bug is None else catalog.bug(plan.bug).anomaly
 
 
-def _require_deterministic(plan: Plan, stored: RunResult, trial: SimulatedTrial) -> None:
+def _require_deterministic(plan: Plan, stored: RunResult, oracle: SimulatedOracle) -> None:
     """Repeat the run, and once more if it differs from the stored one.
 
     If the code has changed the run differs too, but in the same way each time.
     Raises: UsageError if it differs each time, since removing parts would then prove nothing.
     """
-    first = trial.run(plan).trace_hash
+    first = oracle.run(plan).trace_hash
     if first == stored.trace_hash:
         return
-    again = trial.run(plan).trace_hash
+    again = oracle.run(plan).trace_hash
     if first is not None and again is not None and first != again:
         raise UsageError(f"{stored.path} cannot be shrunk: {differs(first, again)}")
 
 
 def _reproducible(
-    plan: Plan, stored: RunResult, trial: Trial, *, is_slow: bool = False
+    plan: Plan, stored: RunResult, oracle: Oracle, *, is_slow: bool = False
 ) -> Shrinker:
     """Start with no operations, or the few that prove the anomaly, which is quick and often enough.
 
     Only if that does not fail, repeat the whole run.
     """
-    path, target = stored.path, trial.target
+    path, target = stored.path, oracle.target
     thresholds = abilities_of(prepare(plan).experiment.system).thresholds
     defaults = catalog.system_defaults(plan.system)
 
     def shrinker_of(plan: Plan, result: RunResult) -> Shrinker:
-        return Shrinker(plan, result, target, trial, thresholds, defaults, is_slow=is_slow)
+        return Shrinker(plan, result, target, oracle, thresholds, defaults, is_slow=is_slow)
 
     at_times = at_their_times(plan, stored)
     shrinker = shrinker_of(at_times, stored)
@@ -288,17 +288,17 @@ def _reproducible(
         few = [shrinker.keep_proof_with_own_workers, shrinker.keep_proof]
     if any(keep() for keep in few):
         return shrinker
-    again = trial.fails(at_times)
+    again = oracle.fails(at_times)
     if again is not None:
         return shrinker_of(at_times, again)
-    first = trial.fails(plan)
+    first = oracle.fails(plan)
     if first is None:
         raise UsageError(
             f"{path} does not fail again with {target.anomaly}: it was made by another version, or "
             "with code that has changed"
         )
     recorded = _recorded(plan, first)
-    again = trial.fails(recorded)
+    again = oracle.fails(recorded)
     if again is None and is_slow and BRANCH not in plan.kinds():
         return shrinker_of(replace(plan, schedule=recorded.schedule), first)
     if again is None:

@@ -11,13 +11,13 @@ import pytest
 from splitbrain.checkers.every_run.down_daemons import with_down_daemons
 from splitbrain.checkers.every_run.log_messages import normalised
 from splitbrain.checkers.every_run.logs import ANOMALY_LIMIT, Logs
-from splitbrain.checking.crash_signatures import with_logged_signatures
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, Log
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import figures
+from splitbrain.findings.crash_signatures import with_logged_signatures
 
 GO = "main.(*disk).load < main.start"
 RUST = "kv::Disk::load < kv::start < kv::main"

@@ -25,8 +25,8 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.errors import StoreError
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Failure, Status
+from splitbrain.findings.failures import UnknownReason
 from splitbrain.hunt.campaign import KEPT, Campaign
-from splitbrain.runs.failures import UnknownReason
 from splitbrain.runs.simulate import simulate
 from splitbrain.store.summary_file import SummaryFile
 

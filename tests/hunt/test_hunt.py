@@ -19,16 +19,17 @@ from splitbrain.core.findings import Symptom, Tally
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.coverage import Coverage
+from splitbrain.findings.earlier import EarlierFinding, earlier_findings, folder_of, remember
+from splitbrain.findings.failures import UnknownReason
+from splitbrain.findings.incidents import Incident
+from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.earlier_failures import KnownFailure, folder_of, known_failures, remember
 from splitbrain.hunt.hunt import SHRINK_SHARE, Hunt
-from splitbrain.hunt.incidents import Incident
 from splitbrain.hunt.runner import in_this_process
 from splitbrain.hunt.search import search
-from splitbrain.hunt.trial import StoredFailure, TrialResult, died, shrink_stored
+from splitbrain.hunt.trial import TrialResult, died, shrink_stored
 from splitbrain.report.many_runs import show_many_runs
 from splitbrain.runs.deadline import time_is_up
-from splitbrain.runs.failures import UnknownReason
 from splitbrain.shrinking.recheck import Presence, Recheck
 
 PLAN = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=3.0)
@@ -61,8 +62,10 @@ def tried(seed: int, *failures: Failure, **given) -> TrialResult:
     )
 
 
-def known_failure(store: Path, name: str, plan: Plan = PLAN) -> KnownFailure:
-    return KnownFailure(file=folder_of(store) / f"{name}.json", symptom=Symptom(*STALE), plan=plan)
+def known_failure(store: Path, name: str, plan: Plan = PLAN) -> EarlierFinding:
+    return EarlierFinding(
+        file=folder_of(store) / f"{name}.json", symptom=Symptom(*STALE), plan=plan
+    )
 
 
 def test_beyond_a_size_only_summaries_of_valid_runs_are_kept(tmp_path):
@@ -261,7 +264,9 @@ def test_only_enough_passing_runs_make_a_known_finding_gone(
     result = Recheck(presence=presence, tally=Tally(0, 4), required=9, why="time is up")
     monkeypatch.setattr("splitbrain.hunt.hunt.recheck", lambda *_, **__: result)
     printed: list[str] = []
-    found = begun(tmp_path, known=known_failures(tmp_path, "raft"), limit_s=0.0, say=printed.append)
+    found = begun(
+        tmp_path, known=earlier_findings(tmp_path, "raft"), limit_s=0.0, say=printed.append
+    )
     hunt(found)
     assert (printed, found.exit_code) == ([said], code)
     assert bool(found.summary().known_and_gone) == (presence is Presence.GONE)
@@ -272,7 +277,7 @@ def test_unreadable_known_failure_is_reported(tmp_path):
     file = known.file
     file.write_text('{"checker": "linearizable"}')
     with pytest.raises(UsageError, match=f"{folder_of(tmp_path).name}/raft-register-.*is missing"):
-        known_failures(tmp_path, "raft")
+        earlier_findings(tmp_path, "raft")
 
 
 def test_failures_that_a_finding_explains_count_for_it(tmp_path):

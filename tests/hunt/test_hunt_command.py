@@ -12,7 +12,7 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.exit_code import BAD_USAGE, INVALID, VALID
 from splitbrain.core.findings import Symptom
 from splitbrain.core.run import DRAWINGS, Plan
-from splitbrain.hunt.earlier_failures import KnownFailure, folder_of, remember
+from splitbrain.findings.earlier import EarlierFinding, folder_of, remember
 from splitbrain.hunt.plans import plan_in_turn, plans_of
 from splitbrain.hunt.supported_workloads import supported_workloads
 from splitbrain.runs.plan import PlanOptions
@@ -91,7 +91,7 @@ def test_workloads_that_check_what_is_not_promised_are_left_out_unless_named():
 def test_known_failure_with_programs_of_its_own_needs_trust(carry_out, tmp_path):
     plan = Plan(system="raft", workload="register", cluster="sim", home="/opt/other")
     symptom = Symptom("linearizable", "stale-read")
-    remember(KnownFailure(file=folder_of(tmp_path) / "stale.json", symptom=symptom, plan=plan))
+    remember(EarlierFinding(file=folder_of(tmp_path) / "stale.json", symptom=symptom, plan=plan))
     code, _, printed = carry_out("hunt", *SMALL, "--known", "--for", "1s")
     assert code == BAD_USAGE
     assert str(folder_of(tmp_path)) in printed

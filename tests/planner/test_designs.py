@@ -20,7 +20,7 @@ from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import AwaitFailover, Played, ProbeOutage, Service
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.incidents import Incident
+from splitbrain.findings.incidents import Incident
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.planner.design import Design, Leadership, design_of, is_confirmed, majority_of

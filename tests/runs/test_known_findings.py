@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from splitbrain import catalog
-from splitbrain.checking.explained import how_to_avoid, known_findings
 from splitbrain.core.evidence import VERSION, Evidence, Log
 from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure, Status, Verdict
+from splitbrain.findings.explained import how_to_avoid, known_findings
 from splitbrain.report.as_json import result_as_json
 from splitbrain.report.page.document import page
 

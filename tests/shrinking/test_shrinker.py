@@ -1,4 +1,4 @@
-"""Test the shrinker with trials that fail by a rule."""
+"""Test the shrinker with oracles that fail by a rule."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import Plan, PlannedOperation, RunResult, planned_of
 from splitbrain.core.verdict import Anomaly, Failure, Status, invalid, unknown, valid
 from splitbrain.generators.replay import replay
+from splitbrain.shrinking.oracle import target_of
 from splitbrain.shrinking.plan_edits import at_recorded_times, with_fixed_targets
 from splitbrain.shrinking.shrinker import Shrinker
 from splitbrain.shrinking.stored_run import preserved_anomaly
-from splitbrain.shrinking.trial import target_of
 
 TARGET = Failure(checker="c", anomaly="lost")
 READ = Operation(
@@ -40,7 +40,7 @@ def result(plan=None, verdicts=None):
 
 
 class Rule:
-    """A trial that fails by a rule over plans."""
+    """An oracle that fails by a rule over plans."""
 
     def __init__(self, rule, limit=10_000):
         self.rule, self.limit, self.runs = rule, limit, 0
@@ -60,8 +60,8 @@ def planned(number, *, phase="main", worker=0, key=0):
 
 
 def shrunk(plan, rule, limit=10_000, thresholds=None, defaults=None):
-    trial = Rule(rule, limit)
-    shrinker = Shrinker(plan, result(plan), TARGET, trial, thresholds or {}, defaults or {})
+    oracle = Rule(rule, limit)
+    shrinker = Shrinker(plan, result(plan), TARGET, oracle, thresholds or {}, defaults or {})
     shrinker.shrink()
     return shrinker.plan
 
@@ -123,8 +123,8 @@ def test_targets_are_kept_when_fault_times_change():
     plan = Plan(
         system="s", workload="w", operations=(), resolved=pinned, schedule=Schedule((fault, gone))
     )
-    trial = Rule(lambda plan: "f" in {item.fault.id for item in plan.resolved})
-    shrinker = Shrinker(plan, result(plan), TARGET, trial)
+    oracle = Rule(lambda plan: "f" in {item.fault.id for item in plan.resolved})
+    shrinker = Shrinker(plan, result(plan), TARGET, oracle)
     shrinker.shrink_slowly()
     round_one = structs.replace(fault, start=At(1.0), duration_s=1.0)
     assert shrinker.plan.schedule == Schedule((round_one,))
@@ -253,7 +253,7 @@ def test_single_operations_are_removed_with_other_seeds():
 
 
 class Rotating(Rule):
-    """A trial whose clients go to the next node with each operation; each lasts 10 ms."""
+    """An oracle whose clients go to the next node with each operation; each lasts 10 ms."""
 
     def fails(self, plan):
         self.runs += 1
@@ -282,8 +282,8 @@ def rotating(rule):
     operations = tuple(planned(n) for n in range(5))
     late = replace(operations[-1], at_ns=operations[-2].at_ns + 1)
     plan = Plan(system="s", workload="w", node_count=4, operations=(*operations[:-1], late))
-    trial = Rotating(rule)
-    shrinker = Shrinker(plan, trial.fails(plan), TARGET, trial)
+    oracle = Rotating(rule)
+    shrinker = Shrinker(plan, oracle.fails(plan), TARGET, oracle)
     shrinker.shrink()
     return shrinker.plan
 
@@ -314,11 +314,11 @@ def test_operations_of_the_proof_are_tried_alone_with_many_seeds():
 
     operations = tuple(planned(n) for n in range(5))
     plan = Plan(system="s", workload="w", node_count=4, operations=operations)
-    trial = Rotating(rule)
-    first = trial.fails(plan)
+    oracle = Rotating(rule)
+    first = oracle.fails(plan)
     shown = [item for item in first.evidence.history if item.argument == 3]
     found = {"c": invalid([Anomaly(name="lost", explanation="e", operations=shown)])}
-    shrinker = Shrinker(plan, replace(first, verdicts=found), TARGET, trial)
+    shrinker = Shrinker(plan, replace(first, verdicts=found), TARGET, oracle)
     assert not shrinker.keep_proof()
     assert shrinker.keep_proof_with_own_workers()
     least = shrinker.plan
@@ -442,12 +442,12 @@ def test_empty_plan_is_tried_before_the_proof():
     shown = [item for item in history.history if item.f == "read"]
     found = {"c": invalid([Anomaly(name="lost", explanation="e", operations=shown)])}
     plan = replace(PLAN, operations=planned)
-    trial = Rule(lambda plan: [item.f for item in plan.operations] == ["read"])
-    shrinker = Shrinker(plan, replace(result(plan, found), evidence=history), TARGET, trial)
+    oracle = Rule(lambda plan: [item.f for item in plan.operations] == ["read"])
+    shrinker = Shrinker(plan, replace(result(plan, found), evidence=history), TARGET, oracle)
     assert not shrinker.drop_all_operations()
     assert shrinker.keep_proof()
     assert [item.f for item in shrinker.plan.operations] == ["read"]
-    assert trial.runs == 2
+    assert oracle.runs == 2
 
 
 def test_faults_get_their_recorded_times_and_missed_ones_are_removed():

@@ -25,10 +25,10 @@ from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.run import Plan
 from splitbrain.executors import open_executor, run_calls
+from splitbrain.findings.grouping import Finding
 from splitbrain.gate.arguments import Parser, count, names, run_command
 from splitbrain.gate.outcome import seed_of_run
 from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.findings import Finding
 from splitbrain.hunt.hunt import Chooser, Hunt
 from splitbrain.hunt.plans import plan_in_turn, plans_of
 from splitbrain.hunt.runner import in_this_process

@@ -15,7 +15,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings
+from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector
 from splitbrain.core.evidence import Trace
 
 Record = Mapping[str, Any]
@@ -312,7 +312,7 @@ def untraced(readings: Sequence[Reading]) -> dict[str, str]:
 
 
 @dataclass(slots=True)
-class RaftFindings(Findings):
+class RaftFindings(AnomalyCollector):
     """The findings so far."""
 
     gaps: dict[tuple[str, str], tuple[str, int]] = field(default_factory=dict)

@@ -31,12 +31,14 @@ from splitbrain.checkers.registers.causal_order.graphs import (
     strongly_connected,
 )
 from splitbrain.checkers.registers.register_checker import RegisterHistory
-from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings
+from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector
 from splitbrain.core.columns import Integers
 from splitbrain.core.verdict import Anomaly
 
 
-def causally_missed(case: RegisterHistory, past: Past, findings: Findings) -> MissedWrites | None:
+def causally_missed(
+    case: RegisterHistory, past: Past, findings: AnomalyCollector
+) -> MissedWrites | None:
     """Check plain causal consistency.
 
     Returns the writes that reads missed, which other models constrain further; None if the history
@@ -67,7 +69,7 @@ def _cyclic_order(case: RegisterHistory, past: Past) -> list[Anomaly]:
 
 
 def _add_overwritten(
-    case: RegisterHistory, past: Past, missed: MissedWrites, findings: Findings
+    case: RegisterHistory, past: Past, missed: MissedWrites, findings: AnomalyCollector
 ) -> None:
     """Add WriteCOInitRead and WriteCORead: reads of values overwritten in their own past."""
     read, write = missed.read[missed.stale], missed.write[missed.stale]

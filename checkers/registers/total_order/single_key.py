@@ -20,7 +20,7 @@ from splitbrain.checkers.registers.causal_order.graphs import (
 )
 from splitbrain.checkers.registers.causal_order.reads_from import INITIAL, Accesses
 from splitbrain.checkers.registers.register_checker import RegisterHistory
-from splitbrain.checkers.shared.findings import PROOFS_SHOWN, Findings
+from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector
 from splitbrain.core.columns import Integers
 from splitbrain.core.verdict import Anomaly
 
@@ -72,7 +72,9 @@ class _Blocks:
         return writes
 
 
-def add_single_key_violations(case: RegisterHistory, past: Past, findings: Findings) -> bool:
+def add_single_key_violations(
+    case: RegisterHistory, past: Past, findings: AnomalyCollector
+) -> bool:
     """Add the anomalies of single keys that no order explains; return whether there are any."""
     accesses = case.accesses
     if _add_lost_updates(case, findings):
@@ -116,7 +118,7 @@ def _steps(past: Past) -> tuple[Integers, Integers]:
     return first[same], second[same]
 
 
-def _add_lost_updates(case: RegisterHistory, findings: Findings) -> bool:
+def _add_lost_updates(case: RegisterHistory, findings: AnomalyCollector) -> bool:
     """Add pairs of compare-and-sets that took the same value, which was set once."""
     accesses = case.accesses
     updates = np.flatnonzero(accesses.writes & accesses.reads)

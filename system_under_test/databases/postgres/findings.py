@@ -34,8 +34,8 @@ _patroni = partial(
     source="https://patroni.readthedocs.io/en/latest/replication_modes.html",
 )
 _LOCKS: dict[str, Any] = {
-    "claim": "two clients hold one advisory lock: it ends with its session when the server stops, "
-    "and the client continues as if it still had the lock",
+    "summary": "two clients hold one advisory lock: it ends with its session when the server "
+    "stops, and the client continues as if it still had the lock",
     "workload": "mutex",
     "found_as": "mutex: mutual-exclusion-violation",
     "consequences": ("mutex: mutual-exclusion-violation",),

@@ -64,7 +64,7 @@ FAILOVER = Cause(
 
 def known_finding(
     name: str,
-    claim: str,
+    summary: str,
     workload: str,
     found_as: str = "",
     **settings: Any,  # noqa: ANN401 - as `KnownFinding` declares them
@@ -77,7 +77,7 @@ def known_finding(
     checker, _, anomalies = found_as.partition(": ")
     return KnownFinding(
         name=name,
-        claim=claim,
+        summary=summary,
         workload=workload,
         checker=checker or None,
         anomalies=tuple(anomalies.split()),

@@ -13,7 +13,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from rich.console import Console
 
-from splitbrain.checking.accepted import read_accepted
 from splitbrain.cli.main import run_command
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
@@ -24,11 +23,13 @@ from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Status, invalid
+from splitbrain.findings.accepted import read_accepted
+from splitbrain.findings.grouping import Findings, Occurrence
+from splitbrain.findings.incidents import Incident, incidents_of
+from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.findings import Findings, Occurrence
 from splitbrain.hunt.hunt import Hunt
-from splitbrain.hunt.incidents import Incident, incidents_of
-from splitbrain.hunt.trial import StoredFailure, trial_result
+from splitbrain.hunt.trial import trial_result
 from splitbrain.planner.fault_kinds import POWER_CUT, effect_names
 from splitbrain.planner.repeats import Repeats
 from splitbrain.report.hunt_ci_files import write_ci_files

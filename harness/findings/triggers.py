@@ -14,31 +14,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from math import inf
 
-from splitbrain.core.effects import STOPPING, Effect
+from splitbrain.core.effects import EFFECTS, LASTING, MILD, STOPPING, Effect
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.findings import OUTAGES, Trigger
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.suspects import LASTING, MILD, Suspect, is_loss, nodes_of, suspects_of
+from splitbrain.core.suspects import Suspect, is_loss, nodes_of, suspects_of
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
 
 _ISOLATING = frozenset({Effect.CUTS_MESSAGES, Effect.PAUSES_PROCESS})
 """Under these a node keeps its memory, and so may believe that it still leads."""
 _AWAY = _ISOLATING | STOPPING
-_BY_EFFECT = {
-    Effect.LOSES_UNSYNCED: Trigger.POWER_CUT,
-    Effect.DENIES_WRITES: Trigger.DISK_ERROR,
-    Effect.DAMAGES_FILES: Trigger.CORRUPTION,
-    Effect.LOSES_ALL_DATA: Trigger.WIPE,
-    Effect.UPGRADES: Trigger.UPGRADE,
-    Effect.CHANGES_MEMBERS: Trigger.MEMBERSHIP,
-    Effect.CHANGES_CLOCKS: Trigger.CLOCK,
-    Effect.ADMINISTERS: Trigger.ADMIN,
-    Effect.BREAKS_REQUESTS: Trigger.INTERRUPTED_REQUEST,
-    Effect.UNKNOWN: Trigger.OTHER_FAULT,
-    **dict.fromkeys(_AWAY, Trigger.OUTAGE),
-    **dict.fromkeys(MILD, Trigger.SLOWNESS),
-}
-DAMAGE = frozenset(_BY_EFFECT[effect] for effect in LASTING) | {Trigger.FULL_CRASH}
+DAMAGE = frozenset(EFFECTS[effect].trigger for effect in LASTING) | {Trigger.FULL_CRASH}
 """The triggers that can destroy data by themselves."""
 _STALLED_NS, _STALLED_FACTOR = 400_000_000, 5
 """A write has waited for a retry or an election if it took so long, and so many times as long as
@@ -59,7 +45,7 @@ def triggers_of(
 
 def effects_behind(trigger: Trigger) -> Sequence[Effect]:
     """Return the effects of faults that give an anomaly this trigger by themselves."""
-    return [effect for effect, its_trigger in _BY_EFFECT.items() if its_trigger is trigger]
+    return [effect for effect, row in EFFECTS.items() if row.trigger is trigger]
 
 
 def rule_out_one_cause(left: Sequence[Trigger], right: Sequence[Trigger]) -> bool:
@@ -85,7 +71,7 @@ def _of_crash(anomaly: Anomaly, suspects: Sequence[Suspect]) -> Iterator[Trigger
     for suspect in suspects:
         is_damaged = suspect.effect in LASTING and not nodes.isdisjoint(suspect.fault.nodes)
         if is_damaged or suspect in nearest:
-            yield _BY_EFFECT[suspect.effect]
+            yield EFFECTS[suspect.effect].trigger
 
 
 def _of_wrong_answer(
@@ -111,7 +97,7 @@ def _of_wrong_answer(
 
 
 def _of_fault(suspect: Suspect, node_count: int) -> Trigger:
-    trigger = _BY_EFFECT[suspect.effect]
+    trigger = EFFECTS[suspect.effect].trigger
     if trigger is Trigger.OUTAGE and len(suspect.fault.hit(Effect.ENDS_PROCESS)) >= node_count:
         return Trigger.FULL_CRASH
     return trigger

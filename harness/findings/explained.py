@@ -9,7 +9,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 
 from splitbrain import catalog
-from splitbrain.checking.triggers import triggers_of
 from splitbrain.core.bug import Cause, KnownFinding
 from splitbrain.core.effects import KILL, REBOOT, Effect, declared_effects
 from splitbrain.core.evidence import VERSION, Evidence
@@ -25,6 +24,7 @@ from splitbrain.core.verdict import (
     found_anomalies,
     severity_of,
 )
+from splitbrain.findings.triggers import triggers_of
 
 _VERSION = re.compile(r"\d+(?:\.\d+)+")
 _NEAR_LINES = 100
@@ -48,7 +48,7 @@ def known_findings(
         MatchedFinding(
             name=finding.name,
             failures=tuple(str(failure) for failure in names if names[failure] == finding.name),
-            claim=finding.claim,
+            claim=finding.summary,
             source=finding.source,
             avoided=how_to_avoid(finding),
             repaired_in=finding.repaired_in,

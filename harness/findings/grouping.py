@@ -23,8 +23,8 @@ from pathlib import Path
 
 from splitbrain.core.findings import NeededFault, Symptom, Trigger
 from splitbrain.core.run import Plan
-from splitbrain.hunt.incidents import Incident, is_telling, shared_triggers
-from splitbrain.hunt.trial import StoredFailure
+from splitbrain.findings.incidents import Incident, is_telling, shared_triggers
+from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.store.summary_file import HuntedFailure
 
 SUSPECTS_SHOWN = 3

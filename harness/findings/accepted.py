@@ -61,7 +61,7 @@ class AcceptedFinding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
             name=self.name,
             system=self.system,
             workload="",
-            claim=self.reason,
+            summary=self.reason,
             source="",
             node_count=1,  # it may occur with any number of nodes
             consequences=self._names(),

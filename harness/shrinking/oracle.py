@@ -49,7 +49,7 @@ def target_of(result: RunResult, checker: str | None, anomaly: str | None = None
 
 
 @dataclass(slots=True)
-class Trial(ABC):
+class Oracle(ABC):
     """Executes plans with only the target's checker, and returns which of them fail with it."""
 
     target: Failure
@@ -96,8 +96,8 @@ class UntilPressed(Control):
 
 
 @dataclass(slots=True)
-class SimulatedTrial(Trial):
-    """Trials in virtual time, where one run is conclusive."""
+class SimulatedOracle(Oracle):
+    """Runs in virtual time, where one run is conclusive."""
 
     limit: int
     """The maximum number of runs."""
@@ -125,8 +125,8 @@ class SimulatedTrial(Trial):
 
 
 @dataclass(slots=True)
-class EmulatedTrial(Trial):
-    """Trials in emulated machines, where one run is conclusive too, but takes about a minute."""
+class EmulatedOracle(Oracle):
+    """Runs in emulated machines, where one run is conclusive too, but takes about a minute."""
 
     def fails(self, plan: Plan) -> RunResult | None:
         if not self.may_go_on():

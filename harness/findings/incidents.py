@@ -16,8 +16,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import mode
 
-from splitbrain.checking.explained import accepted_as
-from splitbrain.checking.triggers import DAMAGE, rule_out_one_cause, triggers_of
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.findings import NeededFault, Symptom, Trigger, symptoms_of
@@ -25,7 +23,9 @@ from splitbrain.core.observed import observed_in
 from splitbrain.core.run import RunResult
 from splitbrain.core.suspects import described, earliest, likeliest, period_of
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
-from splitbrain.runs.failures import failures_of
+from splitbrain.findings.explained import accepted_as
+from splitbrain.findings.failures import failures_of
+from splitbrain.findings.triggers import DAMAGE, rule_out_one_cause, triggers_of
 from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
 
 _LOST_OR_STALE = frozenset(failure.partition(": ")[2] for failure in UNSYNCED)
@@ -78,7 +78,7 @@ def _one_per_symptom(
     faults, node_count = fault_lives(run.evidence.faults), run.plan.node_count
     knows_leader = observed_in(run.evidence).knows_leader
     known = {failure: item.name for item in run.known_findings for failure in item.failures}
-    reasons: dict[str | None, str] = {finding.name: finding.claim for finding in accepted}
+    reasons: dict[str | None, str] = {finding.name: finding.summary for finding in accepted}
     for (symptom, name), anomalies in _by_acceptance(run, faults, accepted).items():
         first = earliest(anomalies)
         # One fault often breaks many keys. Their commonest triggers depend least on chance.

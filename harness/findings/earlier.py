@@ -21,7 +21,7 @@ _STRANGE = re.compile(r"[^A-Za-z0-9_.]+")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KnownFailure:
+class EarlierFinding:
     """A plan that failed before: the smallest, which is enough to repeat the failure anywhere."""
 
     file: Path
@@ -46,7 +46,7 @@ def folder_of(store: Path) -> Path:
     return store / "known"
 
 
-def remember(known: KnownFailure) -> None:
+def remember(known: EarlierFinding) -> None:
     """Write the file of a failure, replacing an earlier one. Raises: StoreError."""
     value: dict[str, Value] = {
         "checker": known.symptom.checker,
@@ -64,7 +64,7 @@ def file_of(store: Path, failure: Failure, plan: Plan, tag: str = "") -> Path:
     return folder_of(store) / f"{name[:200]}.json"
 
 
-def known_failures(store: Path, system: str) -> Sequence[KnownFailure]:
+def earlier_findings(store: Path, system: str) -> Sequence[EarlierFinding]:
     """Return the known failures of a system. Raises: UsageError for a file that cannot be read."""
     found = []
     for file in sorted(folder_of(store).glob("*.json")):
@@ -81,7 +81,7 @@ def known_failures(store: Path, system: str) -> Sequence[KnownFailure]:
         if plan.system == system:
             symptom = Symptom(str(value["checker"]), str(value["anomaly"]), details.signature)
             found.append(
-                KnownFailure(
+                EarlierFinding(
                     file=file,
                     symptom=symptom,
                     plan=plan,

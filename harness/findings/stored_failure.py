@@ -1,0 +1,31 @@
+"""What shrinking returns to a hunt: the smallest run of a finding that it could find."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from splitbrain.core.findings import Needs
+from splitbrain.core.run import Plan
+from splitbrain.findings.incidents import Incident
+from splitbrain.store.run_copy import RunCopy
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredFailure:
+    """A failing run in the store, shrunk if possible."""
+
+    plan: Plan
+    """The smallest that fails."""
+    path: Path
+    """Its run."""
+    copies: tuple[RunCopy, ...] = ()
+    """Runs that are still to be written to the store, the smallest last."""
+    counts: dict[str, tuple[int, int]] = field(default_factory=dict)
+    """For "faults", and for exact runs "operations" and "nodes", the numbers before and after."""
+    needs: Needs | None = None
+    incident: Incident | None = None
+    """How the finding shows in the shrunk run."""
+    why_not: str | None = None
+    """Why it was not shrunk."""
+    interrupted: bool = False
