@@ -184,14 +184,19 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
             for node in chosen:
                 stack.enter_context(self._reboot_locks[node])
             on_nodes(chosen, lambda node: canaries[node].write(self.host(node)))
+            sizes = on_nodes(chosen, lambda node: self._ask_about_files(node, "file-sizes", {}))
             began_s = time.monotonic()
             boots = self._cut_and_start(chosen)
             kept = on_nodes(chosen, lambda node: canaries[node].survived(self.host(node)))
+            lost = on_nodes(  # before the daemons start, and write these files again
+                chosen, lambda node: self._ask_about_files(node, "shortened-files", sizes[node])
+            )
             on_nodes(chosen, self._restore_layers)
         away_s = round(time.monotonic() - began_s, 3)
         proof: dict[str, Value] = {
             node: {
                 **boots[node],
+                **lost[node],
                 "unsynced_canary": "kept" if kept[node] else "lost",
                 "away_s": away_s,
             }
@@ -202,6 +207,16 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
             message = f"the power cut proves nothing: {names} kept what was not synced: {proof}"
             raise HarnessError(message)
         return proof
+
+    def _ask_about_files(
+        self, node: str, command: str, request: Mapping[str, Value]
+    ) -> Mapping[str, Value]:
+        """Send a command of `agent/file_sizes.py`. Only reports need the answer, so it may fail."""
+        try:
+            return ask(self.host(node), command, request)
+        except RemoteError as error:
+            logger.warning("%s does not report the sizes of its files: %s", node, error)
+            return {}
 
     def _cut_and_start(self, nodes: Sequence[str]) -> Mapping[str, Mapping[str, Value]]:
         """Cut the power of nodes and start them; return what proves that each has booted."""

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from functools import lru_cache
+from typing import NamedTuple
 
 import numpy as np
 
@@ -28,6 +29,7 @@ class NodeTime:
         self._epoch_ns = evidence.epoch_ns
         self.begin_ns = next((phase.time_ns for _, phase in evidence.phases or ()), 0)
         """When the run began."""
+        self.begin_wall_ns = (self._epoch_ns or 0) + self.begin_ns
         periods: dict[str, list[tuple[int, int]]] = {}
         for _, sample in evidence.clocks or ():
             is_off = abs(sample.offset_ns) > sample.uncertainty_ns
@@ -70,51 +72,101 @@ ZONE_NS = 15 * 60 * 10**9
 STAMP_WITHIN = 60
 """A line's timestamp begins within this many characters, after a process number or in JSON."""
 
+_DAY_NS = 24 * 3600 * 10**9
+
+_TIME = r"(?P<time>\d\d:\d\d:\d\d)(?:[.,](?P<part>\d{1,9}))?"
 _STAMP = re.compile(
-    r"(?P<day>\d{4}[-/]\d\d[-/]\d\d|\d\d [A-Z][a-z]{2} \d{4})[ T](?P<time>\d\d:\d\d:\d\d)"
-    r"(?:[.,](?P<part>\d{1,9}))?(?:Z|[+-]\d\d:?\d\d| UTC)?\W*"
+    rf"(?P<day>\d{{4}}[-/]\d\d[-/]\d\d|\d\d [A-Z][a-z]{{2}} \d{{4}})[ T]{_TIME}"
+    r"(?:Z| ?[+-]\d\d:?\d\d\b| UTC)?"
 )
-_WORD = re.compile(r"\w")
+_TIME_OF_DAY = re.compile(
+    rf"(?:(?P<level>[IWEF])\d{{4}} |\[?(?:[A-Z][a-z]{{2}} +\d\d? |[A-Z]{{4,7}} +\[?)?){_TIME}"
+)
+"""Stamps without a year, which must begin their line: glog's, syslog's, or only a time."""
+_UNIX_TIME = re.compile(
+    r'(?:"(?:ts|time|timestamp)": ?|^\[?(?=\d+\.)| at Unix time )'
+    r"(?P<seconds>[12]\d{9})(?:\.(?P<part>\d{1,9}))?\b"
+)
 _SECONDS = re.compile(r"(\d{1,9}\.\d{6})\s+")
+"""The simulator's stamp, on the run's clock."""
+_STRUCTURED = re.compile(r'["={]')
+_AFTER_STAMP = re.compile(r"\]?[\s:,|]*(?:- +)?")
+_GLOG_LEVELS = {"I": "", "W": "WARNING ", "E": "ERROR ", "F": "FATAL "}
+
+
+class LogLine(NamedTuple):
+    """A line of a log, without its timestamp."""
+
+    time_ns: int | None
+    """On the run's clock. Without a timestamp of its own, the time of the line before it."""
+    text: str
+    is_dated: bool
+    """False if it has no timestamp of its own: it may have been written much later."""
 
 
 def dated_lines(log: Log, time: NodeTime) -> Iterator[tuple[int | None, str]]:
-    """Yield the last lines with their times on the run's clock, without their leading timestamps.
+    """Yield the time and the text of each of `log_lines`."""
+    return ((line.time_ns, line.text) for line in log_lines(log, time))
 
-    A line without a timestamp has the time of the line before it, None if there is none. The time
-    zone of the log is guessed from the beginning of the run.
-    """
+
+def log_lines(log: Log, time: NodeTime) -> Iterator[LogLine]:
+    """Yield the last lines of a log. Its time zone is guessed from the beginning of the run."""
     time_ns: int | None = None
     lines = log.text.splitlines()
     first_lines = lines if log.whole is None else next(iter(log.whole), "").splitlines()
     zone_ns = _zone_ns(log.node, first_lines, time)
+    near_ns = time.begin_wall_ns + zone_ns
     for line in lines[-LINES_LIMIT:]:
-        text = line
         if stamp := _stamp(line):
-            wall_ns = _wall_ns(stamp)
-            time_ns = time_ns if wall_ns is None else time.of(log.node, wall_ns - zone_ns, time_ns)
-            text = line if _WORD.search(line, 0, stamp.start()) else line[stamp.end() :]
+            local_ns = _local_ns(stamp, near_ns)
+            if local_ns is not None:
+                near_ns, time_ns = local_ns, time.of(log.node, local_ns - zone_ns, time_ns)
+            yield LogLine(time_ns, _without(stamp, line), local_ns is not None)
         elif seconds := _SECONDS.match(line):
-            time_ns, text = int(float(seconds[1]) * 1e9), line[seconds.end() :]
-        yield time_ns, text
+            time_ns = int(float(seconds[1]) * 1e9)
+            yield LogLine(time_ns, line[seconds.end() :], is_dated=True)
+        elif unix := _UNIX_TIME.search(line, 0, 2 * STAMP_WITHIN):
+            time_ns = time.of(log.node, int(unix["seconds"]) * 10**9 + _part_ns(unix), time_ns)
+            yield LogLine(time_ns, _without(unix, line), is_dated=True)
+        else:
+            yield LogLine(time_ns, line, is_dated=False)
+
+
+def _without(stamp: re.Match[str], line: str) -> str:
+    """Return a line without its stamp, unless that is a field of JSON or of name=value pairs."""
+    before = line[: stamp.start()].removesuffix("[")
+    if _STRUCTURED.search(line, 0, stamp.end()):
+        return line
+    after = _AFTER_STAMP.match(line, stamp.end())
+    assert after is not None
+    level = _GLOG_LEVELS.get(stamp.groupdict().get("level") or "", "")
+    return f"{level}{before}{line[after.end() :]}".rstrip()
 
 
 def _zone_ns(node: str, lines: Sequence[str], time: NodeTime) -> int:
     """Guess a log's offset from UTC, assuming that its first line was written as the run began."""
-    stamps = (stamp for line in lines if (stamp := _stamp(line)))
-    first_ns = next((ns for stamp in stamps if (ns := _wall_ns(stamp)) is not None), None)
+    times_ns = (_local_ns(stamp, time.begin_wall_ns) for line in lines if (stamp := _stamp(line)))
+    first_ns = next((ns for ns in times_ns if ns is not None), None)
     shown_ns = None if first_ns is None else time.of(node, first_ns)
     return 0 if shown_ns is None else round((shown_ns - time.begin_ns) / ZONE_NS) * ZONE_NS
 
 
 def _stamp(line: str) -> re.Match[str] | None:
-    return _STAMP.search(line, 0, STAMP_WITHIN)
+    return _TIME_OF_DAY.match(line) or _STAMP.search(line, 0, STAMP_WITHIN)
 
 
-def _wall_ns(stamp: re.Match[str]) -> int | None:
-    """Parse a date and time as UTC; return None if they are invalid."""
-    second_ns = _second_ns(stamp["day"], stamp["time"])
-    return None if second_ns is None else second_ns + int((stamp["part"] or "0").ljust(9, "0"))
+def _local_ns(stamp: re.Match[str], near_ns: int) -> int | None:
+    """Parse a stamp as UTC; None if it is invalid. A time of day gets the date nearest near_ns."""
+    day = stamp.groupdict().get("day")
+    second_ns = _second_ns(day or "1970-01-01", stamp["time"])
+    if second_ns is None:
+        return None
+    days = 0 if day else round((near_ns - second_ns) / _DAY_NS)
+    return days * _DAY_NS + second_ns + _part_ns(stamp)
+
+
+def _part_ns(stamp: re.Match[str]) -> int:
+    return int((stamp["part"] or "0").ljust(9, "0"))
 
 
 @lru_cache(1024)  # log lines come in bursts

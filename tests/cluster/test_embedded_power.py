@@ -227,7 +227,10 @@ os.replace("/var/lib/new", "/var/lib/old")
         )
         disks.start({"n1": [fragile]})
         try:
-            assert disks.hosts.cut_power(["n1"])["n1"]["unsynced_canary"] == "lost"
+            proof = disks.hosts.cut_power(["n1"])["n1"]
+            assert proof["unsynced_canary"] == "lost"
+            before, after = proof["shortened"]["/var/lib/fragile/data"]
+            assert (before, after or 0) == (len("something\n"), 0)
             log = disks.log_paths("n1", fragile)[0]
             wait_until(lambda: b"my data is gone" in disks.host("n1").get(log), "it has complained")
             assert disks.daemons.running("n1") == {"fragile": False}

@@ -202,6 +202,12 @@ def test_times_that_a_clock_showed_twice_are_told_apart():
         "[2026/01/01 00:00:07.250] LOG: ready",
         "2026-01-01 02:00:07,250 LOG: ready",  # two hours east
         "7.250000 LOG: ready",
+        "E0101 00:00:07.250000      12 server.go:40] LOG: ready",
+        "I1231 19:00:07.250000 LOG: ready",  # five hours west, in the year before
+        "00:00:07.250000 LOG: ready",
+        "Jan  1 00:00:07.250 n1 db[3]: LOG: ready",
+        "31:M 01 Jan 2026 00:00:07.250 * LOG: ready",
+        '{"level":"info","ts":1767225607.25,"msg": LOG: ready',
     ],
 )
 def test_log_lines_have_their_time(line):

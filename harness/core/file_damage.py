@@ -1,0 +1,85 @@
+"""Says what faults did to files, from their proofs in the journal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from splitbrain.core.clues import Clue
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.journal import FaultState
+from splitbrain.core.value import Value
+
+SHOWN = 5
+
+_Damage = tuple[str, str, str]
+"""A node, what makes the damage on other nodes similar, and a sentence."""
+
+
+def file_damage(evidence: Evidence, faults: Sequence[FaultLife]) -> Sequence[Clue]:
+    """Return what some faults did to files, in order of time. faults: the likeliest first."""
+    proofs = {
+        event.fault: event.proof
+        for _, event in evidence.faults or ()
+        if event.state == FaultState.ACTIVE
+    }
+    clues = []
+    for fault in faults:
+        similar: dict[str, list[tuple[str, str]]] = {}
+        for node, key, text in _damage(_object(proofs.get(fault.id))):
+            similar.setdefault(key, []).append((node, text))
+        time_ns = None if fault.active_ns is None else fault.active_ns - (evidence.origin_ns or 0)
+        clues += [
+            Clue(time_ns=time_ns, nodes=tuple(node for node, _ in group), text=group[0][1])
+            for group in similar.values()
+        ]
+    return sorted(clues[:SHOWN], key=lambda clue: clue.time_ns or 0)
+
+
+def _damage(proof: Mapping[str, Value]) -> Iterator[_Damage]:
+    crash = "power cut" if "power" in proof else "crash"
+    for node, held in _by_node(proof.get("held")):
+        if "file" in held:
+            text = f"the {crash} came at the system call {held.get('call')} on {held['file']}"
+            yield node, text, text
+    for node, found in _by_node(proof.get("power", proof)):
+        yield from _shortened(node, _object(found.get("shortened")))
+        if text := _corruption(found):
+            yield node, text, text
+
+
+def _shortened(node: str, sizes: Mapping[str, Value]) -> Iterator[_Damage]:
+    """Yield the files that a power cut has emptied, then those that it removed or shortened."""
+    ranked = []
+    for file, both in sizes.items():
+        match both:
+            case [int(before), int() | None as after]:
+                rest = "is gone" if after is None else f"has {after:,}"
+                text = f"{file} had {before:,} bytes before the power cut, and {rest} after it"
+                rank = 0 if after == 0 else 1 if after is None else 2
+                ranked.append((rank, (node, f"{rank} {file}", text)))
+    return (damage for _, damage in sorted(ranked))
+
+
+def _corruption(found: Mapping[str, Value]) -> str | None:
+    match found:
+        case {"file": file, "flipped_bits": [int(bit), *others]}:
+            more = f", and {len(others)} more" if others else ""
+            return f"a bit was flipped in byte {bit // 8:,} of {file}{more}"
+        case {"file": file, "bytes_before": int(before), "bytes_after": int(after)}:
+            return f"{file} was truncated from {before:,} bytes to {after:,}"
+        case {"file": file, "copied_bytes": int(size), "to_byte": int(offset)}:
+            return f"{size:,} bytes of {file} were overwritten, from byte {offset:,} on"
+        case {"file": file, "of_them_changed": int(count)}:
+            return f"{count:,} blocks of {file} got their earlier content back"
+        case {"file": file, "what": what}:  # the simulator's
+            return f"{file} was corrupted ({what})"
+    return None
+
+
+def _by_node(proof: Value) -> Iterator[tuple[str, Mapping[str, Value]]]:
+    return ((node, _object(found)) for node, found in _object(proof).items())
+
+
+def _object(value: Value) -> Mapping[str, Value]:
+    return value if isinstance(value, dict) else {}

@@ -1,0 +1,232 @@
+"""Picks the few log lines of a failing run that are likeliest to show its cause.
+
+Lines are compared by their form, which lacks numbers, addresses and ids. A form is unusual if no
+passing run has it, or, without passing runs, if this run did not log it before the suspected fault.
+
+The first start of a daemon counts apart. "No configuration found" is normal then, and alarming
+after a restart, whereas a banner comes with every start. Restarts that went well tell the two
+apart. If there were none, a line of the first start is unusual only if it says that data is absent.
+
+Any fault leaves dozens of unusual forms, so they are ranked: by their words, by how many failing
+runs have them, and by whether they came between the fault and the anomaly.
+"""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from math import inf
+
+from splitbrain.core.clues import Clue, LogForms, OtherRuns
+from splitbrain.core.effects import Effect
+from splitbrain.core.evidence import Evidence, Log
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.node_time import LogLine, NodeTime, log_lines
+from splitbrain.coverage.behaviour import masked
+
+SHOWN = 5
+FORMS_LIMIT = 5_000
+"""Of one run. Lines that quote random text have a new form each."""
+TEXT_LIMIT = 300
+SLACK_NS = 10**9
+"""Many logs have only whole seconds."""
+SIMILAR_SHARE = 0.6
+"""A line that shares so many of its words with a better one adds nothing."""
+
+_FATAL = re.compile(
+    r"(?i)\b(?:panic|fatal|assert|segmentation|abort|corrupt|unexpected|invalid|inconsistent"
+    r"|mismatch|checksum|truncat|discard|diverg|roll(?:ed|ing)? ?back)"
+    r"|(?-i:\w(?:Error|Exception)\b)"
+)
+_ERROR = re.compile(r"(?i)\b(?:err(?:or)?\b|fail|cannot|can't|could not|unable|denied|no space)")
+_ABSENT = re.compile(r"(?i)\bno\b.{1,40}\b(?:found|exists)|not (?:found|exist)|\bmissing|\bempty")
+_WARNING = re.compile(r"(?i)\b(?:warn|lost|ignor|skip|drop|stale|cancel|reject|conflict)")
+_UNREACHABLE = re.compile(
+    r"(?i)connection (?:refused|reset|closed|lost)|broken pipe|unreachable|no route|timed? ?out"
+    r"|deadline exceeded|\bdial|\bEOF\b"
+)
+"""What every daemon says when a fault takes a peer away."""
+_WORD = re.compile(r"[^\W\d_]{3,}")
+_FRAME = re.compile(r'\s+(?:File "(?:.*/)?(.+)", line (\d+), in (\S+)|at (\S+))')
+_PART_OF_STACK = re.compile(r"\s|Traceback \(|goroutine \d|created by |[\w./*()\[\]-]+\(.*\)$")
+_DIGITS = str.maketrans("", "", "0123456789")
+
+
+@dataclass(frozen=True, slots=True)
+class Window:
+    """Where the cause of an anomaly is expected."""
+
+    from_ns: float
+    """The beginning of the earliest suspected fault."""
+    until_ns: float
+    """When the anomaly was complete."""
+    nodes: Collection[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Line:
+    node: str
+    form: int
+    text: str
+    time_ns: int | None
+    """None unless it has a timestamp of its own."""
+    earliest_ns: float
+    latest_ns: float
+    """An undated line was written between the dated ones around it."""
+
+
+@dataclass(slots=True, eq=False)
+class _Candidate:
+    """The lines of one unusual form."""
+
+    lines: list[_Line] = field(default_factory=list)
+    is_of_first_start: bool = False
+
+
+def log_forms(evidence: Evidence) -> LogForms:
+    """Return the forms of the lines in a run's logs."""
+    if not evidence.logs:
+        return LogForms()
+    return _forms(evidence, [*_lines(evidence)], inf)
+
+
+def unusual_lines(evidence: Evidence, window: Window, others: OtherRuns) -> Sequence[Clue]:
+    """Return the most telling of the unusual lines, in order of time."""
+    lines = [*_lines(evidence)]
+    has_passing = others.passing.runs > 0
+    usual = others.passing if has_passing else _forms(evidence, lines, window.from_ns - SLACK_NS)
+    origin_ns = evidence.origin_ns or 0
+    candidates: dict[int, _Candidate] = {}
+    for line in lines:
+        is_at_start = line.latest_ns < origin_ns
+        if line.form in usual.later or (is_at_start and line.form in usual.at_start):
+            continue
+        if line.form in candidates or len(candidates) < FORMS_LIMIT:
+            candidate = candidates.setdefault(line.form, _Candidate())
+            candidate.lines.append(line)
+            candidate.is_of_first_start = line.form in usual.at_start
+    in_order = sorted(candidates.values(), key=lambda one: _example(one, window).earliest_ns)
+    scores = {candidate: _score(candidate, window, usual, others) for candidate in in_order}
+    best: list[_Candidate] = []
+    for candidate in sorted(in_order, key=lambda one: -scores[one]):  # of equals, the earliest
+        if scores[candidate] <= 0 or len(best) == SHOWN:
+            break
+        if not any(_are_similar(candidate, better) for better in best):
+            best.append(candidate)
+    return [_clue(one, window, others.failing, origin_ns) for one in in_order if one in best]
+
+
+def _forms(evidence: Evidence, lines: Sequence[_Line], before_ns: float) -> LogForms:
+    """Return the forms of the lines that were certainly written before a time."""
+    origin_ns = evidence.origin_ns or 0
+    at_start = {line.form: 1 for line in lines if line.latest_ns < origin_ns}
+    later = {line.form: 1 for line in lines if origin_ns <= line.latest_ns <= before_ns}
+    has_restart = any(
+        life.hit(Effect.ENDS_PROCESS) and (life.healed_ns or inf) < before_ns
+        for life in fault_lives(evidence.faults)
+    )
+    return LogForms(
+        runs=1,
+        restarts=int(has_restart),
+        at_start=frozenset([*at_start][:FORMS_LIMIT]),
+        later=dict.fromkeys([*later][:FORMS_LIMIT], 1),
+    )
+
+
+def _lines(evidence: Evidence) -> Iterator[_Line]:
+    time = NodeTime(evidence)
+    for log in evidence.logs or ():
+        yield from _lines_of(log, time)
+
+
+def _lines_of(log: Log, time: NodeTime) -> Sequence[_Line]:
+    forms: dict[str, int] = {}  # most lines differ from earlier ones only in digits
+    found, latest_ns = [], inf
+    for line in reversed([*_messages([*log_lines(log, time)])]):
+        own_ns = line.time_ns if line.is_dated else None
+        latest_ns = latest_ns if own_ns is None else own_ns
+        key = line.text.translate(_DIGITS)
+        if key not in forms:
+            forms[key] = zlib.crc32(f"{log.daemon} {masked(line.text)}".encode(errors="replace"))
+        earliest_ns = -inf if line.time_ns is None else line.time_ns
+        found.append(_Line(log.node, forms[key], line.text, own_ns, earliest_ns, latest_ns))
+    return found[::-1]
+
+
+def _messages(lines: Sequence[LogLine]) -> Iterator[LogLine]:
+    """Yield the lines that are no part of a stack; an exception with the frame that raised it."""
+    python_frame = ""  # Python prints the innermost frame before the exception, Java after it
+    for line, following in zip(lines, [*lines[1:], None], strict=False):
+        if not line.is_dated and _PART_OF_STACK.match(line.text):
+            if (frame := _FRAME.match(line.text)) and frame[1]:
+                python_frame = f"{frame[3]} ({frame[1]}:{frame[2]})"
+        elif line.text.strip():
+            java = following and _FRAME.match(following.text)
+            place = python_frame or (java[4] if java else "")
+            yield line._replace(text=f"{line.text}, in {place}") if place else line
+            python_frame = ""
+
+
+def _score(candidate: _Candidate, window: Window, usual: LogForms, others: OtherRuns) -> float:
+    """Return how telling a form is; 0 or less if it is not worth showing."""
+    line = _example(candidate, window)
+    alarm = _alarm(line.text)
+    if candidate.is_of_first_start and not (usual.restarts or _ABSENT.search(line.text)):
+        return 0  # it may be part of a banner
+    is_unplaced = line.latest_ns == inf and line.earliest_ns == -inf and not others.passing.runs
+    if alarm < 2 and (is_unplaced or len(_WORD.findall(line.text)) < 2):
+        return 0
+    score = 1.0 + alarm
+    if _is_within(line, window):
+        score += 2.0 + 0.5 * (line.node in window.nodes)
+    elif line.earliest_ns > window.until_ns:
+        score -= 2.0  # it may be a consequence, but no cause
+    if others.failing.runs > 1:
+        score += 4.0 * (others.failing.later.get(line.form, 1) / others.failing.runs - 1)
+    return score
+
+
+def _alarm(text: str) -> float:
+    """Return how alarming the words of a line are."""
+    if _FATAL.search(text):
+        return 3.0
+    if _UNREACHABLE.search(text):
+        return -0.5
+    if _ABSENT.search(text):
+        return 2.5
+    return 2.0 if _ERROR.search(text) else 1.0 if _WARNING.search(text) else 0.0
+
+
+def _is_within(line: _Line, window: Window) -> bool:
+    is_too_early = line.latest_ns < window.from_ns - SLACK_NS
+    return not is_too_early and line.earliest_ns <= window.until_ns + SLACK_NS
+
+
+def _example(candidate: _Candidate, window: Window) -> _Line:
+    """Return the first line of a form, if possible one between the fault and the anomaly."""
+    return min(candidate.lines, key=lambda line: (not _is_within(line, window), line.earliest_ns))
+
+
+def _are_similar(left: _Candidate, right: _Candidate) -> bool:
+    ours, theirs = (set(_WORD.findall(one.lines[0].text)) for one in (left, right))
+    return len(ours & theirs) >= SIMILAR_SHARE * len(ours | theirs)
+
+
+def _clue(candidate: _Candidate, window: Window, failing: LogForms, origin_ns: int) -> Clue:
+    line = _example(candidate, window)
+    others = sorted({other.node for other in candidate.lines} - {line.node})
+    remarks = []
+    if len(candidate.lines) > 1 + len(others):
+        remarks.append(f"{len(candidate.lines):,} times")
+    if candidate.is_of_first_start:
+        remarks.append("otherwise only at the first start")
+    if failing.runs > 1:
+        remarks.append(f"in {failing.later.get(line.form, 1)} of {failing.runs} failing runs")
+    return Clue(
+        time_ns=None if line.time_ns is None else line.time_ns - origin_ns,
+        nodes=(line.node, *others),
+        text=line.text[:TEXT_LIMIT].encode(errors="backslashreplace").decode(),
+        remark="; ".join(remarks),
+    )

@@ -1,0 +1,29 @@
+"""The file in a failing run that says what other runs of its hunt or experiment have logged."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.core.clues import OtherRuns
+from splitbrain.core.errors import UsageError
+from splitbrain.store.reading import read_json_file
+from splitbrain.store.run_directory import RunDirectory
+
+OTHER_RUNS = "other-runs.json"
+
+
+def write_other_runs(run: Path, others: OtherRuns) -> None:
+    """Write the file into a run's directory. Raises: StoreError."""
+    RunDirectory(run).write(OTHER_RUNS, msgspec.json.encode(others))
+
+
+def read_other_runs(run: Path) -> OtherRuns:
+    """Read the file. Without a usable one there are no other runs: no verdict depends on it."""
+    try:
+        if (run / OTHER_RUNS).is_file():
+            return msgspec.convert(read_json_file(run / OTHER_RUNS), OtherRuns, str_keys=True)
+    except (OSError, UsageError, msgspec.ValidationError):
+        pass
+    return OtherRuns()
