@@ -11,6 +11,8 @@ from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.value import Value
 
 _UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
+_TRAP_LAG_NS = 10**9
+"""How long before the crash a trap may have held its call, and frozen the daemon."""
 _SIZES = {"offset_s": (1, "s"), "rate_ppb": (1e-7, "%")}
 
 
@@ -36,6 +38,8 @@ class FaultLife:
     active_ns: int | None = None
     """When it became active; for machines that were down, when they went down, though the proof
     came after their return."""
+    healing_ns: int | None = None
+    """When its healing began."""
     healed_ns: int | None = None
     """When it was healed."""
     active: tuple[int, int | None] | None = None
@@ -46,6 +50,8 @@ class FaultLife:
     reason: str | None = None
     """Why it was missed, or what went wrong in healing."""
     unproved: str | None = None
+    proof: Value = field(default=None, hash=False)
+    """The evidence that it was active."""
     recorded: Mapping[str, Sequence[str]] | None = field(default=None, hash=False)
 
     @property
@@ -66,6 +72,32 @@ class FaultLife:
     def took_hold(self) -> bool:
         """True if the fault was ever active."""
         return self.active_ns is not None
+
+    @property
+    def at_ns(self) -> int:
+        """The one time that reports give for it: when it took hold, or else when it was begun."""
+        return (self.begun_ns or 0) if self.active_ns is None else self.active_ns
+
+    @property
+    def earliest_ns(self) -> int:
+        """The earliest time at which nodes can have felt it.
+
+        That is when its injection began, except for a trap, which does nothing until it fires.
+        """
+        begun_ns = self.at_ns if self.begun_ns is None else self.begun_ns
+        is_waiting_trap = self.held_calls and self.shape != "start"  # that one restarts first
+        return max(begun_ns, self.at_ns - _TRAP_LAG_NS) if is_waiting_trap else begun_ns
+
+    @property
+    def held_calls(self) -> Mapping[str, Mapping[str, Value]]:
+        """For a crash at a file operation, by node, the "call" and "file" that fired the trap."""
+        held = _object(_object(self.proof).get("held"))
+        return {node: _object(call) for node, call in held.items() if "file" in _object(call)}
+
+    def overlaps(self, from_ns: int, until_ns: int) -> bool:
+        """Return whether it took hold, and nodes can have felt it at any time of a period."""
+        is_over = self.healed_ns is not None and self.healed_ns < from_ns
+        return self.took_hold and self.earliest_ns <= until_ns and not is_over
 
     @property
     def missed(self) -> bool:
@@ -111,7 +143,9 @@ def _advanced(life: FaultLife, index: int, event: FaultEvent) -> FaultLife:
         felt_ns = max(life.begun_ns or at_ns, at_ns - _away_ns(event.proof))
         since = life.begun_index if Effect.UPGRADES in life.effects else None
         active = (index if since is None else since, None)
-        return replace(life, active_ns=felt_ns, active=active, unproved=why)
+        return replace(life, active_ns=felt_ns, active=active, unproved=why, proof=event.proof)
+    if state == FaultState.HEALING and life.healing_ns is None:
+        life = replace(life, healing_ns=at_ns)
     if life.active is not None and life.active[1] is None:
         life = replace(life, active=(life.active[0], index))
     if state in (FaultState.HEALED, FaultState.EXPIRED):
@@ -121,7 +155,8 @@ def _advanced(life: FaultLife, index: int, event: FaultEvent) -> FaultLife:
 
 def _away_ns(proof: Value) -> int:
     """Return how long machines were down before the proof, which may report it as "away_s"."""
-    nodes = proof.values() if isinstance(proof, dict) else ()
+    by_node = _object(proof)
+    nodes = _object(by_node.get("power", by_node)).values()  # a trap has that of its power cut
     known = [node.get("away_s") for node in nodes if isinstance(node, dict)]
     return round(max((s for s in known if isinstance(s, (int, float))), default=0) * 1e9)
 

@@ -21,6 +21,9 @@ from splitbrain.core.findings import OUTAGES, NeededFault
 from splitbrain.core.operation import Operation
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
 
+SUSPECTS = "suspected, not tested"
+"""The label under which reports name them."""
+
 _MILD_WEIGHT = 0.2
 """Puts a mild fault behind the two last ordinary faults before the anomaly."""
 _LASTING_WEIGHT = 1.5
@@ -52,8 +55,8 @@ def suspects_of(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Sequence[Suspe
     """Return the faults that may have led to an anomaly, the likeliest first."""
     from_ns, until_ns = period_of(anomaly)
     nodes = nodes_of(anomaly)
-    earlier = [fault for fault in faults if _had_effect(fault) and _begin_ns(fault) <= until_ns]
-    steps_ns = [_begin_ns(fault) for fault in earlier if gravest_effect(fault) not in MILD]
+    earlier = [fault for fault in faults if _had_effect(fault) and fault.earliest_ns <= until_ns]
+    steps_ns = [fault.earliest_ns for fault in earlier if gravest_effect(fault) not in MILD]
     suspects = []
     for fault in earlier:
         effect, distance = gravest_effect(fault), 0
@@ -70,7 +73,7 @@ def suspects_of(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Sequence[Suspe
             weight *= _OTHER_NODE_WEIGHT
         suspects.append(Suspect(fault, effect, distance, weight))
     # Of equals, the earliest is likeliest: a write is most often lost soon after it was made.
-    return sorted(suspects, key=lambda suspect: (-suspect.weight, _begin_ns(suspect.fault)))
+    return sorted(suspects, key=lambda suspect: (-suspect.weight, suspect.fault.earliest_ns))
 
 
 def likeliest(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Sequence[FaultLife]:
@@ -159,7 +162,3 @@ def described(fault: FaultLife, node_count: int, *, knows_leader: bool = True) -
 def _had_effect(fault: FaultLife) -> bool:
     """A power cut after which a daemon does not start may never count as active."""
     return fault.took_hold or bool(fault.recorded)
-
-
-def _begin_ns(fault: FaultLife) -> int:
-    return fault.begun_ns or fault.active_ns or 0

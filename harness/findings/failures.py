@@ -6,10 +6,9 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.run import RunResult
+from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.verdict import Anomaly, Failure, Status, found_anomalies
-from splitbrain.report.suspects import SUSPECTS, suspects_text
 from splitbrain.store.summary_file import UnknownGroup
 
 _NUMBER = re.compile(r"[0-9]+(\.[0-9]+)?")
@@ -43,10 +42,12 @@ def reasons_of(result: RunResult) -> Mapping[Failure, str]:
             first.setdefault(Failure(name, anomaly.name), anomaly)
     if not first:
         return {}
-    faults = fault_lives(result.evidence.faults)
+    from splitbrain.report.account import Account  # noqa: PLC0415 - slow, and most runs are valid
+
+    account = Account.of(result.evidence)
     texts: dict[Failure, str] = {}
     for failure, anomaly in first.items():
-        suspects = suspects_text(anomaly, faults, result.evidence.origin_ns)
+        suspects = account.suspects_text(anomaly)
         texts[failure] = anomaly.explanation + (f"; {SUSPECTS}: {suspects}" if suspects else "")
     return texts
 

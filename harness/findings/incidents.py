@@ -105,13 +105,13 @@ def _by_acceptance(
 
     Once a fault has set an accepted finding off, its other anomalies need no trigger of their own.
     """
-    from splitbrain.report.reason import Reasons  # noqa: PLC0415 - slow, and most runs are valid
+    from splitbrain.report.account import Account  # noqa: PLC0415 - slow, and most runs are valid
 
-    reasons = Reasons(run.evidence, faults)
+    account = Account(run.evidence, faults)
     judged = [
         (symptom, anomaly, accepted_as(accepted, symptom.failure, anomaly, run))
         for symptom, anomalies in symptoms_of(run.verdicts).items()
-        for anomaly in map(reasons.narrowed, anomalies)
+        for anomaly in map(account.narrowed, anomalies)
     ]
     set_off = {(name, _prime_suspect(anomaly, faults)) for _, anomaly, name in judged if name}
     groups: dict[tuple[Symptom, str | None], list[Anomaly]] = {}

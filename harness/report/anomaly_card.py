@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from pathlib import Path
 
 from rich.console import Group, RenderableType
@@ -14,16 +13,17 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.operation import Operation
 from splitbrain.core.run import MinimalHistory
+from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.verdict import Anomaly
+from splitbrain.report.account import Account
 from splitbrain.report.commands import command_line, command_to_repeat
 from splitbrain.report.durations import NS_PER_MS, duration_text
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.indented import INDENT, Indented
 from splitbrain.report.operation_text import transaction_text
 from splitbrain.report.proof import ROWS_SHOWN, proof_table
-from splitbrain.report.reason import Reasons
-from splitbrain.report.suspects import SUSPECTS, suspects_text
 from splitbrain.report.timeline import draw, touches, window_ns
+from splitbrain.report.what_happened import HEADING, just_before, step_lines, what_happened
 from splitbrain.store.run_directory import OWN_MACHINE
 
 PROSE_WIDTH = 100
@@ -41,8 +41,7 @@ _CYCLE_ASCII = ("+>", "| ", "+--", "v")
 class Scene:
     """The context in which anomalies are shown."""
 
-    evidence: Evidence
-    faults: Sequence[FaultLife]
+    account: Account
     glyphs: Glyphs
     width: int
     """Cells per line."""
@@ -50,24 +49,23 @@ class Scene:
     """Show more of the operations and of the other proof."""
     run: Path | None = None
 
-    @cached_property
-    def reasons(self) -> Reasons:
-        return Reasons(self.evidence, self.faults)
+    @property
+    def evidence(self) -> Evidence:
+        return self.account.evidence
+
+    @property
+    def faults(self) -> Sequence[FaultLife]:
+        return self.account.faults
 
     def suspects(self, anomaly: Anomaly) -> str:
         """Return the faults that most likely led to an anomaly; empty if none came before it."""
-        text = suspects_text(self.reasons.narrowed(anomaly), self.faults, self.evidence.origin_ns)
-        return self.glyphs.text(text, EXPLANATION_LIMIT)
-
-    def context(self, anomaly: Anomaly) -> str:
-        """Return the sequence of events around an anomaly; empty if the evidence shows none."""
-        return self.glyphs.text(self.reasons.sentence(anomaly) or "", EXPLANATION_LIMIT)
+        return self.glyphs.text(self.account.suspects_text(anomaly), EXPLANATION_LIMIT)
 
     def look_inside(self, anomaly: Anomaly) -> str:
         """Return the command that enters a node just before an anomaly; empty unless emulated."""
         if self.run is None or not (self.run / OWN_MACHINE).is_file():
             return ""
-        node, time_ns = self.reasons.before(anomaly)
+        node, time_ns = just_before(self.account, anomaly)
         at_ms = max(0, (time_ns or 0) - (self.evidence.origin_ns or 0)) // NS_PER_MS
         at = () if time_ns is None else ("--at", f"{at_ms / 1000:.3f}s")
         return command_line("shell", node or "n1", "--run", self.run, *at, glyphs=self.glyphs)
@@ -79,11 +77,9 @@ def anomaly_card(anomaly: Anomaly, checker: str, scene: Scene) -> RenderableType
     head = _head(glyphs.text(anomaly.name, 60), "red", glyphs.text(checker, 40))
     prose = Text(glyphs.text(anomaly.explanation, EXPLANATION_LIMIT))
     parts: list[RenderableType] = [head, Indented(prose, most=PROSE_WIDTH)]
-    events = scene.context(anomaly) if scene.verbose else ""
-    for label, remark in ((SUSPECTS, scene.suspects(anomaly)), ("events", events)):
-        if remark:
-            text = Text(f"{label}: ", style="dim").append(remark, "not dim")
-            parts.append(Indented(text, most=PROSE_WIDTH))
+    if suspects := scene.suspects(anomaly):
+        text = Text(f"{SUSPECTS}: ", style="dim").append(suspects, "not dim")
+        parts.append(Indented(text, most=PROSE_WIDTH))
     if anomaly.cycle:
         width = min(scene.width, PROSE_WIDTH) - INDENT
         parts += ["", Indented(_cycle(anomaly, glyphs, width))]
@@ -91,6 +87,9 @@ def anomaly_card(anomaly: Anomaly, checker: str, scene: Scene) -> RenderableType
         parts += ["", Indented(_drawing(anomaly, scene))]
     if anomaly.evidence:
         parts += ["", Indented(_proof(anomaly, scene))]
+    if scene.verbose and (steps := what_happened(scene.account, anomaly)):
+        lines = (Text(glyphs.text(line)) for line in step_lines(scene.account, steps))
+        parts += ["", Indented(Text(HEADING, style="bold")), Indented(Group(*lines), 2 * INDENT)]
     return Group(*parts)
 
 

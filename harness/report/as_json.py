@@ -5,37 +5,44 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.core.evidence import READY, VERSION
-from splitbrain.core.fault_history import by_beginning, fault_lives
+from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.guarantee import CheckedLevel
 from splitbrain.core.run import MinimalHistory, RunResult
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly, Verdict
-from splitbrain.report.reason import Reasons
+from splitbrain.core.verdict import Anomaly, Status, Verdict
+from splitbrain.report.account import Account
+from splitbrain.report.durations import NS_PER_S
+from splitbrain.report.leaders import Term
+from splitbrain.report.what_happened import what_happened
 
 
 def result_as_json(result: RunResult) -> dict[str, Value]:
     """Return the output of `--json` for one run or one checked history.
 
     Optional fields: "guarantee" for runs whose workload has a consistency level, "cycle" for
-    anomalies with a cycle, "context" with the events around an anomaly if they are known, "seed"
-    for runs, "version" if the system reports it, "ready_s" with the seconds that each node took to
-    be ready, "trace_hash" if equal seeds give equal runs, "repetitions" with the hashes of repeated
-    runs, "minimal" if requested and found, "failure" if the harness itself failed, "interrupted" if
-    the run was, "known_findings", "gaps", "warnings" and "notes" if any.
+    anomalies with a cycle, "what_happened" with the events around an anomaly if they are known, and
+    "context" with the same in one line, "seed" for runs, "version" if the system reports it,
+    "ready_s" with the seconds that each node took to be ready, "faults" that took hold, "leaders"
+    of an invalid run, "trace_hash" if equal seeds give equal runs, "repetitions" with the hashes of
+    repeated runs, "minimal" if requested and found, "failure" if the harness itself failed,
+    "interrupted" if the run was, "known_findings", "gaps", "warnings" and "notes" if any.
     """
-    reasons = Reasons(result.evidence, by_beginning(fault_lives(result.evidence.faults)))
+    account = Account.of(result.evidence)
     value: dict[str, Value] = {
         "path": str(result.path),
         "verdict": result.status.value,
-        "checkers": {name: _verdict(verdict, reasons) for name, verdict in result.verdicts.items()},
+        "checkers": {name: _verdict(verdict, account) for name, verdict in result.verdicts.items()},
     }
     level = CheckedLevel.of_facts(result.evidence.facts)
     gaps = dict.fromkeys(gap for verdict in result.verdicts.values() for gap in verdict.gaps)
+    terms = account.terms if result.status is Status.INVALID else ()  # they take time to find
     optional: dict[str, Value] = {
         "seed": None if result.plan is None else result.plan.seed,
         "guarantee": None if level is None else {**level.to_value(), "text": level.text},
         "version": result.evidence.facts.get(VERSION),
         "ready_s": result.evidence.facts.get(READY),
+        "faults": [_fault(fault, account) for fault in account.held] or None,
+        "leaders": [_term(term, account) for term in terms] or None,
         "trace_hash": result.trace_hash,
         "repetitions": list(result.repetitions) or None,
         "minimal": [_minimal(item) for item in result.minimal] or None,
@@ -60,17 +67,37 @@ def _minimal(minimal: MinimalHistory) -> Value:
     }
 
 
-def _verdict(verdict: Verdict, reasons: Reasons) -> Value:
+def _seconds(time_ns: int | None, account: Account) -> float | None:
+    """Return a time as reports count it, from the beginning of the load."""
+    return None if time_ns is None else round((time_ns - account.origin_ns) / NS_PER_S, 6)
+
+
+def _fault(fault: FaultLife, account: Account) -> Value:
+    return {
+        "id": fault.id,
+        "kind": fault.kind,
+        "nodes": list(fault.nodes),
+        "at_s": _seconds(fault.at_ns, account),
+        "healed_s": _seconds(fault.healed_ns, account),
+    }
+
+
+def _term(term: Term, account: Account) -> Value:
+    from_s, until_s = _seconds(term.from_ns, account), _seconds(term.until_ns, account)
+    return {"node": term.node, "from_s": from_s, "until_s": until_s}
+
+
+def _verdict(verdict: Verdict, account: Account) -> Value:
     return {
         "verdict": verdict.status.value,
         "judges": verdict.judges,
-        "anomalies": [_anomaly(anomaly, reasons) for anomaly in verdict.anomalies],
+        "anomalies": [_anomaly(anomaly, account) for anomaly in verdict.anomalies],
         "reasons": list(verdict.reasons),
         "stats": dict(verdict.stats),
     }
 
 
-def _anomaly(anomaly: Anomaly, reasons: Reasons) -> Value:
+def _anomaly(anomaly: Anomaly, account: Account) -> Value:
     value: dict[str, Value] = {
         "name": anomaly.name,
         "explanation": anomaly.explanation,
@@ -83,7 +110,10 @@ def _anomaly(anomaly: Anomaly, reasons: Reasons) -> Value:
             {"operation": index, "reason": why, **kind}
             for (index, why), kind in zip(anomaly.cycle, types, strict=True)
         ]
-    context = reasons.sentence(anomaly)
-    if context is not None:
-        value["context"] = context
+    if steps := what_happened(account, anomaly):
+        value["what_happened"] = [
+            {"at_s": _seconds(step.time_ns, account), "kind": step.kind.value, "text": step.text}
+            for step in steps
+        ]
+        value["context"] = "; ".join(f"at {account.moment(s.time_ns)} {s.text}" for s in steps)
     return value

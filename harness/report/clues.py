@@ -33,14 +33,14 @@ class Row(NamedTuple):
 
 
 def clues_of(evidence: Evidence, anomaly: Anomaly, run: Path | None = None) -> Clues:
-    """Return the clues about an anomaly, which `Reasons.narrowed` should have narrowed.
+    """Return the clues about an anomaly, which `Account.narrowed` should have narrowed.
 
     run: the directory in which a hunt or `shrink` may have left the logs of other runs.
     """
     faults = fault_lives(evidence.faults)
     others = OtherRuns() if run is None else read_other_runs(run)
     from_ns, until_ns = period_of(anomaly)
-    begins_ns = [fault.begun_ns for fault in likeliest(anomaly, faults) if fault.begun_ns]
+    begins_ns = [fault.earliest_ns for fault in likeliest(anomaly, faults)]
     if anomaly.operations and from_ns == until_ns:  # an outage: its cause may be logged during it
         until_ns = float("inf")
     window = Window(min(begins_ns, default=from_ns), until_ns, nodes_of(anomaly))

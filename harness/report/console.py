@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from rich.console import Console, Group, RenderableType
 from rich.text import Text
 
-from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Status, found_anomalies
+from splitbrain.report.account import Account
 from splitbrain.report.anomaly_card import Scene, anomaly_card, minimal_card
 from splitbrain.report.checker_table import (
     FIGURE_TABLES,
@@ -58,8 +58,9 @@ class _Report:
         self._result = result
         self._glyphs = glyphs
         self._verbose = verbose
-        self._faults = by_beginning(fault_lives(result.evidence.faults))
-        self._scene = Scene(result.evidence, self._faults, glyphs, width, verbose, result.path)
+        account = Account.of(result.evidence)
+        self._faults = account.faults
+        self._scene = Scene(account, glyphs, width, verbose, result.path)
         self._is_silent = not verbose and _never_began(result)
 
     def blocks(self) -> Iterator[RenderableType]:

@@ -1,11 +1,12 @@
-"""What a fault did to one node, in words."""
+"""What a fault is called, and what it did to its nodes, in words."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 
-from splitbrain.core.effects import EFFECTS, gravest
+from splitbrain.core.effects import EFFECTS, OF_OLDER_RUNS, Effect, gravest
 from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.findings import NeededFault
 from splitbrain.core.value import Value
 
 NAMES_SHOWN = 4
@@ -17,6 +18,58 @@ _MORE_EXACTLY = {
     "file-power": "lost power at a file operation",
     "failpoint": "reached a failpoint",
 }
+_PLURALS = (("was ", "were "), (" its ", " their "))
+
+
+def fault_name(fault: FaultLife) -> str:
+    """Return a text such as "a partition of n1"; a user's own fault keeps the name of its kind."""
+    count = len(fault.nodes)
+    nodes = " ".join(fault.nodes) if count <= NAMES_SHOWN else f"{count} nodes"
+    effect = gravest(fault.effects) if _is_usual_kind(fault) else Effect.UNKNOWN
+    return str(NeededFault(fault.kind, effect, count, nodes))
+
+
+def hit_text(fault: FaultLife, leaders: Collection[str], involved: Collection[str]) -> str:
+    """Return a sentence such as "n1 (leader) and n2 were killed".
+
+    If the fault did different things to its nodes, as some partitions do, the sentence is about
+    those that fared like a leader, or else like one of the nodes that are `involved`.
+    """
+    if not fault.nodes:
+        return f"{fault_name(fault)} took hold"
+    nodes = sorted(fault.nodes, key=lambda node: (node not in leaders, node not in involved))
+    effect = effect_on(fault, nodes[0])
+    alike = [node for node in fault.nodes if effect_on(fault, node) == effect]
+    if len(alike) > 1:
+        for singular, plural in _PLURALS:
+            effect = effect.replace(singular, plural, 1)
+    if len(alike) > NAMES_SHOWN:
+        led = [node for node in alike if node in leaders][:1]
+        who = f"{len(alike)} nodes" + "".join(f", among them the leader {node}," for node in led)
+    else:
+        who = _joined([f"{node} (leader)" if node in leaders else node for node in alike])
+    return f"{who} {effect}{_crash_point(fault)}"
+
+
+def healing_text(fault: FaultLife) -> str:
+    """Return a sentence such as "n1 was up again"."""
+    if fault.nodes and Effect.ENDS_PROCESS in fault.effects:
+        return f"{_listed({*fault.nodes})} {'was' if len(fault.nodes) == 1 else 'were'} up again"
+    article, _, rest = (name := fault_name(fault)).partition(" ")
+    return f"the {rest if article in ('a', 'an', 'the') else name} ended"
+
+
+def _is_usual_kind(fault: FaultLife) -> bool:
+    """Return whether the words for its effects describe a fault; those of other kinds may not."""
+    return fault.kind in OF_OLDER_RUNS
+
+
+def _crash_point(fault: FaultLife) -> str:
+    """Return at which call a trap fired, as ": write of /data/log"; empty for other faults."""
+    for node, held in fault.held_calls.items():
+        where = f" on {node}" if len(fault.nodes) > 1 else ""
+        return f": {held.get('call')} of {held['file']}{where}"
+    return ""
 
 
 def effect_on(fault: FaultLife, node: str) -> str:
@@ -27,6 +80,8 @@ def effect_on(fault: FaultLife, node: str) -> str:
     daemon = _field(detail, "daemon")
     if isinstance(daemon, str):  # the other daemons of the node went on
         return f"had a {fault.kind} of its {daemon}"
+    if not _is_usual_kind(fault):
+        return f"was hit by {fault.kind}"
     shape = f" ({fault.shape})" if fault.shape else ""
     effect = gravest([effect for effect in fault.effects if node in fault.hit(effect)])
     text = EFFECTS[effect].on_node.format(shape=shape)
@@ -49,7 +104,11 @@ def _cut_off(grudge: Value, node: str) -> str | None:
 def _listed(nodes: set[str]) -> str:
     if len(nodes) > NAMES_SHOWN:
         return f"{len(nodes)} nodes"
-    *names, last = sorted(nodes)
+    return _joined(sorted(nodes))
+
+
+def _joined(words: Sequence[str]) -> str:
+    *names, last = words
     return f"{', '.join(names)} and {last}" if names else last
 
 

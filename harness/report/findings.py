@@ -10,6 +10,7 @@ from rich.console import Console
 from rich.text import Text
 
 from splitbrain.core.findings import OUTAGES
+from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.verdict import Status
 from splitbrain.report.checker_table import STATUS_STYLES
 from splitbrain.report.commands import command_line, command_to_repeat
@@ -18,7 +19,6 @@ from splitbrain.report.glyphs import glyphs_for
 from splitbrain.report.headline import count_text
 from splitbrain.report.indented import Indented
 from splitbrain.report.situations import situations_text
-from splitbrain.report.suspects import SUSPECTS
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
 LINE_LIMIT = 1000

@@ -1,14 +1,20 @@
-"""When nodes became leader or primary, as their traces and logs say."""
+"""Who led when: as the nodes' traces and logs say, and as the system answered when it was asked.
+
+Traces and logs show the moment of an election, but only for some systems, and never when a node
+stops leading. The answers of a system's `primaries` show both for any system, but only some time
+later. `terms` combines the two.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.fault_history import FaultLife, nodes_hit
+from splitbrain.core.leader_notes import named_leaders
 from splitbrain.core.node_time import NodeTime, dated_lines
 from splitbrain.core.value import Value
 
@@ -34,6 +40,23 @@ class Election:
     node: str
     last_index: int | None = None
     """The index of the last entry in its log at that time; None if unknown."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Term:
+    """A period in which a node led. One that is cut off may take itself for leader for longer."""
+
+    node: str
+    from_ns: int
+    until_ns: int | None = None
+    """None if it led until the end."""
+    is_exact: bool = True
+    """False if `from_ns` is only when the system was first seen to name it."""
+    last_index: int | None = None
+    """As in `Election`."""
+
+    def includes(self, time_ns: int) -> bool:
+        return self.from_ns <= time_ns and (self.until_ns is None or time_ns <= self.until_ns)
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +155,37 @@ def elections(evidence: Evidence, records: NodeRecords) -> Sequence[Election]:
         if log.node not in records.skewed:
             found += _logged(log, time)
     return sorted(found, key=lambda election: election.time_ns)
+
+
+def terms(evidence: Evidence, records: NodeRecords, held: Sequence[FaultLife]) -> Sequence[Term]:
+    """Return who led when, in order of time. held: the faults that took hold."""
+    events: list[tuple[int, Election | frozenset[str] | FaultLife]] = [
+        *((election.time_ns, election) for election in elections(evidence, records)),
+        *named_leaders(evidence.notes),
+        *((fault.at_ns, fault) for fault in held if Effect.ENDS_PROCESS in fault.effects),
+    ]
+    ended: list[Term] = []
+    current: dict[str, Term] = {}
+    named = frozenset[str]()
+
+    def end(nodes: Iterable[str], time_ns: int) -> None:
+        leading = sorted(current.keys() & nodes)
+        ended.extend(replace(current.pop(node), until_ns=time_ns) for node in leading)
+
+    for time_ns, event in sorted(events, key=lambda item: item[0]):
+        if isinstance(event, Election):
+            end([*current], time_ns)
+            current[event.node] = Term(
+                node=event.node, from_ns=time_ns, last_index=event.last_index
+            )
+        elif isinstance(event, FaultLife):  # a primary may resume its role, which answers show
+            end(event.hit(Effect.ENDS_PROCESS) - named, time_ns)
+        else:  # only changes count, since a deposed leader may go on claiming its role
+            end(named - event, time_ns)
+            for node in sorted(event - named - current.keys()):
+                current[node] = Term(node=node, from_ns=time_ns, is_exact=False)
+            named = event
+    return sorted([*ended, *current.values()], key=lambda term: term.from_ns)
 
 
 def _logged(log: Log, time: NodeTime) -> Iterator[Election]:

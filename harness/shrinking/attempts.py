@@ -21,8 +21,8 @@ from splitbrain.core.scenario import AwaitFault, Played, Scenario
 from splitbrain.core.suspects import described, earliest, suspects_of
 from splitbrain.core.verdict import Status
 from splitbrain.findings.triggers import rule_out_one_cause, triggers_of
+from splitbrain.report.account import Account
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.report.reason import Reasons
 from splitbrain.runs.deadline import stopping_runs_when, time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.prepare import prepare
@@ -124,7 +124,7 @@ def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
         return ()
     anomaly = earliest(symptoms[names[0]])
     faults = fault_lives(run.evidence.faults)
-    narrowed = Reasons(run.evidence, faults).narrowed(anomaly)
+    narrowed = Account(run.evidence, faults).narrowed(anomaly)
     return [suspect.fault.id for suspect in suspects_of(narrowed, faults)]
 
 

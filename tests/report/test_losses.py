@@ -9,16 +9,16 @@ from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.checking.check import judge
 from splitbrain.checking.warnings import warnings_of
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status
+from splitbrain.report.account import Account
 from splitbrain.report.checker_table import checker_lines
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import verdict_reasons
-from splitbrain.report.reason import Reasons
+from splitbrain.report.what_happened import step_lines, what_happened
 
 MS = 1_000_000
 
@@ -81,11 +81,16 @@ def test_the_headline_has_the_size_of_a_loss():
 
 def test_the_context_has_the_fault_between_the_last_sighting_and_the_first_miss():
     result = lost_set()
-    reasons = Reasons(result.evidence, fault_lives(result.evidence.faults))
-    assert reasons.sentence(result.verdicts["set"].anomalies[0]) == (
-        "n1 acknowledged the add of 0 at 3 ms, n2 last returned it at 3.001 s, n3 lost power at "
-        "3.6 s, and n2 answered a read without it at 4.001 s"
-    )
+    account = Account.of(result.evidence)
+    steps = what_happened(account, result.verdicts["set"].anomalies[0])
+    lines = step_lines(account, steps)
+    assert lines[0] == "   3 ms  n1 acknowledged the add of 0"
+    assert lines[-4:] == [
+        "3.001 s  n2 returned that value for the last time",
+        "  3.6 s  n3 lost power",
+        "3.603 s  n3 was up again",
+        "4.001 s  n2 answered a read without it",
+    ]
 
 
 def test_an_outage_is_shown_as_one():

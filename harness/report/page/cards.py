@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.anomaly_card import (
@@ -18,7 +19,6 @@ from splitbrain.report.operation_text import operation_text, transaction_text
 from splitbrain.report.page.cycle_graph import cycle_graph
 from splitbrain.report.page.drawing import Drawing
 from splitbrain.report.proof import ROWS_SHOWN, record_text
-from splitbrain.report.suspects import SUSPECTS
 
 TEXT_CELLS = 60
 TRANSACTION_CELLS = 160

@@ -6,9 +6,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.fault_history import FaultLife, by_beginning, fault_lives
+from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import found_anomalies
+from splitbrain.report.account import Account
 from splitbrain.report.anomaly_card import Scene
 from splitbrain.report.checker_table import FIGURE_TABLES, checker_lines, status_text
 from splitbrain.report.commands import command_to_repeat
@@ -67,8 +68,9 @@ def page(result: RunResult, *, is_running: bool = False) -> str:
     is_running: the run is in progress, and the page reloads its data from the server.
     """
     evidence, glyphs, data = result.evidence, UNICODE, ScriptData(result)
-    faults = by_beginning(fault_lives(evidence.faults))
-    scene = Scene(evidence, faults, glyphs, width=100, run=result.path)
+    account = Account.of(evidence)
+    faults = account.faults
+    scene = Scene(account, glyphs, width=100, run=result.path)
     groups = alike(found_anomalies(result.verdicts)[:CARDS_LIMIT])
     anomalies = [anomaly for group in groups for _, anomaly in group]
     total = sum(len(verdict.anomalies) for verdict in result.verdicts.values())

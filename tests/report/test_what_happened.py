@@ -1,0 +1,334 @@
+"""Test the account of a run, and the steps around an anomaly: each is in the evidence."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from splitbrain import catalog
+from splitbrain.checking.check import show_path
+from splitbrain.core.evidence import Evidence, Log, Trace
+from splitbrain.core.fault_history import FaultLife, by_beginning
+from splitbrain.core.history import History
+from splitbrain.core.journal import FaultState, Phase
+from splitbrain.core.leader_notes import leader_note
+from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.verdict import Anomaly
+from splitbrain.report.account import Account
+from splitbrain.report.fault_effect import effect_on, hit_text
+from splitbrain.report.what_happened import STEPS_SHOWN, StepKind, step_lines, what_happened
+from splitbrain.runs.simulate import simulate
+
+MS = 1_000_000
+RELEASES = Path(__file__).parents[1] / "releases"
+NODES = ("n1", "n2", "n3")
+EFFECTS = {"kill": "killed", "pause": "paused", "disk": "had a disk fault"}
+
+
+@dataclass(frozen=True)
+class Election:
+    node: str
+    at_ms: int
+    last_index: int
+
+
+def operation(number: int, node: str, begin_ms: int, end_ms: int, **fields: object) -> Operation:
+    given: dict[str, object] = {"outcome": Outcome.OK, "f": "write", "argument": number}
+    return Operation(
+        process=number,
+        session=number,
+        node=node,
+        invoke_index=10 * begin_ms + number,
+        complete_index=10 * end_ms + number,
+        start_ns=begin_ms * MS,
+        end_ns=end_ms * MS,
+        **(given | fields),  # type: ignore[arg-type]
+    )
+
+
+def fault(name: str, kind: str, nodes: tuple[str, ...], times: tuple[int, int, int]) -> FaultLife:
+    begun_ms, active_ms, healed_ms = times
+    return FaultLife(
+        id=name,
+        kind=kind,
+        state=FaultState.HEALED,
+        nodes=nodes,
+        begun_ns=begun_ms * MS,
+        active_ns=active_ms * MS,
+        healing_ns=healed_ms * MS,
+        healed_ns=healed_ms * MS,
+        active=(10 * active_ms + 9, 10 * healed_ms + 9),
+    )
+
+
+def evidence_with(elections: list[Election]) -> Evidence:
+    traces = {}
+    for node in NODES:
+        own = sorted((item for item in elections if item.node == node), key=lambda item: item.at_ms)
+        first = {"event": "boot", "boot_ns": 0, "wall_ns": 0}
+        leads = [
+            {
+                "event": "lead",
+                "term": 1,
+                "last_index": item.last_index,
+                "boot_ns": item.at_ms * MS,
+                "wall_ns": item.at_ms * MS,
+            }
+            for item in own
+        ]
+        traces[node] = Trace(node=node, records=(first, *leads))
+    phases = ((0, Phase(name="main", time_ns=0)),)
+    return Evidence(traces=traces, phases=phases, epoch_ns=0)
+
+
+nodes = st.sampled_from(NODES)
+times = st.lists(st.integers(1, 1500), min_size=3, max_size=3, unique=True).map(sorted)
+
+
+@st.composite
+def operations(draw: st.DrawFn) -> list[Operation]:
+    found = []
+    for number in range(1, draw(st.integers(2, 5))):
+        begin_ms, end_ms, _ = draw(times)
+        fields: dict[str, object] = {"version": draw(st.integers(1, 9))}
+        if draw(st.booleans()):
+            fields |= {"f": "read", "argument": None, "result": number}
+        fields["outcome"] = draw(st.sampled_from([Outcome.OK] * 4 + [Outcome.FAIL, Outcome.INFO]))
+        found.append(operation(number, draw(nodes), begin_ms, end_ms, **fields))
+    return sorted(found, key=lambda item: item.invoke_index)
+
+
+@st.composite
+def faults(draw: st.DrawFn) -> list[FaultLife]:
+    return [
+        fault(
+            f"f{number}",
+            draw(st.sampled_from(sorted(EFFECTS))),
+            tuple(sorted(draw(st.sets(nodes, min_size=1)))),
+            tuple(draw(times)),
+        )
+        for number in range(draw(st.integers(0, 7)))
+    ]
+
+
+elections = st.lists(
+    st.builds(Election, nodes, st.integers(1, 1500), st.integers(0, 9)),
+    max_size=6,
+    unique_by=lambda item: item.at_ms,
+)
+
+
+def told(
+    evidence: Evidence, lives: list[FaultLife], *proof: Operation, name: str = "x"
+) -> list[str]:
+    account = Account(evidence, by_beginning(lives))
+    steps = what_happened(account, Anomaly(name=name, explanation="x", operations=proof))
+    return [line.strip() for line in step_lines(account, steps)]
+
+
+@pytest.mark.thorough
+@settings(max_examples=300, deadline=None)
+@given(operations(), faults(), elections)
+def test_each_step_is_in_the_evidence(proof, lives, elected):
+    anomaly = Anomaly(name="x", explanation="x", operations=tuple(proof))
+    account = Account(evidence_with(elected), by_beginning(lives))
+    steps = what_happened(account, anomaly)
+    assert len(steps) <= STEPS_SHOWN
+    assert [step.time_ns for step in steps] == sorted(step.time_ns for step in steps)
+    assert {*account.suspects(anomaly)} <= {step.fault for step in steps}
+    for step in steps:
+        if step.kind is StepKind.PROOF:
+            assert step.operation in proof
+            assert step.time_ns == step.operation.end_ns
+            assert step.text.startswith(step.operation.node)
+            if "(leader)" in step.text:
+                before = [item for item in elected if item.at_ms * MS < step.time_ns]
+                just_now = [item.node for item in elected if item.at_ms * MS == step.time_ns]
+                last = sorted(before, key=lambda item: item.at_ms)[-1:]
+                assert step.node in [*just_now, *(item.node for item in last)]
+        elif step.kind is StepKind.LEADER:
+            assert (step.node, step.time_ns) in {(item.node, item.at_ms * MS) for item in elected}
+        elif step.kind is StepKind.FAULT:
+            assert step.time_ns == step.fault.active_ns
+            assert EFFECTS[step.fault.kind] in step.text
+            assert all(node in step.text for node in step.fault.nodes)
+            last_ns = max(one.time_ns for one in steps if one.kind is StepKind.PROOF)
+            is_healed = any(
+                one.kind is StepKind.HEALING and one.fault == step.fault for one in steps
+            )
+            assert is_healed == (step.fault.healed_ns <= last_ns)
+        else:
+            assert step.time_ns == step.fault.healed_ns
+
+
+WRITTEN = operation(1, "n1", 400, 410, version=8, key=3)
+READ = operation(2, "n2", 990, 999, f="read", argument=None, result=7, key=3)
+
+
+def test_the_steps_of_a_lost_write():
+    killed = fault("f", "kill", ("n1",), (430, 430, 950))
+    evidence = evidence_with([Election("n1", 20, 0), Election("n3", 900, 7)])
+    assert told(evidence, [killed], WRITTEN, READ, name="lost-write") == [
+        "410 ms  n1 (leader) acknowledged the write of 1 to key 3",
+        "430 ms  n1 (leader) was killed",
+        "900 ms  n3 became leader, with a log that ended before that write",
+        "950 ms  n1 was up again",
+        "999 ms  n2 answered the read of key 3 with 7",
+    ]
+
+
+def test_a_leader_that_took_no_part_is_named():
+    assert told(evidence_with([Election("n3", 20, 0)]), [], WRITTEN, READ)[0] == (
+        "20 ms  n3 became leader"
+    )
+
+
+def test_nothing_is_said_without_context():
+    later = fault("f", "kill", ("n3",), (1200, 1200, 1300))
+    assert told(evidence_with([]), [later], WRITTEN, READ) == []
+    assert told(Evidence(), [], WRITTEN, READ) == []
+
+
+def test_a_fault_has_the_time_at_which_it_took_hold_and_a_slow_injection_is_named():
+    slow = fault("f", "kill", ("n1",), (300, 700, 2000))
+    assert told(evidence_with([]), [slow], WRITTEN, READ)[1] == (
+        "700 ms  n1 was killed (injection began at 300 ms)"
+    )
+    assert Account(evidence_with([]), [slow]).fault_text(slow) == "a crash of n1 at 700 ms"
+
+
+def test_a_trap_does_nothing_until_it_fires():
+    proof = {"held": {"n1": {"call": "rename", "file": "/data/meta"}}}
+    trap = replace(fault("f", "file-power", ("n1",), (100, 9000, 9500)), proof=proof)
+    assert told(evidence_with([]), [trap], WRITTEN, READ) == []
+    late_read = replace(READ, start_ns=9900 * MS, end_ns=9910 * MS)
+    assert told(evidence_with([]), [trap], WRITTEN, late_read)[1] == (
+        "9 s  n1 lost power at a file operation: rename of /data/meta"
+    )
+
+
+def test_an_outage_has_its_last_success_and_its_first_failure():
+    refused = operation(3, "n1", 600, 602, outcome=Outcome.FAIL, error="no leader")
+    history = History.of([operation(4, "n2", 100, 110), WRITTEN, refused])
+    evidence = replace(evidence_with([]), history=history)
+    killed = fault("f", "kill", NODES, (500, 500, 550))
+    assert told(evidence, [killed], refused, name="no-recovery") == [
+        "410 ms  n1 last completed a write of 1 to key 3",
+        "500 ms  n1, n2 and n3 were killed",
+        "550 ms  n1, n2 and n3 were up again",
+        "602 ms  n1 was asked for the write of 3, which failed: no leader",
+    ]
+
+
+def test_a_crash_has_the_exit_of_its_daemon():
+    account = Account(evidence_with([]), [fault("f", "pause", ("n2",), (100, 100, 200))])
+    exited = {"node": "n2", "daemon": "db", "time_ns": 250 * MS}
+    steps = what_happened(account, Anomaly(name="daemon-down", explanation="", evidence=(exited,)))
+    assert step_lines(account, steps) == [
+        "100 ms  n2 was paused",
+        "200 ms  the pause of n2 ended",
+        "250 ms  db on n2 exited",
+    ]
+
+
+def test_the_answers_of_any_system_show_who_led():
+    answers = [(10, ["n1"]), (500, ["n1", "n2"]), (800, ["n2"]), (900, []), (950, ["n2"])]
+    notes = tuple(enumerate(leader_note(nodes, at_ms * MS) for at_ms, nodes in answers))
+    terms = Account.of(Evidence(notes=notes)).terms
+    assert [(term.node, term.from_ns, term.until_ns) for term in terms] == [
+        ("n1", 10 * MS, 800 * MS),
+        ("n2", 500 * MS, 900 * MS),
+        ("n2", 950 * MS, None),
+    ]
+    assert "500 ms  n2 was first seen as leader" in told(Evidence(notes=notes), [], WRITTEN, READ)
+
+
+def test_a_deposed_leader_that_claims_its_role_does_not_get_it_back():
+    notes = ((0, leader_note(["n1"], 10 * MS)), (1, leader_note(["n1", "n2"], 500 * MS)))
+    account = Account.of(replace(evidence_with([Election("n2", 400, 0)]), notes=notes))
+    assert [account.leaders_at(at_ms * MS) for at_ms in (300, 450, 600)] == [{"n1"}, {"n2"}, {"n2"}]
+
+
+def test_a_fault_of_the_user_keeps_its_name():
+    own = replace(fault("f", "drop-link", ("n1",), (1, 1, 9)), recorded={"cuts-messages": ["n1"]})
+    assert Account(Evidence(), [own]).fault_text(own) == "the fault drop-link on n1 at 1 ms"
+    assert hit_text(own, (), ()) == "n1 was hit by drop-link"
+
+
+@pytest.mark.parametrize(
+    ("kind", "detail", "expected"),
+    [
+        ("partition", {"grudge": {"n1": ["n2"], "n2": ["n1"]}}, "was cut off from n2"),
+        ("partition", {"grudge": {"n1": ["n2", "n3"]}}, "no longer heard n2 and n3"),
+        ("partition", {"grudge": {"n2": ["n1"]}}, "was no longer heard by n2"),
+        ("partition", None, "was hit by a partition"),
+        ("kill", {"daemon": "sentinel"}, "had a kill of its sentinel"),
+        ("own", {}, "was hit by own"),
+    ],
+)
+def test_effects_of_faults(kind, detail, expected):
+    life = FaultLife(
+        id="f",
+        kind=kind,
+        state=FaultState.ACTIVE,
+        shape="odd",
+        nodes=("n1",),
+        resolved={"detail": detail},
+    )
+    assert effect_on(life, "n1") == expected
+
+
+@pytest.mark.parametrize(
+    ("line", "is_election"),
+    [
+        ("2026-01-01 00:00:01.500000 I | raft: 8e9e05c52164694d became leader at term 2", True),
+        ("2026-01-01 00:00:01.500000 I | raft: 8e9e05c52164694d became follower at term 2", False),
+        ("77:M 01 Jan 2026 00:00:01.500 * MASTER MODE enabled (user request from 'id=3')", True),
+        ("2026-01-01 00:00:01.500 UTC [9] LOG:  selected new timeline ID: 2", True),
+    ],
+)
+def test_log_lines_show_who_led(line, is_election):
+    first = "2026-01-01 00:00:00.000 started\n"
+    evidence = Evidence(
+        logs=(Log(node="n2", daemon="d", text=first + line),),
+        epoch_ns=1_767_225_600_000 * MS,
+        phases=((0, Phase(name="main", time_ns=0)),),
+    )
+    lines = told(evidence, [], WRITTEN, replace(READ, start_ns=1900 * MS, end_ns=1999 * MS))
+    assert ("1.5 s  n2 became leader" in lines) is is_election
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("bug", "expected"),
+    [
+        ("rolled-back", ["n3 (leader) acknowledged the add", "killed", "n5 became leader"]),
+        (
+            "stale-read",
+            ["n3 (leader) was cut off", "n5 became leader", "n5 (leader) ack", "n3 ans"],
+        ),
+        ("early-acknowledgement", ['n1 recorded "commit"', "killed", 'n1 recorded "']),
+    ],
+)
+def test_planted_bugs_have_their_steps(bug, expected):
+    result = simulate(catalog.plan_of_bug(catalog.bug(bug), seed=1))
+    first = next(iter(result.verdicts.values())).anomalies[0]
+    steps = iter(what_happened(Account.of(result.evidence), first))
+    assert all(any(words in step.text for step in steps) for words in expected)
+
+
+@pytest.mark.parametrize(("release", "is_dated"), [("e26d206", True), ("e8085e7", False)])
+def test_stored_runs_of_earlier_releases_have_their_steps(release, is_dated):
+    """The older one did not record the epoch of the run's clock, which dates traces."""
+    result = show_path(RELEASES / release / "runs" / "stale-read")
+    account = Account.of(result.evidence)
+    lines = step_lines(
+        account, what_happened(account, result.verdicts["linearizable"].anomalies[0])
+    )
+    assert lines[0] == f"3.342 s  n1{' (leader)' * is_dated} was cut off from n2, n3, n4 and n5"
+    assert ("3.849 s  n5 became leader" in lines) is is_dated
+    assert lines[-1].startswith("4.541 s  n1 answered the read")
