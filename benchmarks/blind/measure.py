@@ -1,4 +1,4 @@
-"""Hunt each mistake of the two stores, and print which ones were found."""
+"""Hunt each mistake of the stores, and print which ones were found."""
 
 from __future__ import annotations
 
@@ -21,8 +21,10 @@ from splitbrain.releases.build_tool import go_folders
 
 HERE = Path(__file__).resolve().parent
 BUILD = HERE.parents[1] / "build/blind"
-TABLES = {"seen": "README.md", "unseen": "unseen.md", "roles": "roles.md"}
-CORRECT = ("correct", "roles-correct")
+TABLES = {"seen": "README.md", "unseen": "unseen.md", "roles": "roles.md", "races": "races.md"}
+CORRECT = ("correct", "roles-correct", "engine-correct", "table-correct")
+SYSTEMS = {"roles": "roles_system.py", "engine": "races_system.py", "table": "races_system.py"}
+"""By the directory of a store, with which the names of its mistakes begin; the Raft store apart."""
 LEADER = {"role": "data", "nodes": "leader"}
 TAKEOVER = re.compile(r"primary of epoch (\d+) at monotonic_ns=(\d+)")
 COLUMNS = ("mistake", "found", "seconds", "anomaly", "faults a minute", "runs with a verdict")
@@ -95,10 +97,9 @@ def main() -> int:
         sys.exit(f"there is no mistake {min(unknown)}: see {HERE / 'README.md'}")
     if not shutil.which(given.program):
         sys.exit(f"{given.program} is no program: name the splitbrain of an installation")
-    if any(map(_has_roles, names)):
-        _build("roles", "roles-server")
-    if not all(map(_has_roles, names)):
-        _build("store", "server")
+    sources = {*map(_source_of, names)}
+    for source in sources:
+        _build(source)
     given.store.mkdir(parents=True, exist_ok=True)
     root = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%dT%H%M%S-"), dir=given.store))
     print(f"stores in {root}\n\n| {' | '.join(COLUMNS)} |\n|{'---|' * len(COLUMNS)}", flush=True)
@@ -117,7 +118,7 @@ def main() -> int:
         if done := [results[name] for name in members if name in results]:
             count = sum(bool(result.anomalies) for result in done)
             _print_row(f"**{group}**", f"{count} of {len(done)}", "", done)
-    if any(map(_has_roles, names)):
+    if "roles" in sources:
         _print_aim(root)
     found_count = sum(bool(results[name].anomalies) for name in results if name not in CORRECT)
     if found_count < given.expect:
@@ -132,7 +133,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "names",
         nargs="*",
-        help="mistakes, seen, unseen, roles, correct or roles-correct [all mistakes]",
+        help=f"mistakes, or some of {', '.join((*TABLES, *CORRECT))} [all mistakes]",
     )
     parser.add_argument("--for", dest="time", default="3m", help="of each hunt [3m]")
     parser.add_argument("--seed", type=int, default=1, help="of each hunt [1]")
@@ -144,11 +145,21 @@ def _arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def _has_roles(name: str) -> bool:
-    return name.startswith("roles-")
+def _source_of(mistake: str) -> str:
+    return next((source for source in SYSTEMS if mistake.startswith(f"{source}-")), "store")
 
 
-def _build(source: str, program: str) -> None:
+def _build(source: str) -> None:
+    BUILD.mkdir(parents=True, exist_ok=True)
+    if (HERE / source / "go.mod").exists():
+        _build_go(source, "server" if source == "store" else f"{source}-server")
+        return
+    command = ["cc", "-O2", "-g", "-pthread", "-o", BUILD / f"{source}-server", "server.c"]
+    if not shutil.which("cc") or subprocess.run(command, cwd=HERE / source, check=False).returncode:
+        sys.exit(f"the store {source} was not built: it needs a C compiler")
+
+
+def _build_go(source: str, program: str) -> None:
     go = shutil.which("go", path=os.pathsep.join(go_folders()))
     if go is None:
         sys.exit("the store needs Go: run `make install`")
@@ -160,13 +171,15 @@ def _build(source: str, program: str) -> None:
 
 def _hunt(name: str, store: Path, given: argparse.Namespace) -> Result:
     store.mkdir()
-    system = HERE / ("roles_system.py" if _has_roles(name) else "system.py")
-    mistake = "correct" if name in CORRECT else name
+    system = HERE / SYSTEMS.get(_source_of(name), "system.py")
+    mistake = "correct" if name == "roles-correct" else name
     command = [
         *(given.program, "hunt", "--system", system, "--option", f"mistake={mistake}"),
         *("--for", given.time, "--fail-fast", "--no-shrink", "--seed", str(given.seed)),
         *("--store", store, "--json", *shlex.split(given.options)),
     ]
+    if _source_of(name) in ("engine", "table"):
+        command += ("--nodes", "1")  # they do not replicate
     summary = store / "summary.json"
     with summary.open("wb") as output, (store / "hunt.log").open("wb") as log:
         done = subprocess.run(command, stdout=output, stderr=log, check=False)

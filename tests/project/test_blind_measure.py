@@ -18,11 +18,16 @@ def measure(repository):
 
 def test_the_tables_list_each_mistake_once(measure, repository):
     source = (repository / "benchmarks/blind/store/mistakes.go").read_text()
-    seen, unseen, roles = measure["groups"]().values()
+    seen, unseen, roles, races = measure["groups"]().values()
     assert sorted(seen + unseen) == sorted(re.findall(r'mistake\("(.+)"\)', source))
     assert len(seen) == 2 * len(unseen)
     source = (repository / "benchmarks/blind/roles/mistakes.go").read_text()
     assert roles == re.findall(r'mistake\("(.+)"\)', source)
+    files = (
+        repository / "benchmarks/blind" / name for name in ("engine/main.go", "table/server.c")
+    )
+    source = "".join(file.read_text() for file in files)
+    assert sorted(races) == sorted(re.findall(r'"((?:engine|table)-[a-z-]+)"', source))
 
 
 def test_a_fault_for_the_leader_must_hit_the_primary_of_its_time(measure, tmp_path):

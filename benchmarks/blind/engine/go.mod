@@ -1,0 +1,3 @@
+module blindengine
+
+go 1.23
