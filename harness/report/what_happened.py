@@ -174,7 +174,7 @@ class _Context:
 
     def _fault_steps(self, fault: FaultLife) -> Sequence[Step]:
         # A restarted node may answer before it counts as ready, which ends the healing.
-        was_healing = fault.healing_ns is not None and fault.healing_ns <= self._until_ns
+        was_healing = (fault.healing_ns or fault.healed_ns or 0) <= self._until_ns
         is_permanent = Effect.DAMAGES_FILES in fault.effects  # healing does not repair the files
         if fault.healed_ns is None or not (fault.took_hold and was_healing) or is_permanent:
             return [self._hit_step(fault)]
