@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from splitbrain.core.client import ClientFactory
+from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Trace
 from splitbrain.core.former_names import former_names
 from splitbrain.core.guarantee import Guarantee
@@ -31,7 +32,8 @@ class DaemonSpec:
     env: Mapping[str, str] = field(default_factory=dict)
     """Environment variables."""
     data_dirs: tuple[str, ...] = ()
-    """Created before the start; disk faults act on them."""
+    """Absolute paths of directories that only this system uses. They are created before the start,
+    and disk faults act on them."""
     logs: tuple[str, ...] = ()
     """Further log files to collect, beside standard output and error."""
     ports: tuple[int, ...] = ()
@@ -49,13 +51,25 @@ class DaemonSpec:
     """Whether it is restarted when it exits by itself, as by systemd's `Restart=always`. A daemon
     that a fault stopped stays down until the fault is healed."""
     after: tuple[str, ...] = ()
-    """The names of daemons that must be ready, on all nodes, before this one first starts. Its own
-    name means those on the nodes before its own."""
+    """The names of daemons that must be ready, on all nodes, before this one starts, at first and
+    when a fault has ended both. Its own name means those on the nodes before its own."""
 
     def __post_init__(self) -> None:
         given: object = self.after
         if isinstance(given, str):
             object.__setattr__(self, "after", (given,))
+        self._check_data_dirs(self.data_dirs)
+
+    def _check_data_dirs(self, folders: object) -> None:
+        """Raises: UsageError unless they are absolute paths; a string would begin with "/"."""
+        if isinstance(folders, str | Path):
+            message = f"`data_dirs` of the daemon {self.name} is a single path, not a tuple"
+            raise UsageError(message, advice=f'write data_dirs=("{folders}",), with the comma')
+        for folder in self.data_dirs:
+            if not (isinstance(folder, str) and folder.startswith("/")):
+                message = f"the daemon {self.name} has {folder!r} in `data_dirs`"
+                advice = f'give an absolute path as a string, such as "/var/lib/{self.name}"'
+                raise UsageError(message, advice=advice)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -138,16 +138,16 @@ def test_a_declared_directory_is_emptied_but_not_where_its_links_lead(hosts, she
 @pytest.mark.parametrize(
     ("script", "data_dirs"),
     [
-        ("true", ("/srv",)),
-        ("cat /srv/db; echo new >> /srv/db", ()),
-        ("echo new 1<> /srv/db", ()),
+        ("true", ("/srv/kv",)),
+        ("cat /srv/kv/db; echo new >> /srv/kv/db", ()),
+        ("echo new 1<> /srv/kv/db", ()),
     ],
 )
 def test_old_data_stops_the_start_and_stays(hosts, shell, script, data_dirs):
-    shell("echo old > /srv/db")
-    with up(hosts) as cluster, pytest.raises(SetupError, match="n1: /srv/db is left from before"):
+    shell("mkdir /srv/kv; echo old > /srv/kv/db")
+    with up(hosts) as cluster, pytest.raises(SetupError, match="n1: /srv/kv/db is left from"):
         start(cluster, script, data_dirs=data_dirs)
-    assert shell("cat /srv/*") == "old"
+    assert shell("cat /srv/kv/*") == "old"
 
 
 def test_an_old_file_that_is_replaced_unread_is_no_leftover(hosts, shell):

@@ -21,6 +21,7 @@ from . import creation_watch, keeper, listener, ownership, paths, processes
 from .daemon_records import down, identity, inferred, is_alive, mark_of, pids, record
 from .fatal_lines import READ_BYTES, fatal_lines
 from .faults import clock, disk
+from .shared_folders import refuse_shared
 from .tool import RefusedError, start_detached, wait_until
 
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -49,6 +50,7 @@ def start(request: dict[str, Any]) -> dict[str, Any]:
         log_path(spec["name"]).touch()  # it is collected even if the daemon never starts
     for spec in request["daemons"]:
         for folder in spec["data_dirs"]:
+            refuse_shared(folder, spec["name"])
             ownership.declare(folder)
     started = {
         spec["name"]: _launch(spec) for spec in request["daemons"] if not is_alive(spec["name"])

@@ -122,8 +122,9 @@ def declare(data_dir: str) -> None:
         if is_before_run(birth.birth_ns(str(path)) or path.lstat().st_mtime_ns, run_began_ns):
             if path.is_symlink() or not path.is_dir():
                 raise RefusedError(
-                    f"{path} is left from before this run, which must start without data: empty "
-                    f"{data_dir} there or in `install`, or name another directory in `data_dirs`"
+                    f"{path} is left from before this run, which must start without data: name "
+                    "a directory in `data_dirs` that only this system uses, or remove that file "
+                    "if it is the system's own"
                 )
             kept.append(str(path))
     _record(declared={**_state().get("declared", {}), folder: kept})
