@@ -9,6 +9,8 @@ import time
 import pytest
 
 from splitbrain.cli.main import run_command
+from splitbrain.cluster.agent_client import ask
+from splitbrain.cluster.clocks import PreloadClocks
 from splitbrain.cluster.inventory.cluster import Inventory
 from splitbrain.cluster.shell import Request
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
@@ -256,16 +258,13 @@ def test_host_is_rebooted_only_if_allowed(bring_up, foreign, clock_daemon, wait_
     foreign.cluster.host("n2").run(["/usr/sbin/sshd", "-f", "/etc/foreign/sshd_config"])
 
 
-def test_machine_clock_is_skewed_only_if_allowed(bring_up, foreign):
-    """The kernel refuses it here, since embedded hosts share the clock of this machine."""
-    cluster = bring_up("real_clock", real_clock="true")
-    offset_ns, _ = cluster.clocks.sample("n1")
-    with pytest.raises(HarnessError, match="n1: "):
-        cluster.clocks.skew("clock", {"n1": Skew(offset_ns=2_000_000)})
-    assert abs(cluster.clocks.sample("n1")[0] - offset_ns) < 10**9
-    cluster.clocks.heal("clock")
-    library = foreign.cluster.host("n1").run(["ls", "/usr/local/lib/splitbrain"]).stdout
-    assert library == b"agent\n"
+def test_the_clock_of_a_container_is_not_set_even_if_allowed(bring_up, caplog):
+    """Embedded hosts are containers; they also lack the right to set the clock."""
+    cluster = bring_up("real_clock", nodes={"n1": {}}, real_clock="true")
+    assert isinstance(cluster.clocks, PreloadClocks)
+    assert "n1 is a container, so its clock is not its own" in caplog.text
+    with pytest.raises(RemoteError, match="it is a container"):
+        ask(cluster.host("n1"), "wall-clock-step", {"step_ns": 0})
 
 
 @pytest.mark.parametrize("login_kind", ["password", "jump"])

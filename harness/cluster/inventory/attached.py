@@ -63,7 +63,7 @@ class AttachedInventory(Inventory):
             self.clocks = None
             self.clocks_reason = (
                 "the system is already running, so only the machine's own clock can be changed: "
-                "`real_clock = true` allows that"
+                + (self._shared_clock or "`real_clock = true` allows that")
             )
 
     def cannot_end_daemons(self) -> str | None:

@@ -18,7 +18,7 @@ import socket
 import sys
 import threading
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from importlib import resources
 from pathlib import Path
 from typing import Any
@@ -117,6 +117,8 @@ class Inventory(SshCluster[InventoryRunning]):
         self._list = hosts
         self._entries: Mapping[str, NodeEntry] = {entry.name: entry for entry in hosts.nodes}
         self._real_clock = all(entry.real_clock for entry in hosts.nodes)
+        self._shared_clock: str | None = None
+        self._no_reboot: dict[str, str] = {}
         self._reboot_locks = {node: threading.RLock() for node in self._entries}
         self.hosts_reason = None if self.hosts else "no host of the inventory has `reboot = true`"
         self._set_addresses({node: entry.peer_address for node, entry in self._entries.items()})
@@ -186,6 +188,7 @@ class Inventory(SshCluster[InventoryRunning]):
         helpful = [problem for item in conditions.values() for problem in item.problems]
         if helpful:
             logger.warning("%s", summary(helpful))
+        self._spare_shared_kernels(conditions)
         self._set_addresses({node: item.address for node, item in conditions.items()})
         self._drop_unsupported_facets(conditions)
         hosts = {node: self._open(node) for node in self._entries}
@@ -199,6 +202,26 @@ class Inventory(SshCluster[InventoryRunning]):
         self._try_preload()
         self._provide_packages(running.hosts)
         copy_to_hosts(running.hosts, self._mounts)
+
+    def _spare_shared_kernels(self, conditions: Mapping[str, Condition]) -> None:
+        """Forbid the faults that would reach a machine beyond the hosts, whatever is allowed."""
+        why = {node: f"{node} {item.shares_kernel}" for node, item in conditions.items()}
+        shared = [node for node, item in conditions.items() if item.shares_kernel]
+        self._shared_clock = None
+        if shared:
+            self._shared_clock = f"{why[shared[0]]}, so its clock is not its own"
+            if self._real_clock:
+                logger.warning("%s: only what daemons see is changed", self._shared_clock)
+            self._real_clock = False
+        for node in shared:
+            if self._entries[node].reboot and not self._may_reboot(conditions[node]):
+                self._entries = {**self._entries, node: replace(self._entries[node], reboot=False)}
+                self._no_reboot[node] = f"{why[node]}, and is not rebooted: use `kill`"
+                self.hosts_reason = None if self.hosts else self._no_reboot[node]
+
+    def _may_reboot(self, container: Condition) -> bool:
+        """Return whether a host without a kernel of its own may be rebooted, as its entry says."""
+        return container.reboots_alone
 
     def _provide_packages(self, hosts: Mapping[str, InventoryHost]) -> None:
         """Install missing packages with the hosts' own apt-get, if the inventory allows it.
@@ -252,6 +275,11 @@ class Inventory(SshCluster[InventoryRunning]):
         if allowed is None or kind in allowed:
             return None
         return f"{self._list.source} allows {', '.join(allowed) or 'none'}: add it to `faults`"
+
+    def reboot(self, node: str) -> Value:
+        if node in self._no_reboot:
+            raise HarnessError(self._no_reboot[node])
+        return super().reboot(node)
 
     def _reboot(self, node: str) -> Mapping[str, Value]:
         """Restart a host by its own command."""

@@ -16,6 +16,8 @@ from dataclasses import dataclass, field
 import paramiko
 from paramiko.ssh_exception import IncompatiblePeer
 
+from splitbrain.cluster.agent import shared_kernel
+from splitbrain.cluster.agent.paths import read_text
 from splitbrain.cluster.agent_client import FIND, LEAST, PYTHON
 from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry
 from splitbrain.cluster.parallel import on_nodes
@@ -33,6 +35,7 @@ _PYTHON = tuple(map(int, LEAST.split(".")))
 _BASE_MEMORY_MB = 60
 """What sshd, systemd and the agent take."""
 _LINUX = "Linux"
+_BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 _LOGIN_SCRIPT = """echo "user $(id -un)"
 echo "from ${SSH_CONNECTION%% *}"
@@ -45,7 +48,8 @@ _HOST_SCRIPT = (
     f"""{FIND}python=$1; shift
 echo "python $(find_python "$python")"
 ldd --version 2>&1 | grep -qi musl && echo "musl yes"
-"""
+echo "boot $(cat {_BOOT_ID})"
+{shared_kernel.SCRIPT}"""
     """PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 echo "uid $(id -u)"
 echo "kernel $(uname -s)"
@@ -118,6 +122,10 @@ class Condition:
     """Whether its libc is musl."""
     python: str | None = None
     """The path of its Python."""
+    shares_kernel: str | None = None
+    """Why its kernel, and so its wall clock, is not its alone; None for a machine of its own."""
+    reboots_alone: bool = True
+    """Whether `reboot` there ends nothing but this host."""
     problems: list[Problem] = field(default_factory=list)
 
     def add_problem(self, what: str, advice: str = "", *, essential: bool = True) -> None:
@@ -264,6 +272,7 @@ def _check_as_root(
 def _check_requirements(entry: NodeEntry, output: Mapping[str, str], condition: Condition) -> None:
     condition.machine = output.get("machine", "")
     condition.musl = "musl" in output
+    _check_kernel(output, condition)
     if output.get("kernel") != _LINUX:
         condition.add_problem(f"it runs {output.get('kernel') or 'something else'}, not Linux")
         return
@@ -286,6 +295,16 @@ def _check_requirements(entry: NodeEntry, output: Mapping[str, str], condition: 
     elif not condition.nft:
         what = f"nftables in the kernel, for partitions: {nft}"
         condition.add_problem(what, "modprobe nf_tables", essential=False)
+
+
+def _check_kernel(output: Mapping[str, str], condition: Condition) -> None:
+    """Find out whether a host is a container, or the machine on which the controller runs."""
+    if "container" in output:
+        condition.shares_kernel = "is a container"
+        condition.reboots_alone = output["container"] == shared_kernel.OWN_PROCESSES
+    elif output.get("boot") == read_text(_BOOT_ID).strip():
+        condition.shares_kernel = "is the machine on which splitbrain runs"
+        condition.reboots_alone = False
 
 
 def _resolve_address(entry: NodeEntry, condition: Condition) -> None:

@@ -155,6 +155,11 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
             sudo=entry.sudo,
         )
 
+    def _may_reboot(self, container: Condition) -> bool:
+        """Return False: a container of Vagrant would end, and nothing would start it again."""
+        del container
+        return False
+
     def _power(self) -> Machines:
         assert self._machines is not None
         return self._machines

@@ -73,10 +73,14 @@ class VirtualCluster(SshCluster[R]):
         return "the machine is off" if node in self._off else None
 
     def _prepare(self, node: str) -> None:
+        if not isinstance(
+            self.clocks, RealClocks
+        ):  # containers, whose kernel is not ours to change
+            super()._prepare(node)
+            return
         # Debian loads these only on udev's request, which may be too late for faults.
         self.host(node).run(("modprobe", "-aq", *_MODULES), check=False)
         super()._prepare(node)
-        assert isinstance(self.clocks, RealClocks)
         offset_ns, uncertainty_ns = self.clocks.set_right(node)
         logger.info("%s: clock at %+d ± %d us", node, offset_ns // 1000, uncertainty_ns // 1000)
 

@@ -15,10 +15,11 @@ import pytest
 
 from splitbrain import catalog
 from splitbrain.cli.main import run_command
+from splitbrain.cluster.clocks import PreloadClocks
 from splitbrain.cluster.vagrant import private_network
 from splitbrain.cluster.vagrant.private_network import parse_addresses, peer_addresses
 from splitbrain.cluster.vagrant.project import open_project
-from splitbrain.core.errors import SetupError, UsageError
+from splitbrain.core.errors import HarnessError, SetupError, UsageError
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.runs.plan import PlanOptions, make_plan
@@ -203,7 +204,7 @@ def forwarded(target):
 
 @pytest.mark.embedded
 def test_machines_behind_forwarded_ports_are_entered_and_checked(foreign, folder):
-    """Embedded hosts stand in. The cluster is not brought up: it would set this machine's clock."""
+    """Embedded hosts stand in. They are containers, so clocks and reboots must spare us."""
     nodes = {"db1": "n1", "db2": "n2"}
     with contextlib.ExitStack() as stack:
         config = ""
@@ -219,6 +220,15 @@ def test_machines_behind_forwarded_ports_are_entered_and_checked(foreign, folder
         cluster.reach()
         assert cluster.topology.addresses == {name: foreign.address(nodes[name]) for name in nodes}
         assert list(cluster.examine()) == [("db1", "OK", []), ("db2", "OK", [])]
+        try:
+            cluster.up()
+            assert isinstance(cluster.clocks, PreloadClocks)
+            assert cluster.hosts is None
+            assert "is a container, and is not rebooted" in cluster.hosts_reason
+            with pytest.raises(HarnessError, match="db1 is a container"):
+                cluster.reboot("db1")
+        finally:
+            cluster.down()
         cluster.require_memory(2**30)
         (problem,) = cluster.preflight()["db1"].problems
         assert "MB of memory, too little" in problem.what

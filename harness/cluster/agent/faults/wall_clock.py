@@ -19,6 +19,7 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from .. import background, paths
+from ..shared_kernel import require_own_clock
 
 STATE = paths.VOLATILE / "wall-clock.json"
 STEPPER = paths.VOLATILE / "wall-clock-stepper.json"
@@ -50,6 +51,7 @@ def now(_request: dict[str, Any]) -> dict[str, Any]:
 
 def step(request: dict[str, Any]) -> dict[str, Any]:
     """Move the clock by "step_ns", to set it right before a test; refuse while it is skewed."""
+    require_own_clock()
     if STATE.exists():
         raise ValueError("the clock is skewed by a fault: it is not set right meanwhile")
     anchor_ns = shown_against_raw_ns()
@@ -151,6 +153,7 @@ def kernel_rate(rate_ppb: int) -> tuple[int, int]:
 
 def _begin() -> dict[str, Any]:
     """Stop time synchronisation, and measure the clock."""
+    require_own_clock()
     paths.intend(INTENT)
     stopped = _active()
     state: dict[str, Any] = {"anchor_ns": 0, "layers": {}, "stopped": stopped, "rate": None}
