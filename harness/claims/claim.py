@@ -11,11 +11,11 @@ from pathlib import Path
 from splitbrain import catalog
 from splitbrain.catalog.plugins import looks_like_file
 from splitbrain.checking.check import show_path
-from splitbrain.claims.passwords import passwords_in
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault import Schedule
 from splitbrain.core.findings import Needs
+from splitbrain.core.passwords import passwords_in
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure, Status
 from splitbrain.findings.failures import unknown_reason_of

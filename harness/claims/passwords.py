@@ -8,36 +8,17 @@ import os
 import re
 import shutil
 import zlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from pathlib import Path
 from urllib.parse import quote, unquote
 
 from splitbrain.core.journal import FRAME, MAGIC, MARK
-from splitbrain.core.value import Value
+from splitbrain.core.passwords import NAME, passwords_in
 from splitbrain.store import history_cache
 
-_NAME = r"(?:(?<!by)pass(?:word|wd|phrase)?|pwd|secret|token|(?:api|access|secret|private)[-_]?key)"
-_SECRET_NAME = re.compile(rf"(?i){_NAME}$")
-_IN_TEXT = re.compile(
-    rf"""(?i)://[^/\s:]*:([^/\s]+)@|{_NAME}(?:\s*[=:]\s*| )(?:'([^']+)'|"([^"]+)"|([^\s&;]+))"""
-)
-_BEFORE = rf"""(?:://[^/\s:]{{0,99}}:|(?i:{_NAME})[\\"'\s=:,]{{1,40}})"""
+_BEFORE = rf"""(?:://[^/\s:]{{0,99}}:|(?i:{NAME})[\\"'\s=:,]{{1,40}})"""
 DISTINCT = 6
 """A shorter password may be any word of a log, so it is masked only after its name or in a URL."""
-
-
-def passwords_in(value: Value, name: str = "") -> Iterator[str]:
-    """Yield the values that are named like passwords, and those in URLs and connection strings."""
-    if isinstance(value, dict):
-        for key, item in value.items():
-            yield from passwords_in(item, key)
-    elif isinstance(value, (list, tuple)):
-        for before, item in zip([name, *value], value, strict=False):  # as in --password WORD
-            yield from passwords_in(item, str(before))
-    elif _SECRET_NAME.search(name) and type(value) in (str, int) and value:
-        yield str(value)
-    elif isinstance(value, str):
-        yield from ("".join(groups) for groups in _IN_TEXT.findall(value))
 
 
 def mask_passwords(folder: Path, run: Path) -> bool:

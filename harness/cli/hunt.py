@@ -228,9 +228,11 @@ def hunt(
     )
     runner = _runner(found, plans, workers, dask)
     slow = "a new emulated machine takes minutes to make, and to set each system up"
-    notice = slow if kind.emulated else None
+    context = click.get_current_context()
+    notices = [f"hunting {system} on {cluster}", *settings.settings_in_use(context)]
+    notice = "; ".join(notices + [slow] * kind.emulated)
     show_search(found, runner, quiet=as_json, notice=notice, shows_coverage=shows_coverage)
-    caller = click.get_current_context().find_object(CollectedSummaries)
+    caller = context.find_object(CollectedSummaries)
     if caller is not None:
         caller.append(found.to_value())
     elif as_json:

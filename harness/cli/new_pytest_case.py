@@ -30,11 +30,14 @@ def new_test(
     to = to or Path()
     is_named = to.suffix == ".py"
     folder = to.parent if is_named else to
-    if not folder.is_dir():
-        raise UsageError(f"there is no directory {folder}", advice="create it, or change --to")
     if is_named and to.exists():
         raise UsageError(f"{to} already exists, and is never overwritten", advice="change --to")
     path, plan = open_run(store, run, trust=trust)
+    try:  # not only after minutes of shrinking
+        folder.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        message = f"cannot create the directory {folder}: {error.strerror}"
+        raise UsageError(message, advice="change --to") from error
     from splitbrain.checking.check import show_path  # noqa: PLC0415 - after entering the network
     from splitbrain.report.null_monitor import NullMonitor  # noqa: PLC0415
     from splitbrain.shrinking.pytest_case import function_name, regression_test  # noqa: PLC0415

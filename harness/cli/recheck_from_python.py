@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import pickle
 import sys
 import tempfile
@@ -51,6 +52,9 @@ def recheck_with(request: RecheckRequest) -> Recheck:
 
 def _here(request: RecheckRequest) -> Recheck:
     plan, kind = request.plan, kind_of(request.plan.cluster)
+    # Tests of earlier releases have paths such as tests/../bin, and hosts have no folder `tests`.
+    mounts = tuple(map(os.path.normpath, plan.mounts))
+    plan = replace(plan, home=plan.home and os.path.normpath(plan.home), mounts=mounts)
     prepare_machine(kind, PlanOptions(cluster=plan.cluster), plan)
     enter_network(kind)
     from splitbrain.shrinking.excerpts import always_played  # noqa: PLC0415 - in that network

@@ -1,4 +1,4 @@
-"""Defaults for the options of `run`, from environment variables and a file.
+"""Defaults for the options of `run` and `hunt`, from environment variables and a file.
 
 An option on the command line has precedence over its variable, then the file in the working
 directory, then the built-in default.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +22,8 @@ from splitbrain.core.text_files import decoded, read_settings
 OWN_FILE = "splitbrain.toml"
 SHARED_FILE = "pyproject.toml"
 TABLE = "tool.splitbrain"
+COMMANDS = ("run", "hunt")
+"""The commands that the file applies to. A table with such a name applies only to that one."""
 _FILE_READ = "splitbrain.cli.settings"
 
 _PLANNED = (
@@ -109,7 +111,7 @@ def variable_of(option: click.Option) -> str:
 
 
 def use_file(context: click.Context, folder: Path) -> None:
-    """Apply a directory's settings file to `run`, and its `store` to every command.
+    """Apply a directory's settings file to `COMMANDS`, and its `store` to every command.
 
     Raises: UsageError for a file that cannot be read, and for an unknown setting.
     """
@@ -119,17 +121,49 @@ def use_file(context: click.Context, folder: Path) -> None:
     context.meta[_FILE_READ] = file
     if not settings:
         return
-    options = {_name(option): option for option in _options(group.commands["run"])}
+    options = {
+        command: {_name(option): option for option in _options(group.commands[command])}
+        for command in COMMANDS
+    }
+    tables = {name: it for name in COMMANDS if isinstance(it := settings.get(name), dict)}
+    common = {name: value for name, value in settings.items() if name not in tables}
+    _require_known(file, common, [name for known in options.values() for name in known])
+    for command, table in tables.items():
+        _require_known(f"{file} [{command}]", table, options[command])
+    store = _defaults(common, {"store": options["run"]["store"]})
+    context.default_map = dict.fromkeys(group.commands, store) | {
+        command: _defaults({**common, **tables.get(command, {})}, options[command])
+        for command in COMMANDS
+    }
+
+
+def settings_in_use(context: click.Context) -> Iterator[str]:
+    """Yield a line for the settings file and one for the environment, if they set any option."""
+    found: dict[str, list[str]] = {}
+    for option in _options(context.command):
+        if origin := _origin(context, option):
+            source = "the environment" if origin == variable_of(option) else origin
+            found.setdefault(source, []).append(_name(option))
+    return (f"set by {source}: {', '.join(names)}" for source, names in found.items())
+
+
+def _require_known(file: str, settings: Iterable[str], known: Collection[str]) -> None:
+    for name in settings:
+        if name not in known:
+            raise UsageError(f"{file}: there is no setting {name!r}; {did_you_mean(name, known)}")
+
+
+def _defaults(
+    settings: Mapping[str, object], options: Mapping[str, click.Option]
+) -> dict[str, object]:
+    """Return the settings that are among some options, in the form that click takes."""
     defaults: dict[str, object] = {}
-    for name, value in settings.items():
-        if name not in options:
-            raise UsageError(f"{file}: there is no setting {name!r}; {did_you_mean(name, options)}")
-        option, texts = options[name], _texts(value)
+    for name in settings.keys() & options.keys():
+        option, texts = options[name], _texts(settings[name])
         if isinstance(option.type, click.Path):  # the locale may be unable to encode it
             texts = tuple(os.fsdecode(text.encode()) for text in texts)
         defaults[str(option.name)] = texts if option.multiple else ",".join(texts)
-    store = {"store": defaults["store"]} if "store" in defaults else {}
-    context.default_map = {**dict.fromkeys(group.commands, store), "run": defaults}
+    return defaults
 
 
 def _read(folder: Path) -> tuple[str, Mapping[str, object]]:

@@ -7,6 +7,7 @@ The name of an anomaly therefore says little about its cause, and the faults tha
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -75,6 +76,21 @@ class Tally(msgspec.Struct, frozen=True):
         return f"{self.failed} of {self.runs}"
 
 
+DECISIVE_CHANCE = 0.05
+"""Three failing runs with a fault, and three passing ones without, just reach it."""
+
+
+def is_decisive(with_faults: Tally, without_faults: Tally) -> bool:
+    """Return whether runs tell if some faults matter.
+
+    One failure without them shows that they do not. Otherwise it must be unlikely that all failures
+    fell on the runs with them by chance (Fisher's exact test).
+    """
+    failed, runs = with_faults.failed, with_faults.runs + without_faults.runs
+    chance = math.comb(with_faults.runs, failed) / max(1, math.comb(runs, failed))
+    return without_faults.failed > 0 or chance <= DECISIVE_CHANCE
+
+
 class NeededFault(msgspec.Struct, frozen=True):
     """A fault that a finding needs, or is suspected to need."""
 
@@ -112,6 +128,15 @@ class Needs(msgspec.Struct, frozen=True):
     """Of the same runs without any fault."""
     is_minimal: bool = True
     """False unless it has passed without each one of the faults, and with kills for power cuts."""
+    is_exact: bool = False
+    """Whether its runs repeat exactly, so that one with the faults and one without decide."""
+
+    @property
+    def is_decided(self) -> bool:
+        """Whether the runs show that the faults matter, or that they do not."""
+        if self.is_exact or not self.faults:
+            return True
+        return is_decisive(self.with_faults, self.without_faults)
 
     def __str__(self) -> str:
         runs = f"{self.with_faults} {'run' if self.with_faults.runs == 1 else 'runs'}"
@@ -122,6 +147,9 @@ class Needs(msgspec.Struct, frozen=True):
             return f"occurred with {faults}, but not in a run in which all took hold"
         if not self.without_faults.runs:
             return f"occurs with {faults}: {runs}; not tested without {them}"
+        if not self.is_decided:
+            tallies = f"{runs} with {them}, {self.without_faults} without"
+            return f"occurs with {faults}: {tallies}; too few runs to tell whether it needs {them}"
         verb = "needs" if self.is_minimal else "needs at most"
         if self.without_faults.failed:
             verb = "does not need"

@@ -24,6 +24,7 @@ from splitbrain.core.scenario import Service
 
 VOTES = 3
 """So many surveys vote: two outweigh one that was spoiled."""
+SECOND_VOTE_AFTER_RUNS = 12
 
 
 class Leadership(StrEnum):
@@ -93,8 +94,15 @@ def majority_of(surveys: Sequence[Design]) -> Design:
 
 
 def is_confirmed(surveys: Sequence[Design]) -> bool:
-    """Return whether no further survey is needed. A design that rules situations out needs two."""
+    """Return whether two surveys agree. Shards that fail over can look like one elected leader."""
     design = majority_of(surveys)
-    if design.leadership is Leadership.UNKNOWN:
-        return False
-    return design.leadership is Leadership.ELECTED or surveys.count(design) > 1
+    return design.leadership is not Leadership.UNKNOWN and surveys.count(design) > 1
+
+
+def is_due(surveys: Sequence[Design], runs: int) -> bool:
+    """Return whether another survey is needed now. runs: how many the hunt has had.
+
+    An elected leader rules no situation out, so its second vote waits for the first findings.
+    """
+    is_urgent = majority_of(surveys).leadership is not Leadership.ELECTED
+    return not is_confirmed(surveys) and (is_urgent or runs >= SECOND_VOTE_AFTER_RUNS)

@@ -21,7 +21,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.planner.design import VOTES, Design, Leadership, design_of, is_confirmed
+from splitbrain.planner.design import VOTES, Design, Leadership, design_of, is_due
 from splitbrain.planner.experience import Experience
 from splitbrain.planner.fault_kinds import (
     CRASH,
@@ -203,7 +203,7 @@ class Knowledge:
             return False
         return not kind.lacks_files(observed)
 
-    def take_survey(self, kinds: Sequence[FaultKind]) -> FaultKind | None:
+    def take_survey(self, kinds: Sequence[FaultKind], runs: int) -> FaultKind | None:
         """Return the kind with which the next survey takes nodes down, if one is due; count it."""
         known = self.experience
         if reports_leader(self.usual.system) and (known.failovers_s or not known.kinds):
@@ -213,8 +213,8 @@ class Knowledge:
             is_own = kind.role is None or kind.context.roles[kind.role].system is None
             if not (can_survey and is_own and kind.is_built_in) or kind.is_trap:
                 continue
-            is_due = not is_confirmed(known.surveys_of(kind.role))
-            if len(kind.context.nodes) > 1 and is_due and self._surveys[kind.role] < VOTES:
+            is_wanted = is_due(known.surveys_of(kind.role), runs)
+            if len(kind.context.nodes) > 1 and is_wanted and self._surveys[kind.role] < VOTES:
                 self._surveys[kind.role] += 1
                 return kind
         return None

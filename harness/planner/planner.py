@@ -187,7 +187,7 @@ class Planner:
             usable = [
                 kind for kind in self._knowledge.usual_kinds() if self._knowledge.may_work(kind)
             ]
-            survey_with = self._knowledge.take_survey(usable)
+            survey_with = self._knowledge.take_survey(usable, number - 1)
         # Registers have the strictest checker, and spread over all shards.
         preferred = (REGISTER,) if number == 1 or survey_with else load.workloads
         # A workload that fails keeps its turns: code with one bug often has more.

@@ -18,7 +18,7 @@ from statistics import median
 
 from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.effects import LASTING
-from splitbrain.core.findings import Tally
+from splitbrain.core.findings import Tally, is_decisive
 from splitbrain.core.run import Plan
 from splitbrain.shrinking.attempts import Attempt, Attempts, tally_of
 from splitbrain.shrinking.excerpts import (
@@ -32,8 +32,12 @@ from splitbrain.workers.pool import Run
 
 EXPERIMENT_RUNS = 4
 """With the faults, and again without: chance gives 4 of 4 against 0 of 4 once in 70 times."""
+MOST_EXPERIMENT_RUNS = 12
+"""The same for a failure that is too rare for these to decide."""
+DECIDING_RUNS = 6
+"""The fewest that can decide, three with the faults and three without. Their time is kept."""
 EXPERIMENT_SHARE = 0.4
-"""The largest share of the time that is kept for the experiment."""
+"""The largest share of the time that is kept for the whole experiment."""
 LEAST_TRIES, MOST_TRIES = 2, 5
 """How often a smaller candidate is run: if the best one always fails, and if it seldom does."""
 OPENING_TRIES = 10
@@ -116,18 +120,25 @@ class FaultSearch:
         run_s = self._run_s(best)
         experiment_s = math.ceil(2 * EXPERIMENT_RUNS / self.attempts.width) * run_s
         # A smaller candidate that fails in the last moment could not be measured any more.
-        may_search = left_s - run_s / 2 > min(experiment_s, EXPERIMENT_SHARE * limit_s)
+        deciding_s = math.ceil(DECIDING_RUNS / self.attempts.width) * run_s
+        kept_s = min(experiment_s, EXPERIMENT_SHARE * limit_s)
+        if deciding_s + run_s < limit_s:  # else a smaller candidate is all that can be gained
+            kept_s = max(kept_s, deciding_s)
+        may_search = left_s - run_s / 2 > kept_s
         smaller = self._smaller_among([*self._derived_from(best)]) if may_search else []
         tally = self.tally(best)
         tries = min(MOST_TRIES, math.ceil(LEAST_TRIES * tally.runs / max(1, tally.failed)))
         # An uncertain failure rate makes every later recheck long, so it gets more runs.
         is_certain = tally.failed == tally.runs >= EXPERIMENT_RUNS
         is_measuring = any(tried.attempt is None for tried in self._runs_of(best))
+        is_open = best.faults and not is_decisive(tally, self.tally(NO_FAULTS))
+        undecided = [best, NO_FAULTS] if is_open and not self.attempts.under_way else []
         return (
             self._least_tried(smaller, LEAST_TRIES)
             or self._least_tried([best, NO_FAULTS], EXPERIMENT_RUNS)
             or self._least_tried(smaller, tries)
             or self._least_tried([] if is_certain or is_measuring else [best], 2 * EXPERIMENT_RUNS)
+            or self._least_tried(undecided, MOST_EXPERIMENT_RUNS)
         )
 
     def _next_opener(self) -> Candidate | None:

@@ -6,14 +6,17 @@ import os
 import re
 import textwrap
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 from msgspec import structs
 
 from splitbrain import catalog
 from splitbrain.checkers.shared.phrases import counted
+from splitbrain.cluster.vagrant.kind import PREFIX as VAGRANT
 from splitbrain.core.findings import Needs, Symptom
+from splitbrain.core.passwords import named_items, password_spans
 from splitbrain.core.run import DRAWINGS, Plan
 from splitbrain.core.value import Value
 from splitbrain.shrinking.python_source import INDENT, WIDTH, Expression, SourceWriter, literal
@@ -27,18 +30,26 @@ def function_name(symptom: Symptom) -> str:
 
 def regression_test(plan: Plan, symptom: Symptom, needs: Needs, folder: Path) -> str:
     """Return the source of a test. folder: where it will be; its paths are relative to that."""
-    paths, writer = _Paths(folder.resolve()), SourceWriter()
+    paths, passwords = _Paths(folder.resolve()), _Passwords()
+    writer = SourceWriter(passwords.hidden)
     assignment = writer.lines("PLAN = ", paths.relative(_essential(plan)))
     function = [
         f"def {function_name(symptom)}(splitbrain):",
+        *(
+            f'{INDENT}assert {name}, "set the environment variable TEST_{name}"'
+            for name in passwords.names.values()
+        ),
         writer.lines("symptom = ", symptom, INDENT),
         writer.lines("measured = ", needs.with_faults, INDENT),
         f"{INDENT}result = splitbrain.recheck(PLAN, symptom, measured)",
         f"{INDENT}assert result.passed, result.explanation",
     ]
-    header = ["\n".join(writer.imports())]
-    if paths.is_used:
-        header = ["from pathlib import Path", *header, "HERE = Path(__file__).resolve().parent"]
+    standard = ["import os"] * bool(passwords.names) + ["from pathlib import Path"] * paths.is_used
+    constants = ["HERE = Path(__file__).resolve().parent"] * paths.is_used
+    constants += [
+        f'{name} = os.environ.get("TEST_{name}", "")' for name in passwords.names.values()
+    ]
+    header = ["\n".join(lines) for lines in (standard, writer.imports(), constants) if lines]
     blocks = [_docstring(plan, symptom, needs), *header, f"{assignment}\n", "\n".join(function)]
     return "\n\n".join(blocks) + "\n"
 
@@ -84,14 +95,13 @@ class _Paths:
         parameters = self._values(plan.parameters)
         if plan.workload == "commands":
             parameters["directory"] = self._path(str(plan.parameters["directory"]))
-        is_file = not catalog.is_builtin("cluster", plan.cluster) and Path(plan.cluster).is_file()
         return replace(
             plan,
             system=self._plugin(plan.system),
             workload=self._plugin(plan.workload),
             nemeses=tuple(map(self._plugin, plan.nemeses)),
             checkers=tuple(map(self._plugin, plan.checkers)),
-            cluster=self._path(plan.cluster) if is_file else self._plugin(plan.cluster),
+            cluster=self._cluster(plan.cluster),
             home=plan.home and self._path(plan.home),
             mounts=tuple(map(self._path, plan.mounts)),
             options=self._values(plan.options),
@@ -111,9 +121,51 @@ class _Paths:
                 replaced[name] = self._path(str(value))
         return replaced
 
-    def _path(self, path: str, suffix: str = "") -> str:
-        whole = Path(path).absolute()
+    def _cluster(self, name: str) -> str:
+        if name.startswith(VAGRANT):
+            folder, colon, machines = name.removeprefix(VAGRANT).rpartition(":")
+            if not colon or Path(f"{folder}:{machines}").is_dir():
+                folder, colon, machines = folder + colon + machines, "", ""
+            return self._path(os.path.expanduser(folder), colon + machines, VAGRANT)  # noqa: PTH111
+        is_file = not catalog.is_builtin("cluster", name) and Path(name).is_file()
+        return self._path(name) if is_file else self._plugin(name)
+
+    def _path(self, path: str, suffix: str = "", prefix: str = "") -> str:
+        """Return a path without "..": hosts get the files at that path, but not the tests."""
+        whole = Path(os.path.abspath(path))  # noqa: PTH100 - links stay
         if whole.parts[:2] != self.folder.parts[:2]:  # such as /opt: it is not in the repository
-            return f"{whole}{suffix}"
+            return f"{prefix}{whole}{suffix}"
         self.is_used = True
-        return Expression(f"str(HERE / {literal(os.path.relpath(whole, self.folder) + suffix)})")
+        parts = Path(os.path.relpath(whole, self.folder)).parts
+        ups = parts.count("..")
+        base = "HERE" + ".parent" * ups
+        below = "/".join(parts[ups:])
+        source = f"str({base} / {literal(below)})" if below else f"str({base})"
+        terms = (prefix and literal(prefix), source, suffix and literal(suffix))
+        return Expression(" + ".join(filter(None, terms)))
+
+
+@dataclass
+class _Passwords:
+    """Replaces passwords with constants, which the test reads from the environment."""
+
+    names: dict[str, str] = field(default_factory=dict)
+    """The constant of each password."""
+
+    def hidden(self, value: Any, name: str = "") -> object:  # noqa: ANN401 - any JSON
+        if isinstance(value, Mapping):
+            return {key: self.hidden(item, key) for key, item in value.items()}
+        if isinstance(value, (list, tuple)):
+            return type(value)(self.hidden(item, key) for key, item in named_items(value, name))
+        if isinstance(value, Expression) or not (spans := password_spans(value, name)):
+            return value
+        text, terms, done = str(value), [], 0
+        for begin, end in spans:
+            terms += [text[done:begin] and literal(text[done:begin]), self._name(text[begin:end])]
+            done = end
+        source = " + ".join(filter(None, [*terms, text[done:] and literal(text[done:])]))
+        return Expression(source if isinstance(value, str) else f"int({source} or 0)")
+
+    def _name(self, password: str) -> str:
+        number = len(self.names) + 1
+        return self.names.setdefault(password, f"PASSWORD_{number}" if self.names else "PASSWORD")

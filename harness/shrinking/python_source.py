@@ -6,8 +6,9 @@ Text from a run only ever becomes a string literal, so it cannot add code.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 import msgspec
 
@@ -35,6 +36,8 @@ def literal(text: str) -> str:
 class SourceWriter:
     """Writes expressions, and remembers the classes that they need."""
 
+    rewrite: Callable[[Mapping[str, Any]], object] = lambda table: table
+    """Gets each table that is a field of an object, and returns what to write instead."""
     _classes: set[type] = field(default_factory=set)
 
     def imports(self) -> Sequence[str]:
@@ -74,7 +77,11 @@ class SourceWriter:
             return opening, [("", item) for item in value], closing
         if isinstance(value, msgspec.Struct) or dataclasses.is_dataclass(value):
             self._classes.add(type(value))
-            return f"{type(value).__name__}(", [*_arguments(value)], ")"
+            arguments = [
+                (name, self.rewrite(item) if isinstance(item, Mapping) else item)
+                for name, item in _arguments(value)
+            ]
+            return f"{type(value).__name__}(", arguments, ")"
         return repr(value), (), ""
 
 

@@ -121,7 +121,7 @@ def shrink(
     symptom = _symptom_of(result, target)
     controls = [simulate(without_faults(shrinker.plan))] if is_simulated and not interrupted else []
     without = tally_of([attempt_of(symptom, control) for control in controls])
-    needs = Needs(faults_of(result), Tally(failed=1, runs=1), without, is_minimal)
+    needs = Needs(faults_of(result), Tally(failed=1, runs=1), without, is_minimal, is_exact=True)
     write_needs(result.path, symptom, needs)
     first, last = stored.evidence.history, result.evidence.history
     return Shrunk(

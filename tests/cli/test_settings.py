@@ -66,6 +66,19 @@ def test_store_setting_applies_to_every_command(folder, monkeypatch, command):
     assert parsed("x", command=command)["store"] == Path("others")
 
 
+def test_a_hunt_reads_the_file_and_its_own_table(folder):
+    (folder / "splitbrain.toml").write_text(
+        'system = "mine.py"\nnodes = 3\nfor = "5m"\ninterval = 2\nworkload = "set"\n'
+        '[hunt]\nworkload = ["set", "bank"]\n[run]\ntime-limit = 7\n[option]\na = 1\n'
+    )
+    hunt, run = parsed(command="hunt"), parsed()
+    assert (hunt["system"], hunt["nodes"], hunt["limit_s"]) == ("mine.py", 3, 300)
+    assert (hunt["workload"], hunt["options"]) == (("set", "bank"), ("a=1",))
+    assert (run["workload"], run["time_limit"], hunt["time_limit"]) == ("set", 7, None)
+    other = parsed("--system", "raft", command="hunt")
+    assert (other["workload"], other["options"]) == ((), ())
+
+
 def test_bug_and_system_override_settings(folder):
     (folder / "splitbrain.toml").write_text(
         'system = "mine.py:Mine"\ntime-limit = 60\ncluster = "sim"\noption = ["a=1"]\n'
@@ -83,6 +96,7 @@ def test_bug_and_system_override_settings(folder):
     [
         ("splitbrain.toml", "tme-limit = 3", "splitbrain.toml: there is no setting 'tme-limit'"),
         ("splitbrain.toml", "trust = true", "there is no setting 'trust'"),
+        ("splitbrain.toml", "[hunt]\nbug = 1", r"toml \[hunt\]: there is no setting 'bug'"),
         ("splitbrain.toml", "a = = 1", "splitbrain.toml is not valid TOML"),
         (
             "splitbrain.toml",

@@ -23,7 +23,14 @@ from splitbrain.core.verdict import Status
 from splitbrain.findings.incidents import Incident
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.planner.design import Design, Leadership, design_of, is_confirmed, majority_of
+from splitbrain.planner.design import (
+    Design,
+    Leadership,
+    design_of,
+    is_confirmed,
+    is_due,
+    majority_of,
+)
 from splitbrain.planner.experience import file_of
 from splitbrain.planner.learned import with_learned
 from splitbrain.planner.planner import Planner
@@ -159,6 +166,10 @@ def test_a_survey_tells_designs_apart(works, design):
 
 def test_a_spoiled_survey_is_outvoted():
     assert not is_confirmed([LEADERLESS])
+    assert not is_confirmed([ELECTED])
+    assert [is_due([ELECTED], runs) for runs in (2, 20)] == [False, True]
+    assert is_due([SHARDS], 2)
+    assert not is_due([ELECTED, ELECTED], 20)
     assert majority_of([LEADERLESS, ELECTED]) == Design()
     assert majority_of([FIXED, Design(Leadership.FIXED, "n1")]) == Design()
     assert majority_of([LEADERLESS, ELECTED, ELECTED]) == ELECTED
@@ -202,7 +213,7 @@ def test_faults_and_crash_points_are_aimed_within_roles(plans, tmp_path):
     planner = Planner(plans("Roles"), tmp_path)
     scenarios = hunted(planner, 12)
     assert scenarios[0].injects[0].target == {"role": "data", "nodes": "leader"}
-    assert planner.tested().observed["design of data"] == "an elected leader"
+    assert planner.tested().observed["design of data"] == "an elected leader (a guess)"
     traps = [scenario for scenario in scenarios if "at write a" in scenario.situation]
     daemons = {
         (trap.situation.split(": ")[1][:4], step.params["daemon"])

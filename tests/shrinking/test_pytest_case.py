@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import runpy
 import shutil
 from dataclasses import replace
@@ -59,10 +60,32 @@ def test_paths_move_with_the_repository(tmp_path):
     moved = shutil.copytree(Path.cwd(), tmp_path / "moved")
     assert runpy.run_path(str(moved / file))["PLAN"] == replace(
         plan,
-        system=f"{moved}/tests/../kv.py:Kv",
-        home=f"{moved}/tests/..",
-        options={"program": f"{moved}/tests/../server", "data": "/var/lib"},
+        system=f"{moved}/kv.py:Kv",
+        home=str(moved),
+        options={"program": f"{moved}/server", "data": "/var/lib"},
     )
+
+
+@pytest.mark.parametrize(
+    ("given", "anchored"), [(".", ""), (".:db1,db2", ":db1,db2"), ("vms:db1", "/vms:db1")]
+)
+def test_the_folder_of_a_vagrantfile_is_anchored(given, anchored):
+    file = Path(written(Plan(system="raft", workload="set", cluster=f"vagrant:{given}")))
+    assert str(Path.cwd()) not in file.read_text()
+    assert runpy.run_path(str(file))["PLAN"].cluster == f"vagrant:{Path.cwd()}{anchored}"
+
+
+def test_passwords_come_from_the_environment(monkeypatch):
+    options = {"password": "marlin", "url": "pg://me:marlin@db/x", "argv": ["--token", 4711]}
+    fault = Fault(id="f", kind="own", start=At(1), params={"api_key": "tuna"})
+    plan = Plan(system="raft", workload="set", options=options, schedule=Schedule((fault,)))
+    file = written(plan)
+    assert not re.search("marlin|4711|tuna", Path(file).read_text())
+    with pytest.raises(AssertionError, match="set the environment variable TEST_PASSWORD"):
+        perform(file)
+    for suffix, secret in (("", "marlin"), ("_2", "4711"), ("_3", "tuna")):
+        monkeypatch.setenv(f"TEST_PASSWORD{suffix}", secret)
+    assert runpy.run_path(file)["PLAN"] == plan
 
 
 def perform(file):
@@ -75,6 +98,7 @@ def test_the_test_of_a_simulated_run_fails_until_the_bug_is_gone(capsys):
     assert run_command(["run", "--cluster", "sim", "--bug", "stale-read", "--seed", "0"]) == INVALID
     assert run_command(["new", "test", "--anomaly", "G2"]) == BAD_USAGE
     assert "choose one of stale-read" in capsys.readouterr().err
+    Path("tests").rmdir()
     assert run_command(["new", "test", "store/latest", "--to", "tests"]) == VALID
     assert "1 of 1 run with" in capsys.readouterr().out
     assert read_needs(Path("store/latest")).needs.without_faults == Tally(0, 1)

@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 from scipy.stats import betabinom
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import from_journal
 from splitbrain.core.fault import After, At, Fault, Schedule
-from splitbrain.core.findings import Symptom, Tally
+from splitbrain.core.findings import NeededFault, Needs, Symptom, Tally, is_decisive
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.scenario import (
@@ -171,6 +172,35 @@ def test_one_worker_tells_a_power_cut_from_a_kill_in_a_hunts_share(fails, kind):
     assert search.has_ruled_out_less(runs=1)
     assert search.tally(NO_FAULTS).runs > 0
     assert pool.now_s <= 50
+
+
+@pytest.mark.parametrize("limit_s", [85, 95, 120])
+def test_the_experiment_is_finished_before_smaller_candidates_get_the_time(limit_s):
+    search, _ = searched(lambda plan: {"partition-20", "power-21"} <= {*ids(plan)}, limit_s=limit_s)
+    assert is_decisive(search.tally(search.best.candidate), search.tally(NO_FAULTS))
+
+
+def test_a_rare_failure_gets_runs_until_they_decide():
+    cuts = itertools.count()
+    search, _ = searched(lambda plan: cuts_power(plan) and next(cuts) % 2 == 0)
+    with_faults, without = search.tally(search.best.candidate), search.tally(NO_FAULTS)
+    assert is_decisive(with_faults, without)
+    assert not is_decisive(with_faults, Tally(0, 4))
+
+
+@pytest.mark.parametrize(
+    ("with_faults", "without", "begins"),
+    [
+        (Tally(1, 1), Tally(0, 1), "occurs with a crash: 1 of 1 run with it, 0 of 1 without; too"),
+        (Tally(2, 8), Tally(0, 4), "occurs with"),
+        (Tally(3, 3), Tally(0, 3), "needs a crash"),
+        (Tally(1, 1), Tally(1, 1), "does not need"),
+    ],
+)
+def test_only_enough_runs_say_that_a_fault_is_needed(with_faults, without, begins):
+    crash = (NeededFault("kill", Effect.ENDS_PROCESS),)
+    assert str(Needs(crash, with_faults, without)).startswith(begins)
+    assert "too few" not in str(Needs(crash, with_faults, without, is_exact=True))
 
 
 def test_untried_faults_are_not_called_needed():
