@@ -133,8 +133,8 @@ def examine(
     claim = Claim(failure=failure, run=run, seed=plan.seed)
     if needs is not None and needs.faults and needs.without_faults.runs:
         return replace(claim, needs=needs)
-    again = [replace(plan, seed=plan.seed + number + 1) for number in range(REPETITIONS)]
-    again *= time.monotonic() < deadline_s
+    count = REPETITIONS if time.monotonic() < deadline_s else 0
+    again = [replace(plan, seed=plan.seed + number + 1) for number in range(count)]
     other = _control_of(plan)
     with started(execute, [*again, *(other[1:] if other else ())], run.path.parents[1]) as pending:
         for repeated, result in zip(again, pending, strict=False):

@@ -257,9 +257,9 @@ def _to_recheck(
     """Return the stored findings that are not accepted, for the build that is tested now."""
     from splitbrain.findings.earlier import earlier_findings  # noqa: PLC0415
 
-    waiting = []
+    entries, waiting = [finding.as_known_finding() for finding in accepted], []
     for known in earlier_findings(store, first.system):
-        if any(finding.covers(known.symptom, known.triggers) for finding in accepted):
+        if known.is_accepted(entries):
             continue
         plan = replace(known.plan, options={**known.plan.options, **given.options})
         if first.home or first.release:

@@ -82,9 +82,9 @@ class KnownFinding(CatalogEntry):
     caused_by: tuple[Cause, ...] = ()
     """All must have occurred before an anomaly. By default, what its own faults do."""
     triggers: tuple[Trigger, ...] = ()
-    """If there are any, each anomaly must have one of them."""
+    """Of an accepted finding: each anomaly must have one of them."""
     signatures: tuple[str, ...] | None = None
-    """If set, it explains no crash with another signature."""
+    """Of an accepted finding: it explains no crash with another signature."""
     stops_node: bool = False
     """It keeps the nodes that log it from starting, and a majority would go on without them."""
     helping_options: tuple[str, ...] = ()

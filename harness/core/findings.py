@@ -23,6 +23,11 @@ OUTAGES = frozenset(
 """The anomalies in which a system stops working. In all others it does something wrong."""
 
 
+FORMER_SIGNATURE = "former_signature"
+"""In the evidence of a crash: the signature that release 0.5 gave it, if that differs. Accepted
+findings, written tests and the files of `--known` still name the crash by it."""
+
+
 class Symptom(msgspec.Struct, frozen=True):
     """One way in which a finding shows. The checker "" is the harness itself."""
 
@@ -47,7 +52,7 @@ class Symptom(msgspec.Struct, frozen=True):
         return self.anomaly in OUTAGES
 
     def is_like(self, other: Symptom) -> bool:
-        """Return whether two symptoms count as one finding, if the same faults lead to both."""
+        """Return whether two symptoms can be one finding. `findings/matching.py` has the rest."""
         if not (self.checker and other.checker):
             return self == other
         if self.signature or other.signature:
@@ -64,6 +69,12 @@ def symptoms_of(verdicts: Mapping[str, Verdict]) -> Mapping[Symptom, Sequence[An
     for checker, anomaly in found_anomalies(verdicts):
         symptoms.setdefault(Symptom(checker, anomaly.name, anomaly.signature), []).append(anomaly)
     return symptoms
+
+
+def former_signature(anomaly: Anomaly) -> str | None:
+    """Return the signature that an earlier release gave a crash, if it was another one."""
+    found = (item.get(FORMER_SIGNATURE) for item in anomaly.evidence if isinstance(item, dict))
+    return next((text for text in found if isinstance(text, str)), None)
 
 
 class Tally(msgspec.Struct, frozen=True):

@@ -164,6 +164,12 @@ class Failure(NamedTuple):
     checker: str
     anomaly: str
 
+    @classmethod
+    def parse(cls, text: str) -> Failure:
+        """Return the failure that `str` writes as "checker: anomaly"."""
+        checker, separator, anomaly = text.partition(": ")
+        return cls(checker, anomaly) if separator else cls("", text)
+
     @property
     def rank(self) -> tuple[bool, tuple[int, int], Failure]:
         """Sort key for reports: failures of the harness first, then by severity."""

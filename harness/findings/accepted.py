@@ -12,9 +12,9 @@ import msgspec
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
-from splitbrain.core.findings import Symptom, Trigger
+from splitbrain.core.findings import Trigger
 from splitbrain.core.text_files import decoded, read_settings
-from splitbrain.core.verdict import Severity, severity_of
+from splitbrain.core.verdict import Failure, Severity, severity_of
 from splitbrain.report.output import write_text
 from splitbrain.system_under_test.databases.shared.known_finding import LOST_OR_STALE, UNSYNCED
 
@@ -48,14 +48,6 @@ class AcceptedFinding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
         file, _, name = Path(system).name.partition(":")
         return own_file == file and (own_class == name or not (own_class and name))
 
-    def covers(self, symptom: Symptom, triggers: Sequence[Trigger]) -> bool:
-        """Return whether it is the finding that a hunt stored with this symptom and triggers."""
-        return (
-            symptom.anomaly in self._names()
-            and symptom.signature in (None, *self.signatures)
-            and not {Trigger.ANY, *triggers}.isdisjoint(self.triggers)
-        )
-
     def as_known_finding(self) -> KnownFinding:
         return KnownFinding(
             name=self.name,
@@ -71,7 +63,8 @@ class AcceptedFinding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
     def _names(self) -> tuple[str, ...]:
         """Return its anomalies without their checkers, which differ from workload to workload."""
-        return tuple(name.partition(": ")[2] for name in (*self.anomalies, *self._other_names()))
+        texts = (*self.anomalies, *self._other_names())
+        return tuple(Failure.parse(text).anomaly for text in texts)
 
     def _other_names(self) -> Sequence[str]:
         """Return what lost or stale data is called in other workloads.
@@ -124,7 +117,7 @@ def as_toml(finding: AcceptedFinding) -> str:
 
 
 def _severity(failure: str) -> Severity:
-    return severity_of(failure.partition(": ")[2])[0]
+    return severity_of(Failure.parse(failure).anomaly)[0]
 
 
 def _text_of(file: Path) -> str:

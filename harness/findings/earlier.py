@@ -1,4 +1,4 @@
-"""The plans of failures that hunts keep in STORE/known, for `hunt --known`."""
+"""The plans of earlier findings, which hunts keep in STORE/known, for `hunt --known`."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ from pathlib import Path
 
 import msgspec
 
+from splitbrain.core.bug import KnownFinding
 from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Needs, Symptom, Trigger
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Failure
+from splitbrain.findings.matching import accepts
 from splitbrain.store.reading import named, read_json_file
 from splitbrain.store.run_directory import RunDirectory, plan_from_value, plan_to_value
 
@@ -31,6 +33,17 @@ class EarlierFinding:
     triggers: tuple[Trigger, ...] = ()
     needs: Needs | None = None
     """None unless experiments were made."""
+    consequences: tuple[Symptom, ...] = ()
+    """The other symptoms that the run of this plan had for the same reason."""
+
+    def is_accepted(self, accepted: Sequence[KnownFinding]) -> bool:
+        """Return whether a hunt would accept a run that fails as this plan did."""
+        symptoms = (self.symptom, *self.consequences)
+        crashes = {symptom.signature for symptom in symptoms if symptom.signature}
+        return all(
+            any(accepts(finding, symptom, self.triggers, crashes) for finding in accepted)
+            for symptom in symptoms
+        )
 
 
 class _Details(msgspec.Struct):
@@ -39,22 +52,26 @@ class _Details(msgspec.Struct):
     signature: str | None = None
     triggers: tuple[Trigger, ...] = ()
     needs: Needs | None = None
+    consequences: tuple[Symptom, ...] = ()
 
 
 def folder_of(store: Path) -> Path:
-    """Return the directory of known failures."""
+    """Return the directory of earlier findings."""
     return store / "known"
 
 
-def remember(known: EarlierFinding) -> None:
-    """Write the file of a failure, replacing an earlier one. Raises: StoreError."""
+def remember(earlier: EarlierFinding) -> None:
+    """Write the file of a finding, replacing an earlier one. Raises: StoreError."""
+    details = _Details(
+        earlier.symptom.signature, earlier.triggers, earlier.needs, earlier.consequences
+    )
     value: dict[str, Value] = {
-        "checker": known.symptom.checker,
-        "anomaly": known.symptom.anomaly,
-        **msgspec.to_builtins(_Details(known.symptom.signature, known.triggers, known.needs)),
-        "plan": plan_to_value(known.plan),
+        "checker": earlier.symptom.checker,
+        "anomaly": earlier.symptom.anomaly,
+        **msgspec.to_builtins(details),
+        "plan": plan_to_value(earlier.plan),
     }
-    RunDirectory(known.file.parent).write_json(known.file.name, value)
+    RunDirectory(earlier.file.parent).write_json(earlier.file.name, value)
 
 
 def file_of(store: Path, failure: Failure, plan: Plan, tag: str = "") -> Path:
@@ -65,7 +82,7 @@ def file_of(store: Path, failure: Failure, plan: Plan, tag: str = "") -> Path:
 
 
 def earlier_findings(store: Path, system: str) -> Sequence[EarlierFinding]:
-    """Return the known failures of a system. Raises: UsageError for a file that cannot be read."""
+    """Return the earlier findings of a system. Raises: UsageError for an unreadable file."""
     found = []
     for file in sorted(folder_of(store).glob("*.json")):
         value = read_json_file(file)
@@ -87,6 +104,7 @@ def earlier_findings(store: Path, system: str) -> Sequence[EarlierFinding]:
                     plan=plan,
                     triggers=details.triggers,
                     needs=details.needs,
+                    consequences=details.consequences,
                 )
             )
     return found

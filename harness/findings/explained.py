@@ -13,7 +13,7 @@ from splitbrain.core.bug import Cause, KnownFinding
 from splitbrain.core.effects import KILL, REBOOT, Effect, declared_effects
 from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.fault_history import FaultLife, fault_lives, nodes_hit
-from splitbrain.core.findings import OUTAGES, Trigger
+from splitbrain.core.findings import Symptom, former_signature
 from splitbrain.core.run import MatchedFinding, Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import (
@@ -24,6 +24,7 @@ from splitbrain.core.verdict import (
     found_anomalies,
     severity_of,
 )
+from splitbrain.findings.matching import accepts
 from splitbrain.findings.triggers import triggers_of
 
 _VERSION = re.compile(r"\d+(?:\.\d+)+")
@@ -64,11 +65,19 @@ def accepted_as(
     """Return the name of the accepted finding that explains one anomaly of a run, or None."""
     if not accepted or run.plan is None:
         return None
-    if anomaly.name in OUTAGES and anomaly.signature is None:
-        # An accepted crash explains an outage only in a run with that crash.
-        crashes = {item.signature for _, item in found_anomalies(run.verdicts)}
-        accepted = [it for it in accepted if not it.signatures or crashes & {*it.signatures}]
-    return _finding_of(accepted, failure, [anomaly], run.plan, run.evidence)
+    until_ns = _seen_ns(anomaly)
+    lives = [life for life in fault_lives(run.evidence.faults) if (life.begun_ns or 0) <= until_ns]
+    triggers = triggers_of(anomaly, lives, run.plan.node_count)
+    crashes = {name for _, item in found_anomalies(run.verdicts) for name in _signatures(item)}
+    symptoms = [Symptom(*failure, name) for name in _signatures(anomaly)] or [Symptom(*failure)]
+    for finding in accepted:
+        if any(accepts(finding, symptom, triggers, crashes) for symptom in symptoms):
+            return finding.name
+    return None
+
+
+def _signatures(anomaly: Anomaly) -> Sequence[str]:
+    return [name for name in (anomaly.signature, former_signature(anomaly)) if name is not None]
 
 
 def how_to_avoid(finding: KnownFinding) -> str | None:
@@ -120,7 +129,6 @@ def _finding_of(
         and _has_options(plan.options, finding)
         and _can_lead_to(finding, failure, plan)
         and _is_caused(finding, plan, lives)
-        and all(_is_recognised(finding, anomaly, plan, lives) for anomaly in anomalies)
         and _is_logged(finding, anomalies, plan, evidence)
     ]
     found.sort(key=lambda finding: (finding.logged is None, finding.workload != plan.workload))
@@ -205,19 +213,6 @@ def _is_caused(finding: KnownFinding, plan: Plan, lives: Sequence[FaultLife]) ->
         if not any(len(nodes_hit(some, *cause.effects)) >= needed for some in together):
             return False
     return True
-
-
-def _is_recognised(
-    finding: KnownFinding, anomaly: Anomaly, plan: Plan, lives: Sequence[FaultLife]
-) -> bool:
-    """Return whether an anomaly has a signature and a trigger of a finding, if that names any."""
-    if finding.signatures is not None and anomaly.signature not in (None, *finding.signatures):
-        return False
-    if not finding.triggers or Trigger.ANY in finding.triggers:
-        return True
-    likeliest, *others = triggers_of(anomaly, lives, plan.node_count)
-    # Most runs have a delay throughout, so that counts only where nothing else happened.
-    return not {likeliest, *({*others} - {Trigger.SLOWNESS})}.isdisjoint(finding.triggers)
 
 
 def _is_logged(

@@ -1,15 +1,9 @@
 """Groups the incidents of a hunt into findings: one for each cause, as far as evidence shows.
 
-Grouping by the name of the anomaly fails in both directions. One missing sync has seven names, and
-three different bugs are all `stale-read`. So two incidents are one finding if
-
-- the same known or accepted finding explains them,
-- they have a telling symptom in common: a crash signature, or a name such as `double-vote`, or
-- both are wrong answers, or both are outages, and they have a trigger in common.
-
-Different crash signatures are never joined. A finding keeps only the triggers that its incidents
-share, so it gets more exact with each run. Shrinking replaces them with those of the smallest run,
-after which two findings may turn out to be one. Joining never drops a run or a symptom.
+Two incidents are one finding if the same known or accepted finding explains them, or else if
+`matching.py` calls them the same. A finding keeps only the triggers that its incidents share, so it
+gets more exact with each run and with shrinking, after which two findings may turn out to be one.
+Joining never drops a run or a symptom, and a report quotes the run that it offers to replay.
 """
 
 from __future__ import annotations
@@ -23,7 +17,14 @@ from pathlib import Path
 
 from splitbrain.core.findings import NeededFault, Symptom, Trigger
 from splitbrain.core.run import Plan
-from splitbrain.findings.incidents import Incident, is_telling, shared_triggers
+from splitbrain.findings.incidents import Incident
+from splitbrain.findings.matching import (
+    is_same,
+    is_telling,
+    share_telling_symptom,
+    shared_triggers,
+    shows_again,
+)
 from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.store.summary_file import HuntedFailure
 
@@ -83,9 +84,12 @@ class Finding:
     @property
     def tag(self) -> str:
         """What tells it from other findings with its anomaly, fit for the name of a file."""
-        if signature := self.symptoms[0].signature:
-            return hashlib.sha256(signature.encode(errors="replace")).hexdigest()[:6]
-        return "" if self.triggers[0] is Trigger.ANY else self.triggers[0].value
+        worst, words = self.symptoms[0], []
+        if worst.signature:
+            words.append(hashlib.sha256(worst.signature.encode(errors="replace")).hexdigest()[:6])
+        if not (worst.signature and is_telling(worst)) and self.triggers[0] is not Trigger.ANY:
+            words.append(self.triggers[0].value)
+        return "-".join(words)
 
     @property
     def name(self) -> str:
@@ -98,29 +102,31 @@ class Finding:
         return sorted({occurrence.plan.seed for occurrence in self.occurrences})
 
     @property
+    def quoted(self) -> Incident:
+        """How it shows in the run that reports offer to replay: the shrunk one, if there is one."""
+        return (self.kept and self.kept.incident) or self.example.incident
+
+    @property
     def shrunk_symptom(self) -> Symptom:
         """The example's symptom under the name that it has in the smallest run."""
-        symptom = self.example.symptom
-        if (
-            self.kept is None
-            or self.kept.incident is None
-            or symptom in self.kept.incident.symptoms
-        ):
-            return symptom
-        return next(filter(symptom.is_like, self.kept.incident.symptoms))
+        return shows_again(self.example.symptom, (), self.quoted) or self.quoted.symptoms[0]
 
     def take_shrunk(self, example: Occurrence, kept: StoredFailure) -> None:
-        """Record the result of shrinking an occurrence. Fewer faults give surer triggers."""
+        """Record a smaller run that shows this finding. Fewer faults give surer triggers."""
         self.example, self.kept = example, kept
         if kept.incident is not None:
+            self._add_symptoms(kept.incident.symptoms)
             exact = kept.incident.triggers
             self.triggers = shared_triggers(self.triggers, exact) or exact
+
+    def _add_symptoms(self, more: Sequence[Symptom]) -> None:
+        symptoms = dict.fromkeys((*self.symptoms, *more))
+        self.symptoms = sorted(symptoms, key=lambda symptom: symptom.rank)
 
     def absorb(self, other: Finding) -> None:
         """Take over the runs of a finding that has turned out to have the same cause."""
         self.occurrences += other.occurrences
-        symptoms = dict.fromkeys((*self.symptoms, *other.symptoms))
-        self.symptoms = sorted(symptoms, key=lambda symptom: symptom.rank)
+        self._add_symptoms(other.symptoms)
         self.was_known |= other.was_known
         if _shrunk_size(other) < _shrunk_size(self):
             self.example, self.triggers = other.example, other.triggers
@@ -150,15 +156,14 @@ class Finding:
         return triggers
 
     def summary(self, name: str) -> HuntedFailure:
-        kept, example, worst = self.kept, self.example, self.symptoms[0]
+        kept, example, worst = self.kept, self.example, self.quoted.symptoms[0]
         path = kept.path if kept else example.path
         failures = {symptom.failure for symptom in self.symptoms} - {worst.failure}
-        shown = next(item for item in (example, *self.occurrences) if item.symptom == worst)
         return HuntedFailure(
             name=name,
             checker=worst.checker,
             anomaly=worst.anomaly,
-            explanation=shown.incident.explanation,
+            explanation=self.quoted.explanation,
             signatures=sorted(
                 {symptom.signature for symptom in self.symptoms if symptom.signature}
             ),
@@ -205,6 +210,23 @@ class Findings:
         match.absorb(new)
         return self.regroup(match)
 
+    def add_shrunk(self, finding: Finding, example: Occurrence, kept: StoredFailure) -> Finding:
+        """Record the result of shrinking a finding, and return the finding that it belongs to.
+
+        A smaller run that fails with another trigger is a second finding, and the first stays.
+        """
+        seen, triggers = kept.incident, example.incident.triggers
+        if seen is None or shows_again(example.symptom, triggers, seen):
+            finding.take_shrunk(example, kept)
+            return self.regroup(finding)
+        smaller = Occurrence(seen, kept.plan, kept.path)
+        second = Finding([smaller], [*seen.symptoms], seen.triggers, smaller, kept)
+        self._findings.append(second)
+        second = self.regroup(second)
+        if (finding := self.current(finding)).kept is None:
+            finding.why_not_shrunk = f"its smaller runs fail in another way, as {second.name}"
+        return second
+
     def regroup(self, changed: Finding) -> Finding:
         """Join a changed finding with those that it now matches, and return the oldest."""
         while (match := self._best_match(changed)) is not None:
@@ -237,7 +259,7 @@ class Findings:
 
     def _best_match(self, finding: Finding) -> Finding | None:
         def evidence(other: Finding) -> tuple[bool, bool]:
-            return _share_telling_symptom(finding, other), finding.triggers[0] in other.triggers
+            return share_telling_symptom(finding, other), finding.triggers[0] in other.triggers
 
         others = (other for other in self._findings if other is not finding)
         return max(
@@ -248,21 +270,7 @@ class Findings:
 def _have_one_cause(left: Finding, right: Finding) -> bool:
     if left.known_as or right.known_as:
         return (left.known_as, left.is_accepted) == (right.known_as, right.is_accepted)
-    if left.signature and right.signature:
-        return left.signature == right.signature
-    if _share_telling_symptom(left, right):
-        return True
-    if Trigger.ANY in (*left.triggers, *right.triggers):
-        # What needs no fault also happens during any fault, so only the name is left to go by.
-        return left.symptoms[0] in right.symptoms or right.symptoms[0] in left.symptoms
-    is_alike = left.symptoms[0].is_like(right.symptoms[0])
-    return is_alike and bool(shared_triggers(left.triggers, right.triggers))
-
-
-def _share_telling_symptom(left: Finding, right: Finding) -> bool:
-    """A name means the same in every checker, so the checkers may differ."""
-    telling = {(item.anomaly, item.signature) for item in left.symptoms if is_telling(item)}
-    return any((item.anomaly, item.signature) in telling for item in right.symptoms)
+    return is_same(left, right)
 
 
 def _obscurity(occurrence: Occurrence) -> tuple[object, int]:

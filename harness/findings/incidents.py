@@ -25,10 +25,9 @@ from splitbrain.core.suspects import described, earliest, likeliest, period_of
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
 from splitbrain.findings.explained import accepted_as
 from splitbrain.findings.failures import failures_of
+from splitbrain.findings.matching import is_telling, shared_triggers
 from splitbrain.findings.triggers import DAMAGE, rule_out_one_cause, triggers_of
-from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
 
-_LOST_OR_STALE = frozenset(failure.partition(": ")[2] for failure in UNSYNCED)
 _OF_READS = (Severity.STALE, Severity.ORDER)
 
 
@@ -158,20 +157,6 @@ def _shows_wrong_state(symptom: Symptom) -> bool:
 def _closeness(later: Incident, first: Incident) -> tuple[bool, bool]:
     is_same_crash = bool(first.signature) and later.symptoms[0].is_outage
     return is_same_crash, bool(shared_triggers(first.triggers, later.triggers))
-
-
-def is_telling(symptom: Symptom) -> bool:
-    """Return whether a symptom says more than "lost, stale or unavailable"."""
-    return bool(symptom.signature) or not (symptom.is_outage or symptom.anomaly in _LOST_OR_STALE)
-
-
-def shared_triggers(left: Sequence[Trigger], right: Sequence[Trigger]) -> tuple[Trigger, ...]:
-    """Return the triggers that two anomalies have in common, if one is the likeliest of either.
-
-    Without that condition a delay that lasts throughout both runs would join any two anomalies.
-    """
-    shared = tuple(trigger for trigger in left if trigger in right)
-    return shared if left[0] in shared or right[0] in shared else ()
 
 
 def _joined(first: Incident, later: Incident) -> Incident:

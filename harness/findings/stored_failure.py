@@ -26,6 +26,8 @@ class StoredFailure:
     needs: Needs | None = None
     incident: Incident | None = None
     """How the finding shows in the shrunk run."""
+    other_failures: tuple[Path, ...] = ()
+    """The stored runs in which a candidate failed in another way."""
     why_not: str | None = None
     """Why it was not shrunk."""
     interrupted: bool = False

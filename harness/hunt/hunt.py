@@ -31,7 +31,7 @@ from splitbrain.coverage.summary import Tested
 from splitbrain.findings.earlier import EarlierFinding, file_of, remember
 from splitbrain.findings.failures import NOT_RUN, UnknownReason, by_reason
 from splitbrain.findings.grouping import Finding, Findings, Occurrence
-from splitbrain.findings.incidents import incidents_of
+from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.hunt.runner import PoolRunner, Runner
 from splitbrain.hunt.search import Search
@@ -235,15 +235,29 @@ class Hunt(Search):
         )
         self.counts[Status.VALID] += max(0, runs - result.tally.failed - len(result.other_failures))
         for path in filter(None, (result.path, *result.other_failures)):
-            self.counts[Status.INVALID] += 1
-            for incident in incidents_of(show_path(path), self.accepted):
-                finding = self.findings.add(Occurrence(incident, known.plan, path))
+            for incident, finding in self._add_stored_run(path, known.plan):
                 if path == result.path and result.shown in incident.symptoms:
                     finding.was_known, finding.file = True, known.file
                     if known.needs is not None:
-                        finding.kept = StoredFailure(plan=known.plan, path=path, needs=known.needs)
-                if finding.kept is None:
-                    finding.why_not_shrunk = self._why_not_to_shrink(finding)
+                        finding.why_not_shrunk = None
+                        finding.kept = StoredFailure(
+                            plan=known.plan, path=path, needs=known.needs, incident=incident
+                        )
+
+    def _add_stored_run(
+        self, path: Path, plan: Plan | None = None
+    ) -> Sequence[tuple[Incident, Finding]]:
+        """Count a failing run of an experiment, and return the finding of each of its incidents."""
+        self.counts[Status.INVALID] += 1
+        run, added = show_path(path), []
+        plan = plan or run.plan
+        assert plan is not None
+        for incident in incidents_of(run, self.accepted):
+            finding = self.findings.add(Occurrence(incident, plan, path))
+            if finding.kept is None:
+                finding.why_not_shrunk = finding.why_not_shrunk or self._why_not_to_shrink(finding)
+            added.append((incident, finding))
+        return added
 
     def plans(self) -> Iterator[Plan]:
         for seed in count(self.seed):
@@ -299,16 +313,16 @@ class Hunt(Search):
         return [finding for finding in current if finding.occurrences[0].plan is result.plan]
 
     def handle(self, result: TrialResult, runner: Runner) -> bool:
-        kinds = self.take(result)
+        new_findings = self.take(result)
         if not self._has_observed and (tested := self.chooser.tested()) and tested.observed:
             self._has_observed = True
             self.say(f"observed: {observed_text(tested)}")
-        for new in kinds:
+        for new in new_findings:
             self._report(new, runner)
         if result.status is Status.VALID and result.path is not None:
             with suppress(OSError):  # the user may have deleted it
                 self._limit_size(result.path)
-        return bool(kinds)
+        return bool(new_findings)
 
     def _limit_size(self, valid: Path) -> None:
         had_room = self.valid_mb > 0
@@ -394,9 +408,14 @@ class Hunt(Search):
             for copy in kept.copies:
                 kept = replace(kept, path=copy.write_to(self.store), copies=())
             self.interrupted |= kept.interrupted and not self.is_late()
-            self.say(f"{finding.name}: {kept.needs or kept.why_not}")
-            finding.take_shrunk(example, kept)
-            self._remember(self.findings.regroup(finding))
+            owner = self.findings.add_shrunk(finding, example, kept)
+            self.say(f"{owner.name}: {kept.needs or kept.why_not}")
+            self._remember(owner)
+            for path in kept.other_failures:
+                for _, other in self._add_stored_run(path):
+                    if other.example.path == path:
+                        self.say(f"{other.name}: found while shrinking {finding.name}")
+                        self._remember(other)
 
     def _file_of(self, finding: Finding) -> Path:
         example = finding.example
@@ -415,12 +434,16 @@ class Hunt(Search):
             with suppress(HarnessError):  # the whole plan does too
                 plan = plan_to_repeat(example.path, example.symptom)
         with _recording_errors(finding):
-            symptom, triggers = finding.shrunk_symptom, finding.triggers
-            remember(
-                EarlierFinding(
-                    file=file, symptom=symptom, plan=plan, triggers=triggers, needs=needs
-                )
+            symptom, quoted = finding.shrunk_symptom, finding.quoted
+            earlier = EarlierFinding(
+                file=file,
+                symptom=symptom,
+                plan=plan,
+                triggers=quoted.triggers,
+                needs=needs,
+                consequences=tuple(other for other in quoted.symptoms if other != symptom),
             )
+            remember(earlier)
             finding.file = file
 
     def progress(self) -> str:

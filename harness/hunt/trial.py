@@ -33,6 +33,7 @@ from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import Goal, goals_in, reached
 from splitbrain.findings.failures import UnknownReason, failures_of, reasons_of, unknown_reason_of
 from splitbrain.findings.incidents import Incident, incidents_of
+from splitbrain.findings.matching import shows_again
 from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
@@ -284,6 +285,7 @@ def shrink_stored(
     """Shrink a stored run that failed, within a time limit. plan: the plan of the run."""
     if not symptom.checker:
         return StoredFailure(plan=plan, path=path, why_not="the harness itself failed")
+    others: list[Path] = []
     try:
         shrunk = shrink(
             path,
@@ -292,19 +294,28 @@ def shrink_stored(
             symptom=symptom,
             pool=pool,
             time_limit_s=limit_s,
+            other_failure=others.append,
         )
     except UsageError as error:
-        return StoredFailure(plan=plan, path=path, why_not=str(error).replace(str(path), "it"))
+        why_not = str(error).replace(str(path), "it")
+        return StoredFailure(plan=plan, path=path, why_not=why_not, other_failures=tuple(others))
     except KeyboardInterrupt:
         return StoredFailure(plan=plan, path=path, why_not="interrupted", interrupted=True)
     assert shrunk.result.plan is not None
     counts = {"faults": shrunk.faults}
     if shrunk.result.plan.operations is not None:  # clients on real nodes are not reproducible
         counts |= {"operations": shrunk.operations, "nodes": shrunk.nodes}
-    alike = (it for it in incidents_of(shrunk.result) if any(map(symptom.is_like, it.symptoms)))
+    preserved = Failure(shrunk.checker, shrunk.anomaly)
+    named = [
+        incident
+        for incident in incidents_of(shrunk.result)
+        if any(item.failure == preserved for item in incident.symptoms)
+    ]
+    named.sort(key=lambda incident: shows_again(symptom, (), incident) is None)
     return StoredFailure(
         needs=shrunk.needs,
-        incident=next(alike, None),
+        incident=next(iter(named), None),
+        other_failures=tuple(others),
         plan=shrunk.result.plan,
         path=shrunk.result.path,
         counts=counts,

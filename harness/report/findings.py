@@ -11,7 +11,7 @@ from rich.text import Text
 
 from splitbrain.core.findings import OUTAGES
 from splitbrain.core.suspects import SUSPECTS
-from splitbrain.core.verdict import Status
+from splitbrain.core.verdict import Failure, Status
 from splitbrain.report.checker_table import STATUS_STYLES
 from splitbrain.report.commands import command_line, command_to_repeat
 from splitbrain.report.coverage import pace_text
@@ -51,7 +51,7 @@ def _lines(finding: HuntedFailure) -> Iterator[str]:
     yield f"{finding.failure}: {explanation}".removesuffix(": ")
     if finding.anomaly not in OUTAGES:  # else the explanation has the message and the frames
         yield from (f"signature: {text}" for text in finding.signatures if text not in explanation)
-    other_names = {failure.rpartition(": ")[2] for failure in finding.also} - {finding.anomaly}
+    other_names = {Failure.parse(text).anomaly for text in finding.also} - {finding.anomaly}
     if other_names:
         yield f"also seen as {', '.join(sorted(other_names))}"
     if finding.needs is not None:

@@ -12,7 +12,7 @@ from splitbrain.core.guarantee import CheckedLevel
 from splitbrain.core.roles import recorded_roles
 from splitbrain.core.run import MatchedFinding, Plan, RunResult
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Status, found_anomalies
+from splitbrain.core.verdict import Failure, Status, found_anomalies
 from splitbrain.report.checker_table import anomaly_names
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.operation_text import counts_text
@@ -63,7 +63,7 @@ def verdict_reasons(result: RunResult, glyphs: Glyphs) -> Iterator[VerdictReason
 
 def _finding_text(finding: MatchedFinding) -> str:
     """Return which anomalies a known finding explains, and what to do about it."""
-    anomalies = dict.fromkeys(failure.partition(": ")[2] for failure in finding.failures)
+    anomalies = dict.fromkeys(Failure.parse(text).anomaly for text in finding.failures)
     parts = [f"known finding {finding.name} ({', '.join(anomalies)}): {finding.claim}"]
     parts += [f"it does not happen {finding.avoided}"] if finding.avoided else []
     parts += [f"it is repaired in {', '.join(finding.repaired_in)}"] if finding.repaired_in else []

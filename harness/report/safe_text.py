@@ -50,8 +50,8 @@ def safe(text: str, *, ascii_only: bool = False) -> str:
 
 
 def escape_markdown(text: str) -> str:
-    """Return text with Markdown's special characters escaped."""
-    return "".join(f"\\{letter}" if letter in r"\`*_{}[]<>#|&!" else letter for letter in text)
+    """Return text with the special characters of Markdown escaped, and those that GitHub adds."""
+    return "".join(f"\\{letter}" if letter in r"\`*_{}[]<>#|&!$~@" else letter for letter in text)
 
 
 def _escaped(char: str) -> str:

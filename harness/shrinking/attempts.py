@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass, field, replace
@@ -14,13 +14,21 @@ from splitbrain import catalog
 from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault_history import by_beginning, fault_lives
-from splitbrain.core.findings import NeededFault, Symptom, Tally, Trigger, symptoms_of
+from splitbrain.core.findings import (
+    NeededFault,
+    Symptom,
+    Tally,
+    Trigger,
+    former_signature,
+    symptoms_of,
+)
 from splitbrain.core.observed import observed_in
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Played, Scenario
 from splitbrain.core.suspects import described, earliest, suspects_of
-from splitbrain.core.verdict import Status
-from splitbrain.findings.triggers import rule_out_one_cause, triggers_of
+from splitbrain.core.verdict import Status, found_anomalies
+from splitbrain.findings.incidents import Incident, incidents_of
+from splitbrain.findings.matching import shows_again, similar_symptoms
 from splitbrain.report.account import Account
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import stopping_runs_when, time_is_up
@@ -48,8 +56,8 @@ class Attempt:
     """The name that the finding had in this run; None if it did not occur."""
     suspects: Sequence[str] = ()
     """The ids of the faults before it, the likeliest first."""
-    others: tuple[Symptom, ...] = ()
-    """Failures that are unlike it."""
+    others: tuple[Incident, ...] = ()
+    """The failures that belong to other findings."""
     why_not_counted: str | None = None
     """Set if a fault did not take hold, or the run has no verdict."""
     overhead_s: float = 0.0
@@ -60,10 +68,12 @@ class Attempt:
         """Return the outcome in a few words. symptom: the one that was looked for."""
         if self.shown is not None:
             return self.shown.anomaly
+        if self.others:
+            other = self.others[0]
+            return f"fails in another way: {other.symptoms[0]} ({other.triggers[0]})"
         if self.why_not_counted is not None:
             return f"not counted: {self.why_not_counted}"
-        instead = f", but {self.others[0]}" if self.others else ""
-        return f"no {symptom.anomaly}{instead}"
+        return f"no {symptom.anomaly}"
 
 
 def tally_of(attempts: Sequence[Attempt]) -> Tally:
@@ -78,17 +88,11 @@ def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = (
         why = "it was stopped" if run.interrupted else f"the run failed: {run.failure}"
         return Attempt(path=run.path, why_not_counted=why, interrupted=run.interrupted)
     assert run.plan is not None
-    symptoms = symptoms_of(run.verdicts)
-    faults, node_count = fault_lives(run.evidence.faults), run.plan.node_count
-    names = [
-        name
-        for name in _names_of(symptom, symptoms)
-        if not all(
-            rule_out_one_cause(triggers, triggers_of(anomaly, faults, node_count))
-            for anomaly in symptoms[name]
-        )
-    ]
+    symptom, incidents = _as_named_in(run, symptom), incidents_of(run)
+    seen = [(incident, shows_again(symptom, triggers, incident)) for incident in incidents]
+    names = similar_symptoms(symptom, [name for _, name in seen if name is not None])
     shown = names[0] if names else None
+    unlike = tuple(incident for incident, name in seen if name is None)
     why_not_counted = _missed_fault(run.plan, run)
     if why_not_counted is None and shown is None:
         why_not_counted = _missed_failover(run.plan, run) or _missing_verdict(symptom, run)
@@ -96,30 +100,25 @@ def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = (
     return Attempt(
         path=run.path,
         shown=shown,
-        suspects=suspects_in(run, symptom),
-        others=tuple(other for other in symptoms if other not in names),
+        suspects=suspects_in(run, shown or symptom),
+        others=unlike,
         why_not_counted=why_not_counted,
         overhead_s=max(0.0, (times_ns[-1] - times_ns[0]) / 1e9 - run.plan.time_limit_s),
     )
 
 
-def _names_of(sought: Symptom, symptoms: Iterable[Symptom]) -> Sequence[Symptom]:
-    """Return the symptoms that are the same finding; first the one with the same name, if any.
-
-    A crash that an earlier release stored has no signature, and so matches each of its name.
-    """
-    names = [
-        symptom
-        for symptom in symptoms
-        if sought.is_like(symptom) or sought == Symptom(symptom.checker, symptom.anomaly)
-    ]
-    return sorted(names, key=lambda symptom: symptom.failure != sought.failure)
+def _as_named_in(run: RunResult, symptom: Symptom) -> Symptom:
+    """Return a symptom that an earlier release stored, with the signature that it has today."""
+    for _, anomaly in found_anomalies(run.verdicts):
+        if symptom.signature is not None and former_signature(anomaly) == symptom.signature:
+            return Symptom(*symptom.failure, anomaly.signature)
+    return symptom
 
 
 def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
     """Return the ids of the faults before a finding first showed in a run, the likeliest first."""
     symptoms = symptoms_of(run.verdicts)
-    names = _names_of(symptom, symptoms)
+    names = similar_symptoms(symptom, symptoms)
     if not names:
         return ()
     anomaly = earliest(symptoms[names[0]])
@@ -129,11 +128,8 @@ def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
 
 
 def triggers_in(run: RunResult, symptom: Symptom) -> Sequence[Trigger]:
-    """Return the triggers of a symptom's first anomaly in a run; none if it has no such anomaly."""
-    anomalies = symptoms_of(run.verdicts).get(symptom)
-    if not anomalies or run.plan is None:
-        return ()
-    return triggers_of(earliest(anomalies), fault_lives(run.evidence.faults), run.plan.node_count)
+    """Return the triggers of the incident with a symptom; none if the run has no such symptom."""
+    return next((item.triggers for item in incidents_of(run) if symptom in item.symptoms), ())
 
 
 def faults_of(run: RunResult) -> tuple[NeededFault, ...]:

@@ -46,8 +46,9 @@ ROUNDS = 3
 """How often the faults come in a candidate that repeats them."""
 DAMAGING_SUSPECTS = 2
 """More would delay the longer candidates, which have these faults too."""
-FEW = 4
-"""So many situations are tried alone, and so many faults are named in a line."""
+SITUATIONS_TRIED_ALONE = 4
+FAULTS_NAMED = 4
+"""A line of progress names the faults of a candidate that has at most this many."""
 
 NO_FAULTS = Candidate(frozenset())
 
@@ -182,7 +183,7 @@ class FaultSearch:
         suspects = [fault for fault in self.suspects if fault in best.faults]
         for faults in (*_growing(situations), *self._with_earlier_damage(best.faults)):
             yield replace(best, faults=faults)
-        for faults in (*situations[:FEW], frozenset(suspects[:1])):
+        for faults in (*situations[:SITUATIONS_TRIED_ALONE], frozenset(suspects[:1])):
             yield replace(best, faults=faults)
         yield replace(best, only_kills=True)
         for faults in reversed(situations):
@@ -273,7 +274,7 @@ class FaultSearch:
         if candidate.only_kills:
             kinds = [KILLS.get(kind, kind) for kind in kinds]
         text = counted(len(kinds), "fault")
-        if 0 < len(kinds) <= FEW:
+        if 0 < len(kinds) <= FAULTS_NAMED:
             text += f" ({', '.join(kinds)})"
         if candidate.rounds > 1:
             text += f" in {candidate.rounds} rounds"

@@ -13,6 +13,7 @@ from splitbrain.checking.check import show_path
 from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.run import Plan, RunResult, Shrunk
+from splitbrain.findings.incidents import incidents_of
 from splitbrain.runs.prepare import prepare
 from splitbrain.shrinking.attempts import (
     Attempt,
@@ -24,6 +25,7 @@ from splitbrain.shrinking.attempts import (
 )
 from splitbrain.shrinking.excerpts import excerpts_of
 from splitbrain.shrinking.fault_search import LEAST_TRIES, NO_FAULTS, FaultSearch
+from splitbrain.shrinking.other_failures import OtherFailures
 from splitbrain.store.needs_file import write_needs
 from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.run_directory import require_store
@@ -40,6 +42,7 @@ def shrink_on_real_nodes(
     pool: Pool | None,
     workers: int | None,
     say: Callable[[str], None],
+    other_failure: Callable[[Path], None],
 ) -> Shrunk:
     """Do the work of `shrink` for a cluster whose runs do not repeat exactly."""
     began_s = time.monotonic()
@@ -47,6 +50,12 @@ def shrink_on_real_nodes(
     require_store(store, plan)
     excerpts = excerpts_of(plan, stored)
     left_s = time_limit_s - (time.monotonic() - began_s)
+    others = OtherFailures(seen=[*incidents_of(stored)], store=store, report=other_failure)
+
+    def discard(attempt: Attempt) -> None:
+        others.keep(attempt)
+        _delete(attempt)
+
     with (
         TemporaryDirectory(prefix="splitbrain-shrink-", ignore_cleanup_errors=True) as scratch,
         attempting(
@@ -64,10 +73,13 @@ def shrink_on_real_nodes(
             suspects=suspects_in(stored, symptom),
             attempts=attempts,
             say=say,
-            discard=_delete,
+            discard=discard,
         )
         search.run()
         best = search.best
+        for attempt in search.ended:  # earlier best ones were not discarded
+            if best is None or attempt is not best.attempt:
+                others.keep(attempt)
         if best is None:
             raise KeyboardInterrupt if attempts.interrupted else _not_repeated(stored, search)
         attempts.stop()
@@ -75,6 +87,7 @@ def shrink_on_real_nodes(
         path, shown = best.attempt.path, best.attempt.shown or symptom
         assert path is not None
         result = show_path(RunCopy.of(path).write_to(store))
+        others.keep(best.attempt, result.path)
     needs = Needs(
         faults=faults_of(result),
         with_faults=search.tally(best.candidate),

@@ -31,7 +31,7 @@ LEAST_RUNS = 3
 UNMEASURED = Tally(failed=1, runs=2)
 """What is assumed of a plan that has failed once, and was never repeated."""
 SPARE_RUNS = 3
-"""It gives up when more runs did not count than so many, and so many for each that did."""
+"""A recheck gives up once `uncounted runs > SPARE_RUNS * (counted runs + 1)`."""
 
 
 class Presence(StrEnum):

@@ -39,18 +39,22 @@ UNKNOWN_DOUBLINGS = 8
 LEADS_S = (1, 2, 5)
 """How long before its first event a run may begin."""
 
-FEW = 8
+OPERATIONS_WITHOUT_PROOF = 8
 """At most this many operations are removed one by one, without using the checker's proof."""
 
-FEW_ENOUGH, MANY_STILL = 3, 6
-"""The first number of operations is good enough; above the second, other seeds are tried too."""
+OPERATIONS_GOOD_ENOUGH = 3
+"""A plan with at most this many operations is not worth the costly passes."""
+OPERATIONS_WORTH_SEEDS = 6
+"""With more operations than this, removing each one is also tried with other seeds."""
+OPERATIONS_IN_BULK = 16
+"""From this many operations on they are removed in bulk; below it, every range is tried."""
 
-FEW_SEEDS, SEEDS, MANY_SEEDS = 8, 20, 40
-"""Numbers of other seeds to try: at the beginning; if removal makes no more progress; and before
-the whole run is processed."""
-
-MANY = 16
-"""Below this number of operations, ranges of any length are tried."""
+SEEDS_PER_STEP = 8
+"""How many other seeds are tried when one step of shrinking loses the failure."""
+SEEDS_WHEN_STUCK = 20
+"""The same for the last few operations alone, once removing makes no more progress."""
+SEEDS_FOR_PROOF = 40
+"""The same for the operations of the proof alone. Success saves all other passes."""
 
 
 @dataclass(slots=True)
@@ -70,22 +74,31 @@ class Shrinker:
     _rejected: set[str] = field(default_factory=set)
 
     def shrink(self) -> None:
-        """Make the plan as small as possible within the oracle's limits."""
+        """Make the plan as small as possible within the oracle's limits.
+
+        Smaller means fewer faults, operations and nodes. Each pass keeps a change only if the plan
+        still fails, so the order decides only the cost. Passes that make every later run cheaper
+        come first: low thresholds, few nodes, and removal in bulk. Passes that try other seeds cost
+        many runs each, so they wait until plain removal is stuck. The last ones make the result
+        easy to read, by restoring options and rounding times, which may allow further removal.
+        """
         options = self.plan.options
         self._lower_thresholds(options)
         self._drop_nodes()
-        if len(self._operations) >= MANY:
+        if len(self._operations) >= OPERATIONS_IN_BULK:
             self._reduce_at_once()
         self._drop_repeatedly()
-        if len(self._operations) > FEW_ENOUGH and self._lower_thresholds(self.thresholds):
+        if len(self._operations) > OPERATIONS_GOOD_ENOUGH and self._lower_thresholds(
+            self.thresholds
+        ):
             self._drop_repeatedly()
-        if len(self._operations) > FEW_ENOUGH and self._to_own_workers():
+        if len(self._operations) > OPERATIONS_GOOD_ENOUGH and self._to_own_workers():
             self._drop_repeatedly()
-        if self._to_last_operations(SEEDS):
+        if self._to_last_operations(SEEDS_WHEN_STUCK):
             self._drop_repeatedly()
         self._drop_operations_with_other_seeds()
         self._restore_thresholds(options)
-        self._drop_nodes(seeds=FEW_SEEDS)
+        self._drop_nodes(seeds=SEEDS_PER_STEP)
         self._drop_workers()
         self.round_faults()
         self._drop_faults()
@@ -100,13 +113,13 @@ class Shrinker:
         if not self.keep_proof() and not (
             self._lower_thresholds(self.thresholds) and self.keep_proof()
         ):
-            self._to_last_operations(FEW_SEEDS)
+            self._to_last_operations(SEEDS_PER_STEP)
 
     def _drop_repeatedly(self) -> None:
         for _ in range(ROUNDS):
             before = self.plan
             self._cut_end()
-            if len(self._operations) > FEW:
+            if len(self._operations) > OPERATIONS_WITHOUT_PROOF:
                 self.keep_proof()
             self._drop_faults()
             self._cut_beginning()
@@ -118,7 +131,7 @@ class Shrinker:
     def shrink_slowly(self) -> None:
         """Remove faults and operations with few runs, in the order of what they gain."""
         self._drop_faults()
-        if len(self._operations) > FEW:
+        if len(self._operations) > OPERATIONS_WITHOUT_PROOF:
             self.keep_proof()
         self._drop_operations()
         self.round_faults()
@@ -168,7 +181,7 @@ class Shrinker:
         alone = [item for item in self._operations if _identity(item) in proof]
         same_keys = [item for item in self._operations if canonical(item.key) in keys]
         plans = [self._with(operations) for operations in (alone, writes, same_keys)]
-        return any(map(self.try_plan, plans)) or self._try_other_seeds(plans[0], FEW_SEEDS)
+        return any(map(self.try_plan, plans)) or self._try_other_seeds(plans[0], SEEDS_PER_STEP)
 
     def keep_proof_with_own_workers(self) -> bool:
         """Keep only the proof, each operation at its node, and end after the last of them.
@@ -186,7 +199,7 @@ class Shrinker:
             last_s = max(item.at_ns for item in planned) / SECOND_NS
             limit_s = min(alone.time_limit_s, round(last_s + END_S, 1))
             alone = replace(alone, time_limit_s=limit_s)
-        return self.try_plan(alone) or self._try_other_seeds(alone, MANY_SEEDS)
+        return self.try_plan(alone) or self._try_other_seeds(alone, SEEDS_FOR_PROOF)
 
     def _shown(self) -> Sequence[Operation]:
         found = self.target.found(self.result.verdicts)
@@ -204,7 +217,9 @@ class Shrinker:
         can be removed.
         """
         plans = [self._with_own_workers(waiting=waiting) for waiting in (False, True)]
-        return any(self.try_plan(plan) or self._try_other_seeds(plan, FEW_SEEDS) for plan in plans)
+        return any(
+            self.try_plan(plan) or self._try_other_seeds(plan, SEEDS_PER_STEP) for plan in plans
+        )
 
     def _with_own_workers(self, *, waiting: bool, only: Container[int] | None = None) -> Plan:
         """Return that plan. waiting: operations that began when another ended keep its worker.
@@ -238,7 +253,7 @@ class Shrinker:
         operations = self._operations
         if any(
             self.try_plan(self._with(operations[-few:]))
-            for few in range(1, min(MANY, len(operations)))
+            for few in range(1, min(OPERATIONS_IN_BULK, len(operations)))
         ):
             return True
         few = 2
@@ -257,9 +272,9 @@ class Shrinker:
             rests = (
                 (*operations[:index], *operations[index + 1 :]) for index in range(len(operations))
             )
-            return any(self._try_other_seeds(self._with(rest), FEW_SEEDS) for rest in rests)
+            return any(self._try_other_seeds(self._with(rest), SEEDS_PER_STEP) for rest in rests)
 
-        while MANY_STILL < len(self._operations) < MANY and is_less():
+        while OPERATIONS_WORTH_SEEDS < len(self._operations) < OPERATIONS_IN_BULK and is_less():
             self._drop_operations()
 
     def _try_other_seeds(self, plan: Plan, count: int) -> bool:
@@ -278,7 +293,7 @@ class Shrinker:
     def _drop_ranges(self) -> None:
         """Remove ranges of neighbours, if there are few operations: some can only go together."""
         length = 0 if self.is_slow else len(self._operations) - 1
-        while 1 < length < MANY and self.oracle.may_go_on():
+        while 1 < length < OPERATIONS_IN_BULK and self.oracle.may_go_on():
             operations = self._operations
             indexes = range(len(operations) - length + 1)
             rests = [(*operations[:index], *operations[index + length :]) for index in indexes]
@@ -387,7 +402,7 @@ class Shrinker:
             if lead_s < first_s
         ]
         if plans and not any(map(self.try_plan, plans)):
-            self._try_other_seeds(plans[0], FEW_SEEDS)
+            self._try_other_seeds(plans[0], SEEDS_PER_STEP)
 
     def _drop_nodes(self, *, seeds: int = 0) -> None:
         """Reduce the number of nodes. seeds: how many others to try if the same does not fail."""

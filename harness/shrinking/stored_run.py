@@ -59,12 +59,14 @@ def shrink(
     workers: int | None = 1,
     now: Callable[[], float] = time.monotonic,
     say: Callable[[str], None] = lambda _: None,
+    other_failure: Callable[[Path], None] | None = None,
 ) -> Shrunk:
     """Shrink a stored run until it is minimal, time is over, or Ctrl-C is pressed.
 
     symptom, or checker and anomaly: the one to preserve, if the run has several. On real nodes
     another name of the same finding will do. pool, workers: for real nodes, as for `attempting`.
-    say: gets a line for each candidate.
+    say: gets a line for each candidate. other_failure: gets the stored run of a candidate on real
+    nodes that shows another finding; by default `say` names it.
     time_limit_s: processor time in the simulator, so that results do not depend on other load.
     Raises: UsageError if it did not fail, does not fail again, or is not deterministic;
     KeyboardInterrupt if Ctrl-C was pressed before there was a result.
@@ -89,6 +91,8 @@ def shrink(
             pool=pool,
             workers=workers,
             say=say,
+            other_failure=other_failure
+            or (lambda run: say(f"this is another finding: splitbrain show {run}")),
         )
     interrupted = False
     with collected_interrupts() as pressed:

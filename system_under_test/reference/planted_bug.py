@@ -8,6 +8,7 @@ from typing import Any
 from splitbrain.core.bug import PlantedBug
 from splitbrain.core.fault import Schedule
 from splitbrain.core.value import Value
+from splitbrain.core.verdict import Failure
 
 
 def planted_bug(
@@ -28,7 +29,7 @@ def planted_bug(
     The default workload is the one with the checker's name.
     is_option: no code is planted; one of the `options` is the defect.
     """
-    checker, _, anomaly = found_as.partition(": ")
+    checker, anomaly = Failure.parse(found_as)
     switch: Mapping[str, Value] = {} if is_option else {"bugs": [name]}
     return PlantedBug(
         name=name,

@@ -9,6 +9,22 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 import pytest
+from failing_runs import (
+    ALL,
+    BAD_CATCH_UP,
+    LOCAL_READS,
+    LOST_IN_FAILOVER,
+    NO_SYNC,
+    PLAN,
+    POWER,
+    accept,
+    crash,
+    hunted,
+    missed,
+    operation,
+    outage,
+    run,
+)
 from hypothesis import given
 from hypothesis import strategies as st
 from rich.console import Console
@@ -19,124 +35,19 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.exit_code import BAD_USAGE, INVALID, VALID
 from splitbrain.core.findings import Needs, Symptom, Tally, Trigger
 from splitbrain.core.journal import FaultEvent, FaultState
-from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.operation import Outcome
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.run import Plan, RunResult
-from splitbrain.core.verdict import Anomaly, Status, invalid
+from splitbrain.core.verdict import invalid
 from splitbrain.findings.accepted import read_accepted
 from splitbrain.findings.grouping import Findings, Occurrence
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.stored_failure import StoredFailure
-from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.hunt import Hunt
-from splitbrain.hunt.trial import trial_result
 from splitbrain.planner.fault_kinds import POWER_CUT, effect_names
 from splitbrain.planner.repeats import Repeats
 from splitbrain.report.hunt_ci_files import write_ci_files
 from splitbrain.report.many_runs import show_many_runs
-from splitbrain.shrinking.attempts import attempt_of, triggers_in
 from splitbrain.store.summary_file import SummaryFile
 from splitbrain.web.pages import campaign_page
-
-PLAN = Plan(system="db/mydb.py", workload="register", node_count=3)
-ALL = "n1 n2 n3"
-CHECKERS = {"lost-element": "set", "crash-in-log": "logs", "no-recovery": "recovery"}
-DELAY = ("packets", ALL, 1, 99)
-
-
-def operation(node, at, argument=None, outcome=Outcome.OK):
-    return Operation(
-        process=0,
-        session=0,
-        f="read" if argument is None else "write",
-        argument=argument,
-        outcome=outcome,
-        node=node,
-        invoke_index=at,
-        complete_index=at + 1,
-        start_ns=at,
-        end_ns=at + 1,
-    )
-
-
-def missed(name, written_at, read_at, node="n1", outcome=Outcome.OK):
-    """A read on a node misses a write on n2."""
-    proof = (operation("n2", written_at, 7, outcome), operation(node, read_at))
-    return Anomaly(name=name, explanation=f"a read at {read_at} missed <b>7</b>", operations=proof)
-
-
-def crash(signature, at):
-    where = {"node": "n1", "time_ns": at}
-    return Anomaly(
-        name="crash-in-log", explanation="a crash", signature=signature, evidence=(where,)
-    )
-
-
-def outage(at):
-    proof = (operation("n1", at, outcome=Outcome.FAIL),)
-    return Anomaly(name="no-recovery", explanation="nothing works", operations=proof)
-
-
-def run(faults, *anomalies):
-    """Return a run. faults: the kind, nodes, beginning and end of each."""
-    events = [
-        FaultEvent(
-            fault=f"{kind}-{begin}",
-            kind=kind,
-            state=state,
-            time_ns=at,
-            resolved={"nodes": nodes.split()},
-        )
-        for kind, nodes, begin, end in faults
-        for state, at in ((FaultState.ACTIVE, begin), (FaultState.HEALED, end))
-    ]
-    by_checker = {}
-    for anomaly in anomalies:
-        by_checker.setdefault(CHECKERS.get(anomaly.name, "linearizable"), []).append(anomaly)
-    verdicts = {checker: invalid(own) for checker, own in by_checker.items()}
-    evidence = Evidence(faults=tuple(enumerate(events)))
-    return RunResult(
-        label="",
-        path=Path(),
-        status=Status.INVALID,
-        verdicts=verdicts,
-        evidence=evidence,
-        plan=PLAN,
-    )
-
-
-def hunted(runs, store=Path("store"), accepted=()):
-    hunt = Hunt(chooser=Branches(lambda _: PLAN), seed=0, store=store)
-    known = [finding.as_known_finding() for finding in accepted]
-    for seed, result in enumerate(runs):
-        trial = trial_result(replace(PLAN, seed=seed), result)
-        hunt.take(
-            replace(trial, incidents=incidents_of(result, known), path=store / f"runs/{seed}")
-        )
-    return hunt
-
-
-def accept(runs, folder, reason="issue 7"):
-    """Accept the first finding of a hunt with the command, and return what the file then has."""
-    hunt, file = hunted(runs, folder), folder / "accepted.toml"
-    SummaryFile(folder, hunt.stored_as).write(hunt.summary())
-    options = [f"--reason={reason}", f"--store={folder}", f"--accepted={file}"]
-    assert run_command(["accept", hunt.failures[0].name, *options]) == 0
-    return read_accepted(file)
-
-
-POWER = [DELAY, ("power", ALL, 12, 20)]
-NO_SYNC = [
-    run(POWER, missed("lost-write", 10, 22), missed("stale-read", 9, 30), crash("short log", 21)),
-    run(POWER, missed("lost-element", 10, 90)),
-    run([("power", "n1", 12, 20), ("pause", "n2", 30, 40)], crash("short log", 21), outage(50)),
-]
-LOCAL_READS = [
-    run([DELAY, ("partition", "n1", 10, 30)], missed("stale-read", 15, 20)),
-    run([("power", ALL, 2, 5), ("pause", "n1", 10, 30)], missed("stale-read", 15, 20)),
-]
-BAD_CATCH_UP = run([DELAY, ("kill", "n1", 10, 30)], missed("stale-read", 15, 40))
-LOST_IN_FAILOVER = run([("power", ALL, 2, 5), ("kill", "n2", 12, 20)], missed("lost-write", 10, 22))
 
 
 def test_each_cause_is_one_finding_in_any_order_of_the_runs():
@@ -149,8 +60,9 @@ def test_each_cause_is_one_finding_in_any_order_of_the_runs():
 
 
 def test_crashes_with_different_signatures_are_different_findings():
-    runs = [run(POWER, crash("a", 21), crash("b", 22)), run([("kill", "n1", 1, 2)], crash("a", 3))]
-    assert {it.signature: it.seeds for it in hunted(runs).findings} == {"a": [0, 1], "b": [0]}
+    a, b = "panic, in a", "panic, in b"
+    runs = [run(POWER, crash(a, 21), crash(b, 22)), run([("kill", "n1", 1, 2)], crash(a, 3))]
+    assert {it.signature: it.seeds for it in hunted(runs).findings} == {a: [0, 1], b: [0]}
 
 
 def test_a_stale_read_does_not_swallow_a_crash_after_the_same_fault():
@@ -189,13 +101,6 @@ def test_the_last_power_cut_is_not_blamed_for_what_was_lost_before_it():
     lost = replace(lost, operations=(*lost.operations, operation("n3", 90)))
     [incident] = incidents_of(run([("partition", "n2", 8, 20), ("power", ALL, 70, 80)], lost))
     assert incident.triggers == (Trigger.OUTAGE,)
-
-
-def test_shrinking_does_not_slip_to_reads_on_an_isolated_node():
-    lost = Symptom("linearizable", "lost-write")
-    triggers = triggers_in(LOST_IN_FAILOVER, lost)
-    assert attempt_of(lost, LOCAL_READS[0], triggers).shown is None
-    assert attempt_of(lost, BAD_CATCH_UP, triggers).shown.anomaly == "stale-read"
 
 
 def test_shrinking_joins_findings_that_need_the_same():

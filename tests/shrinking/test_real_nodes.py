@@ -27,6 +27,7 @@ from splitbrain.core.scenario import (
     Scenario,
 )
 from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown, valid
+from splitbrain.findings.incidents import Incident
 from splitbrain.shrinking.attempts import Attempt, Attempts, attempt_of
 from splitbrain.shrinking.excerpts import Candidate, excerpts_of
 from splitbrain.shrinking.fault_search import NO_FAULTS, FaultSearch
@@ -278,7 +279,8 @@ def test_another_name_of_the_finding_counts_but_an_outage_does_not():
     renamed = attempt_of(LOST, run_of(HUNTED, linearizable=showing("stale-read")))
     assert (renamed.shown.anomaly, renamed.others) == ("stale-read", ())
     outage = attempt_of(LOST, run_of(HUNTED, recovery=showing("no-recovery")))
-    assert (outage.shown, outage.others) == (None, (Symptom("recovery", "no-recovery"),))
+    assert outage.shown is None
+    assert [other.symptoms for other in outage.others] == [(Symptom("recovery", "no-recovery"),)]
 
 
 @pytest.mark.parametrize(
@@ -324,7 +326,9 @@ def test_an_undecided_recheck_does_not_pass():
 
 
 def test_another_failure_does_not_pass_a_recheck():
-    crashed = Attempt(path=Path("crashed"), others=(Symptom("logs", "crash-in-log"),))
+    crashed = Attempt(
+        path=Path("crashed"), others=(Incident(symptoms=(Symptom("logs", "crash-in-log"),)),)
+    )
     result = rechecked([PASSED, crashed, PASSED])
     assert (result.presence, result.passed) == (Presence.GONE, False)
     assert result.other_failures == (crashed.path,)

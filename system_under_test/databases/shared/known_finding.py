@@ -6,6 +6,7 @@ from typing import Any
 
 from splitbrain.core.bug import Cause, KnownFinding
 from splitbrain.core.effects import Effect
+from splitbrain.core.verdict import Failure
 
 
 def _failures(checker: str, anomalies: str) -> tuple[str, ...]:
@@ -74,7 +75,7 @@ def known_finding(
     found_as: the checker and the accepted anomalies, as "checker: anomaly anomaly"; without them it
     is a control, which must be valid.
     """
-    checker, _, anomalies = found_as.partition(": ")
+    checker, anomalies = Failure.parse(found_as)
     return KnownFinding(
         name=name,
         summary=summary,

@@ -1,0 +1,160 @@
+"""Says when two failures are the same.
+
+The name of an anomaly does not identify its cause: one missing sync has seven names, and three
+different bugs are all `stale-read`. So `is_same` compares symptoms and triggers, by the first of
+these rules that applies:
+
+1. Two crashes are the same if their signatures are. A signature without frames, such as "killed by
+   SIGSEGV", fits many bugs, so such crashes also need a trigger in common.
+2. A telling symptom in common, such as `double-vote`, is enough.
+3. A failure that came before the first fault can also happen during any fault. Its trigger says
+   nothing, so the anomaly must have the same name.
+4. Two wrong answers, or two outages, are the same if they have a trigger in common.
+
+Hunts group their runs by this rule, and experiments use it too. Four comparisons differ on purpose:
+
+- `shows_again` judges a run that repeats some faults of a finding. Such a run may lack the
+  operations that made the trigger more exact than `outage`, or be the first to have them. If the
+  anomaly has the same name, that is not another trigger.
+- `accepts` is stricter, since a mistake hides a bug for good: only the anomalies, signatures and
+  triggers that the user's file lists count, and a delay counts only where nothing else happened.
+- Within one run, `incidents.py` asks whether an anomaly follows from an earlier one. Damage
+  spreads, so it joins anomalies unless there is evidence against that.
+- Shrinking in the simulator preserves only the anomaly's name. To preserve the trigger it would
+  have to keep faults that merely happened to be near. The hunt judges the result by `shows_again`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from typing import NamedTuple, Protocol
+
+from splitbrain.core.bug import KnownFinding
+from splitbrain.core.findings import Symptom, Trigger
+from splitbrain.core.verdict import Failure
+from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
+
+_COMMON_NAMES = frozenset(Failure.parse(text).anomaly for text in UNSYNCED)
+"""What checkers call lost or stale data. Many bugs lead to each of these."""
+_MORE_EXACT_OUTAGES = frozenset({Trigger.LAGGING_NODE, Trigger.INTERRUPTED_REQUEST})
+_FRAMES = re.compile(r", in (?!\S+\.rs$)(?:\S+$|.+ < |<.+>::)")
+"""How a signature ends that has frames. A Rust panic without a backtrace names only its file."""
+
+
+class Comparable(Protocol):
+    """An incident or a finding."""
+
+    @property
+    def symptoms(self) -> Sequence[Symptom]:
+        """The worst first."""
+
+    @property
+    def triggers(self) -> Sequence[Trigger]:
+        """The likeliest first."""
+
+
+class _Single(NamedTuple):
+    symptoms: tuple[Symptom]
+    triggers: Sequence[Trigger]
+
+
+def is_same(left: Comparable, right: Comparable) -> bool:
+    """Return whether two failures count as one finding, by the rules at the top."""
+    needs_no_fault = Trigger.ANY in (*left.triggers, *right.triggers)
+    share_trigger = bool(shared_triggers(left.triggers, right.triggers))
+    crash, other_crash = crash_of(left.symptoms), crash_of(right.symptoms)
+    if crash and other_crash:
+        is_equal = crash.signature == other_crash.signature
+        return is_equal and (is_telling(crash) or needs_no_fault or share_trigger)
+    if share_telling_symptom(left, right):
+        return True
+    if needs_no_fault:
+        return left.symptoms[0] in right.symptoms or right.symptoms[0] in left.symptoms
+    return share_trigger and left.symptoms[0].is_like(right.symptoms[0])
+
+
+def shows_again(sought: Symptom, triggers: Sequence[Trigger], seen: Comparable) -> Symptom | None:
+    """Return the symptom by which an incident shows a finding again; None if it is another one.
+
+    triggers: those of the finding. Written tests and the files of earlier releases have none, so
+    any similar symptom counts for them.
+    """
+    likeliest = {*triggers[:1], seen.triggers[0]}
+    is_same_outage = Trigger.OUTAGE in likeliest and bool(likeliest & _MORE_EXACT_OUTAGES)
+    for symptom in similar_symptoms(sought, seen.symptoms):
+        if not triggers or (is_same_outage and symptom.anomaly == sought.anomaly):
+            return symptom
+        if is_same(_Single((sought,), triggers), _Single((symptom,), seen.triggers)):
+            return symptom
+    return None
+
+
+def similar_symptoms(sought: Symptom, symptoms: Collection[Symptom]) -> Sequence[Symptom]:
+    """Return the symptoms that may be other names of a finding; first the one with its own name.
+
+    A crash that an earlier release stored has no signature, and so matches each of its name.
+    """
+    similar = [
+        symptom
+        for symptom in symptoms
+        if sought.is_like(symptom) or sought == Symptom(*symptom.failure)
+    ]
+    return sorted(similar, key=lambda symptom: symptom.failure != sought.failure)
+
+
+def accepts(
+    accepted: KnownFinding,
+    symptom: Symptom,
+    triggers: Sequence[Trigger],
+    crashes: Collection[str] = (),
+) -> bool:
+    """Return whether an accepted finding covers a symptom with these triggers.
+
+    crashes: the signatures of the same run. An accepted crash explains an outage only in a run
+    that has this crash.
+    """
+    signatures = accepted.signatures or ()
+    if symptom.anomaly not in accepted.consequences:
+        return False
+    if symptom.signature is not None and symptom.signature not in signatures:
+        return False
+    if symptom.is_outage and signatures and {symptom.signature, *crashes}.isdisjoint(signatures):
+        return False
+    if not accepted.triggers or Trigger.ANY in accepted.triggers:
+        return True
+    # Most runs have a delay throughout, so that counts only where nothing else happened.
+    counted = {*triggers[:1], *(trigger for trigger in triggers if trigger is not Trigger.SLOWNESS)}
+    return not counted.isdisjoint(accepted.triggers)
+
+
+def crash_of(symptoms: Sequence[Symptom]) -> Symptom | None:
+    """Return the first symptom that has a signature."""
+    return next((symptom for symptom in symptoms if symptom.signature), None)
+
+
+def has_frames(signature: str) -> bool:
+    """Return whether the signature of a crash names a function or an address."""
+    return _FRAMES.search(signature) is not None
+
+
+def is_telling(symptom: Symptom) -> bool:
+    """Return whether a symptom says more than "lost, stale, crashed or unavailable"."""
+    if symptom.is_outage:
+        return has_frames(symptom.signature or "")
+    return bool(symptom.signature) or symptom.anomaly not in _COMMON_NAMES
+
+
+def share_telling_symptom(left: Comparable, right: Comparable) -> bool:
+    """Return whether both have the same telling symptom. A name means the same in every checker."""
+    telling = {(item.anomaly, item.signature) for item in left.symptoms if is_telling(item)}
+    return any((item.anomaly, item.signature) in telling for item in right.symptoms)
+
+
+def shared_triggers(left: Sequence[Trigger], right: Sequence[Trigger]) -> tuple[Trigger, ...]:
+    """Return the triggers that two anomalies have in common, if one is the likeliest of either.
+
+    Without that condition a delay that lasts throughout both runs would join any two anomalies.
+    """
+    shared = tuple(trigger for trigger in left if trigger in right)
+    return shared if left[0] in shared or right[0] in shared else ()

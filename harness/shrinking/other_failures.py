@@ -1,0 +1,33 @@
+"""Keeps the runs in which a candidate fails in another way, since they show a second finding."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from splitbrain.findings.incidents import Incident
+from splitbrain.findings.matching import is_same
+from splitbrain.shrinking.attempts import Attempt
+from splitbrain.store.run_copy import RunCopy
+
+
+@dataclass(kw_only=True)
+class OtherFailures:
+    """Copies the first run of each further finding to the store."""
+
+    seen: list[Incident]
+    """At first those of the run that is shrunk."""
+    store: Path
+    report: Callable[[Path], None]
+    """Gets each copy."""
+
+    def keep(self, attempt: Attempt, copy: Path | None = None) -> None:
+        """Store the run of an attempt if it has a failure that no earlier run had.
+
+        copy: where the store has that run already.
+        """
+        new = [one for one in attempt.others if not any(is_same(one, old) for old in self.seen)]
+        if new and attempt.path is not None:
+            self.seen += new
+            self.report(copy or RunCopy.of(attempt.path).write_to(self.store))
