@@ -14,7 +14,8 @@ are imported. Without the option, the session is unchanged, and each run is a se
 from __future__ import annotations
 
 import io
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -24,11 +25,13 @@ import pytest
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, VALID, code_of
+from splitbrain.pytest_cluster_option import OPTION, cluster_before_conftests, define_short
 
 if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
     from splitbrain.core.findings import Symptom, Tally
     from splitbrain.core.run import Plan, RunResult
     from splitbrain.core.verdict import Status, Verdict
+    from splitbrain.runs.kept_hosts import KeptHosts
     from splitbrain.shrinking.recheck import Recheck
     from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
@@ -39,10 +42,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options of runs in tests."""
     group = parser.getgroup("splitbrain")
     group.addoption(
-        "--cluster",
+        OPTION,
         default=None,
         help="where the nodes of splitbrain's runs are; if you say `embedded`, the whole session "
-        "enters their private network  [default: embedded]",
+        "enters their private network. --cluster means the same, unless your project has an option "
+        "of that name  [default: embedded]",
     )
     group.addoption(
         "--splitbrain-attach",
@@ -65,14 +69,24 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+def pytest_load_initial_conftests(
+    early_config: pytest.Config, parser: pytest.Parser, args: list[str]
+) -> None:
     """Enter the private network, if requested, before any of the user's files is imported."""
-    if cluster := early_config.known_args_namespace.cluster:
+    if cluster := cluster_before_conftests(early_config, parser, args):
         from splitbrain import catalog  # noqa: PLC0415 - keeps pytest quick
 
         # A plug-in is the user's code, and may start threads: its runs get a process of their own.
         if cluster in catalog.CLUSTERS and catalog.cluster_kind(cluster).network == "private":
             enter_as_root()
+
+
+@pytest.hookimpl(trylast=True, specname="pytest_load_initial_conftests")
+def pytest_after_initial_conftests(
+    early_config: pytest.Config, parser: pytest.Parser, args: list[str]
+) -> None:
+    """Define `--cluster`, now that the project has had its turn."""
+    define_short(early_config, parser, args)
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,6 +171,11 @@ class Runner:
     seed: int
     is_attached: bool = False
     """Whether the system already runs there."""
+    hosts: KeptHosts | None = None
+    """The Vagrant or SSH hosts that the tests of the session share."""
+
+    def _sharing_hosts(self) -> AbstractContextManager[None]:
+        return nullcontext() if self.hosts is None else self.hosts.in_use()
 
     def run(self, **arguments: object) -> Checked:
         """Run and check a system; each option of `splitbrain run` is an argument.
@@ -174,7 +193,8 @@ class Runner:
         if "replay" not in given:  # it has a cluster and a seed, and may be somebody else's
             session |= {"cluster": self.cluster, "seed": self.seed, "trust": True}
         try:
-            code, results = run_with(session | given)
+            with self._sharing_hosts():
+                code, results = run_with(session | given)
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
         for result in results:
@@ -195,12 +215,11 @@ class Runner:
         """
         from splitbrain.cli.hunt_from_python import hunt_with  # noqa: PLC0415 - keeps pytest quick
 
-        if self.is_attached:
-            pytest.fail("a hunt starts the system itself: drop --splitbrain-attach", pytrace=False)
         given = {name: value for name, value in arguments.items() if value is not None}
         session = {"for": duration, "store": self.store, "cluster": self.cluster, "seed": self.seed}
         try:
-            hunted = Hunted(hunt_with(session | given))
+            with self._sharing_hosts():
+                hunted = Hunted(hunt_with({**session, "attach": self.is_attached} | given))
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
         if hunted.summary.ended == "interrupted":
@@ -227,7 +246,8 @@ class Runner:
 
         request = RecheckRequest(plan, symptom, measured, self.store, time_limit_s, workers)
         try:
-            result = recheck_with(request)
+            with self._sharing_hosts():
+                result = recheck_with(request)
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
         if result.interrupted:
@@ -235,13 +255,23 @@ class Runner:
         return result
 
 
+@pytest.fixture(scope="session")
+def _splitbrain_hosts() -> Iterator[KeptHosts]:
+    """The Vagrant or SSH hosts of the session: set up once, and restored after the last test."""
+    from splitbrain.runs.kept_hosts import KeptHosts  # noqa: PLC0415 - keeps pytest quick
+
+    with closing(KeptHosts()) as hosts:
+        yield hosts
+
+
 @pytest.fixture
 def splitbrain(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Runner:
     """Return a runner for the cluster that `--cluster` names."""
     store = request.config.getoption("--splitbrain-store")
     return Runner(
-        cluster=request.config.getoption("--cluster") or _EMBEDDED,
+        cluster=request.config.getoption(OPTION) or _EMBEDDED,
         store=tmp_path_factory.mktemp("store") if store is None else Path(store),
         seed=request.config.getoption("--splitbrain-seed"),
         is_attached=request.config.getoption("--splitbrain-attach"),
+        hosts=request.getfixturevalue("_splitbrain_hosts"),
     )

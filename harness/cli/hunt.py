@@ -23,6 +23,7 @@ from splitbrain.cli.machine import (
 from splitbrain.cli.options import (
     ACCEPTED,
     ACCEPTED_FILE,
+    ATTACH,
     CI_FILES,
     COMMANDS,
     DISK,
@@ -71,7 +72,8 @@ _DRAWN = ("node_count", "time_limit_s", "rate_hz")
 @COMMANDS
 @catalog_option(
     "nemesis",
-    "Kinds of fault to draw from.  [default: all that the cluster supports]",
+    "Kinds of fault to draw from.  [default: all that the cluster supports; with --attach "
+    "those that leave no damage]",
     several=True,
 )
 @catalog_option(
@@ -79,6 +81,7 @@ _DRAWN = ("node_count", "time_limit_s", "rate_hz")
     f"Where nodes run: {cluster_values()}.  [default: embedded; sim for reference systems]",
 )
 @DISK
+@ATTACH
 @PROGRAMS
 @click.option(
     "--for",

@@ -21,6 +21,7 @@ from splitbrain.report.durations import NS_PER_S, duration_text
 from splitbrain.runs.held import Held, hold, source_of
 from splitbrain.runs.lingering import LingeringHosts, is_done
 from splitbrain.runs.node_data import keep_data
+from splitbrain.runtime.hosts import RunHosts
 
 
 @dataclass(slots=True)
@@ -50,14 +51,16 @@ class Keeping:
             os.close(kept)
 
     @contextlib.contextmanager
-    def hosts(self, cluster: Cluster) -> Iterator[LingeringHosts | None]:
+    def hosts(
+        self, cluster: Cluster, kept: RunHosts | None = None
+    ) -> Iterator[LingeringHosts | None]:
         """Yield hosts that stay until the end of the context; None if nothing is to be kept."""
         kind = cluster.cluster_kind
         if kind.is_simulated or kind.emulated or not (self.data_mb or self.hold_s):
             yield None
             return
         self._began_s = time.monotonic()
-        hosts = LingeringHosts(cluster, keeps_daemons=self.hold_s is not None)
+        hosts = LingeringHosts(cluster, keeps_daemons=self.hold_s is not None, kept=kept)
         try:
             yield hosts
         finally:

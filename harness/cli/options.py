@@ -70,6 +70,11 @@ DISK = click.option(
     help="File system of embedded hosts; ext4 can lose unsynced data in a power cut.  "
     "[default: memory]",
 )
+ATTACH = click.option(
+    "--attach",
+    is_flag=True,
+    help="Test a system that already runs on the hosts of --cluster; install and start nothing.",
+)
 PROGRAMS = adding(
     click.option(
         "--home",

@@ -21,6 +21,7 @@ from splitbrain.cli.machine import (
     usable_workers,
 )
 from splitbrain.cli.options import (
+    ATTACH,
     CI_FILES,
     COMMANDS,
     DISK,
@@ -82,11 +83,7 @@ _HELD_S = 3600.0
 )
 @catalog_option("cluster", f"Where nodes run: {cluster_values()}.  [default: embedded]")
 @DISK
-@click.option(
-    "--attach",
-    is_flag=True,
-    help="Test a system that already runs on the hosts of --cluster; install and start nothing.",
-)
+@ATTACH
 @PROGRAMS
 @plan_option("nodes", "node_count", "Number of nodes, 1 to 50.  [default: 5]")
 @plan_option(

@@ -22,6 +22,7 @@ from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.report.live import LiveReport
 from splitbrain.runs.batch import Pending, started
 from splitbrain.runs.execute import execute
+from splitbrain.runs.kept_hosts import keeping_hosts, on_kept_hosts, release_hosts
 from splitbrain.runs.lingering import LingeringHosts
 from splitbrain.runs.prepare import prepare
 from splitbrain.runs.repeat import with_repetitions
@@ -58,7 +59,8 @@ class RunSeries:
     def in_turn(self, plans: Sequence[Plan], results: Results) -> int:
         """Execute plans until the hosts of one are held; return the exit code."""
         runs = [partial(self._here, plan, quiet=results.as_json) for plan in plans]
-        return self._show(nullcontext(runs), results)
+        with keeping_hosts() if len(plans) > 1 else nullcontext():
+            return self._show(nullcontext(runs), results)
 
     def in_parallel(
         self, plans: Sequence[Plan], results: Results, workers: int | None, dask: str | None
@@ -127,10 +129,14 @@ class RunSeries:
 
     def _perform(self, plan: Plan, store: Path, monitor: Monitor, up: ExitStack) -> _Performed:
         """Perform one run. Its hosts stay until `up` is closed."""
-        prepared = prepare(plan)
-        hosts = up.enter_context(self.keeping.hosts(prepared.experiment.cluster))
+        prepared, kept = prepare(plan), None
+        if self.keeping.hold_s is None:
+            prepared, kept = on_kept_hosts(prepared)
+        else:  # held hosts are their run's own, and `cleanup` ends them
+            release_hosts()
+        hosts = up.enter_context(self.keeping.hosts(prepared.experiment.cluster, kept))
         run = partial(execute, prepared=prepared, stop_on_violation=self.stop_on_violation)
-        result = run(plan, store=store, monitor=monitor, hosts=hosts)
+        result = run(plan, store=store, monitor=monitor, hosts=hosts or kept)
         if self.repeated is not None:
             result = self.repeated.compared(result)
         result = self.keeping.with_data(result, hosts)

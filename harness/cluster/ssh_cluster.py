@@ -35,7 +35,7 @@ OWN_FOLDERS = (
     "/usr/local/lib/splitbrain/",
 )
 """What the harness creates on a host."""
-_WITHDRAW_LIMIT_S = 120.0
+WITHDRAW_LIMIT_S = 120.0
 _ENDLESS_LEASE_S = 1e9
 _POLL_S = 0.2
 _MOST_FILES = 500
@@ -44,6 +44,16 @@ _UNWATCHED = (
     "this host cannot show which files a daemon creates, so its data stays for the next run: "
     'add `data_dirs=("/PATH",)` to the DaemonSpec'
 )
+_CONTINUE = """set -eu
+for record in /run/splitbrain/watchdog.json /run/splitbrain/keeper-*.json; do
+    pid=$(sed 's/.*"pid": *\\([0-9]*\\).*/\\1/' "$record")
+    kill -0 "$pid" || { echo "the process of $record has ended"; exit 1; }
+done
+left=$(ls /var/lib/splitbrain/intent)
+[ -z "$left" ] || { echo "not healed: $left"; exit 1; }
+for log in "$@"; do : >"$log"; done
+"""
+"""Checks a host whose daemons are to serve another run, and empties the logs in its arguments."""
 
 logger = logging.getLogger(__name__)
 
@@ -86,6 +96,10 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
     uses_data_dirs = True
     needs_lease = True
     """False only for hosts that die with their controller, and are removed if it loses them."""
+    is_kept = False
+    """Whether further runs may follow on these hosts; see `runs/kept_hosts.py`."""
+    keeps_daemons = False
+    """Whether `stop` leaves the daemons running for another run."""
     _undeclared: Sequence[str] = ()
     """The nodes with a daemon that has no `data_dirs`."""
     _running: R | None = None
@@ -131,6 +145,63 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         """
         self._undeclared = [n for n in specs if not all(spec.data_dirs for spec in specs[n])]
         return self.daemons.start(specs)
+
+    @property
+    def is_up(self) -> bool:
+        return self._running is not None
+
+    @property
+    def shape(self) -> object:
+        """What must be equal for the hosts of one cluster to serve as those of another."""
+        raise NotImplementedError
+
+    def can_stand_in_for(self, other: SshCluster[Any]) -> bool:
+        """Return whether these hosts can serve a run that was prepared for another cluster."""
+        return type(other) is type(self) and other.shape == self.shape
+
+    def stand_in_for(self, other: SshCluster[Any]) -> None:
+        """Forget the settings of the run before, and take those of another cluster."""
+        self._variables.clear()
+        self.assign_roles(other.topology.roles)
+
+    def end_run(self, *, is_clean: bool) -> bool:
+        """End a run on kept hosts; return whether `renew` may follow, or else `down` must.
+
+        is_clean: all faults were healed, and the system has settled.
+        """
+        return is_clean
+
+    def renew(self) -> None:
+        """Make the hosts of the run before ready for one without data, in place of `up`.
+
+        Raises: HarnessError naming the host and the reason; `down` removes what is left.
+        """
+        raise NotImplementedError
+
+    def continue_daemons(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> None:
+        """Let the running daemons serve another run: check that they can, and empty their logs.
+
+        Raises: SetupError naming what is left of the run before: a daemon or its keeper that has
+        ended, or a fault that is not healed.
+        """
+
+        def act(node: str) -> None:
+            running = self.daemons.running(node)
+            names = [spec.name for spec in specs[node]]
+            if not all(running.get(name) for name in names):
+                raise SetupError(f"{node}: not all daemons run: {running}")
+            logs = [log_paths(spec)[0] for spec in specs[node]]
+            done = self.host(node).run(("sh", "-c", _CONTINUE, "continue", *logs), check=False)
+            if done.exit_status != 0:
+                reason = (done.stdout + done.stderr).decode(errors="replace").strip()
+                raise SetupError(f"{node}: {reason}")
+
+        on_nodes(self._topology.nodes, act)
+
+    def stop(self) -> None:
+        """Stop all daemons for good, unless another run may use them."""
+        if not self.keeps_daemons:
+            super().stop()
 
     def leftover(self) -> str | None:
         for node in self._undeclared if self.outlives_run else ():
@@ -238,7 +309,11 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         raise SetupError(f"{node} did not come back from its reboot: {reason}")
 
     def _prepare(self, node: str) -> None:
-        """Prepare a node that has booted: start its watchdog, and take the lease."""
+        """Prepare a node that has booted, or that is used for the first time."""
+        self._begin_run(node)
+
+    def _begin_run(self, node: str) -> None:
+        """Start a node's watchdog, and take the lease."""
         request: dict[str, Value] = {
             "lease_s": LEASE_S if self.needs_lease else _ENDLESS_LEASE_S,
             "outlives_run": self.outlives_run,
@@ -269,7 +344,7 @@ def withdraw(host: SshHost, token: Value = None) -> dict[str, Any]:
 
     Raises: RemoteError, SetupError naming what could not be restored.
     """
-    answer = ask(host, "withdraw", {"token": token}, timeout_s=_WITHDRAW_LIMIT_S)
+    answer = ask(host, "withdraw", {"token": token}, timeout_s=WITHDRAW_LIMIT_S)
     host.close()  # the agent that answered has been deleted
     if answer["left"]:
         message = f"{host.node}: not everything could be restored: {', '.join(answer['left'])}"

@@ -92,6 +92,10 @@ class Cluster:
         Raises: SetupError naming the host and the reason; `down` then removes what was started.
         """
 
+    def current_step(self) -> str:
+        """Return in a few words what `up` is waiting for; another thread calls it."""
+        return ""
+
     def down(self) -> None:
         """Heal every fault and take the hosts down; idempotent; leaves everything else alone."""
 

@@ -45,6 +45,8 @@ class ClusterKind:
     """Whether a run takes place as a whole in an emulated machine; for subclasses of `Replay`."""
     keeps_hosts: bool = False
     """Whether the runs of a hunt share their hosts; for subclasses of `Embedded`."""
+    has_lasting_hosts: bool = False
+    """Whether all runs of a process share their hosts; for subclasses of `LastingCluster`."""
     is_virtual: bool = False
     """Whether the nodes are virtual machines of this one, of which a run may use any number."""
     has_programs: bool = False

@@ -40,6 +40,8 @@ class LocalExecutor(Executor):
     width: int = field()
     around: Callable[[], AbstractContextManager[object]] = nullcontext
     """Each process enters it while it has one thread, and leaves it when it is closed."""
+    leaving_s: float = LEAVING_S
+    """How long a process may take for that."""
     _waiting: deque[Job[Any]] = field(default_factory=deque)
     _busy: dict[Connection, tuple[_Worker, Job[Any]]] = field(default_factory=dict)
     _idle: list[_Worker] = field(default_factory=list)
@@ -80,7 +82,7 @@ class LocalExecutor(Executor):
         for worker in idle:
             worker.pipe.close()
         for worker in idle:
-            worker.process.join(LEAVING_S)
+            worker.process.join(self.leaving_s)
             worker.process.kill()
             worker.process.join()
 

@@ -22,6 +22,7 @@ from splitbrain.findings.failures import UnknownReason
 from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.runs.deadline import stopping_runs_when
+from splitbrain.runs.kept_hosts import keeping_hosts
 from splitbrain.store.run_directory import require_store
 from splitbrain.store.summary_file import Summary, SummaryFile
 
@@ -122,7 +123,7 @@ def search(
     """
     require_store(found.store, found.stored_as)
     file = SummaryFile(found.store, found.stored_as)
-    with ExitStack() as workers:
+    with keeping_hosts(), ExitStack() as workers:
         try:
             workers.enter_context(runner)
             with stopping_runs_when(lambda: bool(pressed) or found.stops_runs()):

@@ -37,13 +37,13 @@ from splitbrain.findings.matching import shows_again
 from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.runs.kept_hosts import KeptHosts, on_kept_hosts
 from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.stored_run import shrink
 from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.run_directory import COVERAGE
 from splitbrain.workers.call import Call
-from splitbrain.workers.kept_hosts import KeptHosts
 from splitbrain.workers.pool import Pool
 
 SEARCH_S = 10.0
@@ -111,8 +111,9 @@ def try_plan(
         if catalog.cluster_kind(plan.cluster).is_simulated:
             result = simulate(plan)
         else:
-            ready = prepare_for_hosts(plan) if plan.scenarios else None
-            result = execute(plan, store=store, monitor=NullMonitor(), prepared=ready)
+            ready = prepare_for_hosts(plan) if plan.scenarios else prepare(plan)
+            ready, hosts = on_kept_hosts(ready, shares_daemons=True)
+            result = execute(plan, store=store, monitor=NullMonitor(), prepared=ready, hosts=hosts)
     except HarnessError as error:  # only this plan cannot be used
         return not_started(plan, error)
     return _hunted(plan, result, goals, accepted)
@@ -154,16 +155,19 @@ def _on_machines(
 ) -> RunResult:
     ready = prepare_for_hosts(plan)
     ready = replace(ready, experiment=replace(ready.experiment, patience_s=patience_s))
-    return execute(plan, store=store, monitor=monitor, prepared=ready)
+    ready, hosts = on_kept_hosts(ready, shares_daemons=True)
+    return execute(plan, store=store, monitor=monitor, prepared=ready, hosts=hosts)
 
 
 def _on_kept_hosts(
     plan: Plan, *, store: Path, monitor: Monitor, hosts: KeptHosts, patience_s: float | None
 ) -> RunResult:
     ready = prepare_for_hosts(plan)
-    experiment = hosts.placed(replace(ready.experiment, patience_s=patience_s))
+    experiment = hosts.placed(replace(ready.experiment, patience_s=patience_s), shares_daemons=True)
     placed = replace(ready, experiment=experiment)
-    return execute(plan, store=store, monitor=monitor, prepared=placed, hosts=hosts)
+    result = execute(experiment.plan, store=store, monitor=monitor, prepared=placed, hosts=hosts)
+    hosts.note_data_dirs(plan, result.evidence)
+    return result
 
 
 def not_started(plan: Plan, error: HarnessError) -> TrialResult:

@@ -30,6 +30,7 @@ from splitbrain.findings.explained import known_findings
 from splitbrain.report.page import PAGE
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.early_stop import early_stop, require_streamed
+from splitbrain.runs.kept_hosts import on_kept_hosts
 from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.run_log import logging_to
 from splitbrain.runtime.completion import one_line
@@ -69,13 +70,15 @@ def execute(
 
     The first Ctrl-C stops the load, heals, and checks the history so far; a second one tears down.
     stop_on_violation: stop the load in the same way once the journal proves a violation.
-    hosts: by default new ones, which are gone before the run is judged.
+    hosts: by default those of `keeping_hosts`, or new ones, which are gone before it is judged.
     Raises: UsageError for names that cannot be used, StoreError when the store cannot be written.
     """
     ready = prepared or prepare(plan)
     raise_noted()
     if stop_on_violation:
         require_streamed(ready.checkers, ready.experiment.cluster)
+    if hosts is None:
+        ready, hosts = on_kept_hosts(ready)
     run = create_run(store, plan)
     if stop_on_violation:
         control = early_stop(ready.experiment, run, monitor.message)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future, wait
 from queue import SimpleQueue
 from typing import Any
@@ -11,20 +11,24 @@ from typing import Any
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.runtime.background import in_background
-from splitbrain.runtime.hosts import CleanEnd, FreshHosts, Specs, T
+from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts, Specs, T
 from splitbrain.signals import collected_interrupts
 
 _WAIT_S = 0.1
 
 
-class LingeringHosts(FreshHosts):
-    """New hosts that stay up until `close`, if their run got as far as collecting evidence.
+class LingeringHosts(RunHosts):
+    """Hosts that stay up until `close`, if their run got as far as collecting evidence.
 
     The run's thread stays as well: it is in the cluster's network, and processes end with it.
+    kept: those of earlier runs, which get them back in the end; by default they are new.
     """
 
-    def __init__(self, cluster: Cluster, *, keeps_daemons: bool) -> None:
-        super().__init__(cluster)
+    def __init__(
+        self, cluster: Cluster, *, keeps_daemons: bool, kept: RunHosts | None = None
+    ) -> None:
+        self.cluster = cluster
+        self._hosts = kept or FreshHosts(cluster)
         self.specs: Specs | None = None
         """The daemons; None if there are no hosts to look at."""
         self._keeps_daemons = keeps_daemons
@@ -51,6 +55,12 @@ class LingeringHosts(FreshHosts):
         self._stack.enter_context(cluster.entered())
         return contextlib.nullcontext()
 
+    def bring_up(self, note: Callable[[str], None]) -> Specs | None:
+        return self._hosts.bring_up(note)
+
+    def start(self, specs: Specs) -> Mapping[str, float] | None:
+        return self._hosts.start(specs)
+
     def stop(self, cluster: Cluster, specs: Specs) -> None:
         self.specs = specs
         if not self._keeps_daemons:
@@ -58,9 +68,9 @@ class LingeringHosts(FreshHosts):
 
     def take_down(self, clean: CleanEnd | None) -> None:
         if self.specs is None:
-            self.cluster.down()
+            self._hosts.take_down(clean)
         else:
-            self._stack.callback(self.cluster.down)
+            self._stack.callback(self._hosts.take_down, clean)
 
     def inside(self, act: Callable[[], T]) -> Future[T]:
         """Call a function in a new thread that can reach the nodes."""

@@ -111,7 +111,11 @@ class Lifecycle:
         self._clients: ClientFactory | None = None
         self._of_clients = ExitStack()
         self._progress = ProgressReporter(
-            monitor=monitor, now_s=self._now_s, counts=self._counts, active=self._active
+            monitor=monitor,
+            now_s=self._now_s,
+            counts=self._counts,
+            active=self._active,
+            step_of_up=self._cluster.current_step,
         )
         self._healed_s = 0.0
         self._is_loading = False

@@ -23,6 +23,8 @@ class ProgressReporter:
     """Number of operations by outcome so far."""
     active: Callable[[], tuple[str, ...]]
     """One line for each active fault."""
+    step_of_up: Callable[[], str] = str
+    """What the cluster waits for while it comes up."""
     _waits_for: str = ""
     _began_s: float = field(init=False)
     _phase: tuple[str, float, float | None] = field(init=False)
@@ -61,6 +63,6 @@ class ProgressReporter:
                     name: (count - before.get(name, 0)) / passed_s for name, count in counts.items()
                 },
                 active=self.active(),
-                waits_for=self._waits_for,
+                waits_for=self.step_of_up() if phase == "up" else self._waits_for,
             )
         )

@@ -33,6 +33,7 @@ from splitbrain.report.account import Account
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import stopping_runs_when, time_is_up
 from splitbrain.runs.execute import execute
+from splitbrain.runs.kept_hosts import keeping_hosts
 from splitbrain.runs.prepare import prepare
 from splitbrain.runtime.control import Control
 from splitbrain.shrinking.excerpts import MOST_COMPANIONS, id_in_first_round
@@ -309,7 +310,7 @@ def attempting(
         return 0.0 if callers_context.run(time_is_up) else stop_s - time.monotonic()
 
     kind = catalog.cluster_kind(plan.cluster)
-    with collected_interrupts() as pressed, ExitStack() as stack:
+    with keeping_hosts(), collected_interrupts() as pressed, ExitStack() as stack:
         if pool is None and workers != 1 and not (kind.exists_once or kind.reproducible):
             pool = stack.enter_context(Pool([plan], store, workers))
         attempts = Attempts(

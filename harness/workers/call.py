@@ -10,13 +10,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from splitbrain import catalog
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.run import Plan, Progress, RunResult
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import stopping_runs_when
+from splitbrain.runs.kept_hosts import KeptHosts
 from splitbrain.store.run_copy import RunCopy, keep_summary
-from splitbrain.workers.kept_hosts import KeptHosts
 from splitbrain.workers.process import LINE_BYTES, OWN
 
 _HOSTS = KeptHosts()
@@ -43,7 +44,7 @@ class Call(NullMonitor):
     digest: Callable[[RunResult], object] | None = None
     """Returns what the caller needs in place of the evidence; valid runs are then not sent back."""
     keeps_hosts: bool = False
-    """Whether `act` also takes `hosts`: the `KeptHosts` of the process."""
+    """Whether `act` also takes `hosts`, the `KeptHosts` of the process, for embedded hosts."""
 
     def perform(self) -> tuple[Any, RunCopy | None]:
         """Return the result or its digest, and the files if the store is on another machine."""
@@ -65,7 +66,8 @@ class Call(NullMonitor):
     def progress(self, moment: Progress) -> None:
         OWN.shared.had_load |= moment.phase == "main"
         done = f"{moment.counts.get('ok', 0):,} ok"
-        parts = (f"{moment.phase} {moment.phase_elapsed_s:.0f} s", done, *moment.active)
+        state = moment.waits_for if moment.phase == "up" and moment.waits_for else done
+        parts = (f"{moment.phase} {moment.phase_elapsed_s:.0f} s", state, *moment.active)
         OWN.shared.line = "; ".join(parts).encode(errors="replace")[:LINE_BYTES]
 
     def _run(self, store: Path) -> RunResult:
@@ -73,11 +75,11 @@ class Call(NullMonitor):
             raise HarnessError(OWN.obstacle)
         if self.keeps_hosts:
             _freeze_modules()
-            OWN.kept.callback(_HOSTS.close)
-        else:
+        elif not catalog.cluster_kind(self.plan.cluster).has_lasting_hosts:
             OWN.kept.close()
+        OWN.kept.callback(_HOSTS.close)
         kept = {"hosts": _HOSTS} if self.keeps_hosts else {}
-        with stopping_runs_when(lambda: OWN.shared.stops):
+        with stopping_runs_when(lambda: OWN.shared.stops), _HOSTS.in_use():
             result = self.act(self.plan, store=store, monitor=self, **kept)
         OWN.shared.had_load = True  # or as much as it will get
         return result

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.executors.job import Job
-from splitbrain.executors.local_executor import LocalExecutor
+from splitbrain.executors.local_executor import LEAVING_S, LocalExecutor
 from splitbrain.linux import free_shared_memory
 from splitbrain.machine_load import free_memory, sample
 from splitbrain.runtime.background import in_background
@@ -19,6 +19,8 @@ from splitbrain.workers.capacity import Capacity
 from splitbrain.workers.process import Shared, working
 
 SAMPLE_S = 0.5
+RESTORING_S = 150.0
+"""How long a process may take to restore the hosts that it has kept, if they outlive it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +38,7 @@ class Machine:
     def __init__(self, workers: int | None, is_private: bool, folder: Path | None = None) -> None:
         self._workers = workers
         self._working = partial(working, is_private=is_private, folder=folder)
+        self._leaving_s = LEAVING_S if is_private else RESTORING_S
         self._capacity = Capacity((0.0, 0.0) if workers else _free())  # only Linux can measure
         self._sampled_s = 0.0
         self._idle: list[tuple[LocalExecutor, Shared]] = []
@@ -69,7 +72,7 @@ class Machine:
 
     def _new(self) -> tuple[LocalExecutor, Shared]:
         shared = RawValue(Shared)
-        return LocalExecutor(1, partial(self._working, shared)), shared
+        return LocalExecutor(1, partial(self._working, shared), self._leaving_s), shared
 
     def _measure(self) -> None:
         """Set the width. The first run is alone until its load: it installs what all need."""

@@ -19,6 +19,7 @@ from splitbrain.executors.job import ExecutorLostError, Job, WorkerDiedError, pa
 from splitbrain.executors.local_executor import TRIES
 from splitbrain.runs.batch import Pending, starting_with
 from splitbrain.runs.deadline import time_is_up
+from splitbrain.runs.kept_hosts import release_hosts
 from splitbrain.signals import collected_interrupts
 from splitbrain.store.run_directory import load_run
 from splitbrain.workers.call import Call, NoHostsError
@@ -78,6 +79,7 @@ class Pool:
         self._stack = ExitStack()
 
     def __enter__(self) -> Self:
+        release_hosts()  # the workers are other processes, which reserve the hosts themselves
         is_private = catalog.cluster_kind(self._plans[0].cluster).network == "private"
         if self._dask is None:
             self._members[""] = _Member(Machine(self._workers, is_private))

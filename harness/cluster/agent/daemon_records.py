@@ -64,8 +64,13 @@ def _created_folder(file: Path) -> str | None:
     return folders[-1] if folders else None
 
 
-@functools.cache
 def _creations() -> Creations:
+    return _creations_of(paths.run_token())
+
+
+@functools.lru_cache(maxsize=1)
+def _creations_of(_run: str | None) -> Creations:
+    """Return the list of one run: the agent's process may serve several."""
     return Creations()
 
 

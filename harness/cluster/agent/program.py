@@ -15,6 +15,7 @@ from typing import Any, NoReturn
 
 from . import (
     background,
+    between_runs,
     creation_watch,
     daemons,
     fault_pod,
@@ -83,6 +84,10 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "leftover": lambda _: {"text": ownership.leftover(), "unwatched": creation_watch.has_failed()},
     "record_installed": uninstall.record,
     "withdraw": uninstall.withdraw,
+    "clear": between_runs.clear,
+    "resume-use": between_runs.resume_use,
+    "put": between_runs.put,
+    "fingerprint": lambda request: {"fingerprint": between_runs.fingerprint(request["trees"])},
     "renew": fault_pod.renew,
     "redirect": tunnel.redirect,
     "share": pods.share,
@@ -99,7 +104,7 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
 
 
 # Frequent commands that leave no process behind, trace none, and change nothing in their own.
-_QUERIES = frozenset({"running", "expired", "unskewed-time", "wall-clock-now"})
+_QUERIES = frozenset({"running", "expired", "unskewed-time", "wall-clock-now", "resume-use"})
 _SIMPLE_FAULT_COMMANDS = frozenset(
     {"kill", "terminate", "pause", "resume", "cut", "cut-felt", "ipv6-addresses"}
     | {"disk-reason", "dns-reason", "reset-reason", "shape-reason", "shape-counts"}

@@ -10,6 +10,7 @@ import contextlib
 import json
 import os
 import shutil
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -28,25 +29,31 @@ def withdraw(request: dict[str, Any]) -> dict[str, Any]:
     Raises: ValueError when another run has taken the node since.
     """
     with host_lock.alone():
-        found = (host_lock.owner() or {}).get("token")
-        if found is not None and found != request.get("token"):
-            raise ValueError("another run has taken this node")
-        return _uninstall()
+        require_owner(request.get("token"))
+        found = end_run()
+        found["left"] += restore()
+        for folder in (paths.LASTING, paths.LOGS, host_lock.PROGRAM):
+            _remove(folder)
+        _remove_volatile()
+        return found
 
 
-def _uninstall() -> dict[str, Any]:
+def require_owner(token: str | None) -> None:
+    """Raise ValueError if another run than that with this token holds the node."""
+    found = (host_lock.owner() or {}).get("token")
+    if found is not None and found != token:
+        raise ValueError("another run has taken this node")
+
+
+def end_run() -> dict[str, Any]:
+    """Heal, end the daemons, and remove their data; return what there was, and what is "left"."""
     undone = watchdog.heal()
     names = [name for name in daemon_records.started() if daemon_records.pids(name)]
     daemons.end({"names": daemon_records.started()})  # a dead one may be about to restart
     disk.uncover()
     for process in (paths.FINDER, paths.OBSERVER, paths.WATCHDOG):
         background.stop(process)
-    left = ownership.remove_data() + restore()
-    for folder in (paths.LASTING, paths.LOGS, host_lock.PROGRAM):
-        _remove(folder)
-    _remove_volatile()
-
-    return {"undone": undone, "ended": names, "left": left}
+    return {"undone": undone, "ended": names, "left": ownership.remove_data()}
 
 
 def _remove(folder: Path) -> None:
@@ -87,12 +94,16 @@ def record(request: dict[str, Any]) -> dict[str, Any]:
     return {}
 
 
-def restore() -> list[str]:
-    """Restore everything, the latest change first; return what could not be restored."""
-    failed = []
+def restore(spared: Collection[str] = ()) -> list[str]:
+    """Restore everything, the latest change first; return what could not be restored.
+
+    spared: trees that stay, and stay recorded, with the folders that were created for them.
+    """
+    failed, items = [], _items()
+    staying = {str(path) for tree in spared for path in (Path(tree), *Path(tree).parents)}
     # A dead run of release 0.4.0 has listed the directories that it only took for data.
     guessed = [path for its in (paths.read_json(paths.GIVEN_DATA) or {}).values() for path in its]
-    for item in reversed(_items()):
+    for item in reversed([item for item in items if item["path"] not in staying]):
         is_guess = item["path"] in guessed and Path(item["path"]).is_dir()
         try:
             _undo(
@@ -101,6 +112,9 @@ def restore() -> list[str]:
         except OSError as error:
             failed.append(f"{item['path']}: {error.strerror}")
     LIST.unlink(missing_ok=True)
+    for item in items:
+        if item["path"] in staying:
+            _append(item)
     return failed
 
 

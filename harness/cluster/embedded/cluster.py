@@ -21,7 +21,6 @@ from pathlib import Path
 
 from splitbrain.cluster.agent_client import AgentChannel, put_agent
 from splitbrain.cluster.clock_libraries import clock_libraries
-from splitbrain.cluster.daemons import log_paths
 from splitbrain.cluster.embedded.clients import ADDRESS, CONTROL, ClientsNetwork
 from splitbrain.cluster.embedded.disk import disk_reason
 from splitbrain.cluster.embedded.host import (
@@ -75,16 +74,6 @@ _WRITTEN = tuple(
 )
 """Directories that hosts or their daemons write to."""
 _KERNEL = ("dev", "proc", "sys")
-_CONTINUE = """set -eu
-for record in /run/splitbrain/watchdog.json /run/splitbrain/keeper-*.json; do
-    pid=$(sed 's/.*"pid": *\\([0-9]*\\).*/\\1/' "$record")
-    kill -0 "$pid" || { echo "the process of $record has ended"; exit 1; }
-done
-left=$(ls /var/lib/splitbrain/intent)
-[ -z "$left" ] || { echo "not healed: $left"; exit 1; }
-for log in "$@"; do : >"$log"; done
-"""
-"""Checks a host whose daemons are to serve another run, and empties the logs in its arguments."""
 _WATCH_S = 0.2
 
 
@@ -113,8 +102,6 @@ class Embedded(SshCluster[_Running]):
     name = "embedded"
     cluster_kind = KIND
     outlives_run = False
-    keeps_daemons = False
-    """Whether `stop` leaves the daemons running for another run."""
 
     def __init__(self, node_count: int = 5, disk: str = "memory") -> None:
         if disk not in DISKS:
@@ -211,12 +198,7 @@ class Embedded(SshCluster[_Running]):
 
     @property
     def shape(self) -> Value:
-        """What must be equal for the hosts of one cluster to serve as those of another."""
         return [len(self._topology.nodes), self._own_disks, *self._mounts]
-
-    @property
-    def is_up(self) -> bool:
-        return self._running is not None
 
     def renew(self) -> None:
         """Restart all hosts with empty disks, so that nothing of earlier runs is left on them.
@@ -240,31 +222,6 @@ class Embedded(SshCluster[_Running]):
             self._drop_unsupported_facets()
             self._boot(self._topology.nodes)
             on_nodes(self._topology.nodes, self._install_agent)
-
-    def continue_daemons(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> None:
-        """Let the running daemons serve another run: check that they can, and empty their logs.
-
-        Raises: SetupError naming what is left of the run before: a daemon or its keeper that has
-        ended, or a fault that is not healed.
-        """
-
-        def act(node: str) -> None:
-            running = self.daemons.running(node)
-            names = [spec.name for spec in specs[node]]
-            if not all(running.get(name) for name in names):
-                raise SetupError(f"{node}: not all daemons run: {running}")
-            logs = [log_paths(spec)[0] for spec in specs[node]]
-            done = self.host(node).run(("sh", "-c", _CONTINUE, "continue", *logs), check=False)
-            if done.exit_status != 0:
-                reason = (done.stdout + done.stderr).decode(errors="replace").strip()
-                raise SetupError(f"{node}: {reason}")
-
-        on_nodes(self._topology.nodes, act)
-
-    def stop(self) -> None:
-        """Stop all daemons for good, unless another run may use them."""
-        if not self.keeps_daemons:
-            super().stop()
 
     def interrupt(self) -> None:
         self._interrupted.set()

@@ -26,10 +26,9 @@ from typing import Any
 import platformdirs
 
 from splitbrain.cluster.agent.tool import errors_as
-from splitbrain.cluster.agent_client import PRELOAD, ask, find_python, put_agent
+from splitbrain.cluster.agent_client import PRELOAD, find_python, put_agent
 from splitbrain.cluster.clock_libraries import clock_libraries
 from splitbrain.cluster.clocks import ENVIRONMENT
-from splitbrain.cluster.copied_files import copy_to_hosts
 from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry, read_hosts
 from splitbrain.cluster.inventory.kind import KIND
 from splitbrain.cluster.inventory.preflight import (
@@ -41,12 +40,13 @@ from splitbrain.cluster.inventory.preflight import (
     require_ready,
     summary,
 )
+from splitbrain.cluster.lasting_cluster import LastingCluster, LastingHost
 from splitbrain.cluster.lease import LEASE_S
 from splitbrain.cluster.packages import install_on, missing_on
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.ssh.login import SshConnections
-from splitbrain.cluster.ssh_cluster import OWN_FOLDERS, Running, SshCluster, clean, withdraw
+from splitbrain.cluster.ssh_cluster import Running, clean, withdraw
 from splitbrain.core.cluster_kind import Examined
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
 from splitbrain.core.facets import Hosts
@@ -67,9 +67,10 @@ class HostInUseError(SetupError):
     """Another run holds a host."""
 
 
-class InventoryHost(SshHost):
+class InventoryHost(LastingHost):
     """A host that records files written outside the harness's own folders."""
 
+    records_files = True
     chosen_python: str | None = None
     """The path that the inventory names, or that the checks have found."""
 
@@ -77,11 +78,6 @@ class InventoryHost(SshHost):
     def python(self) -> str:
         """Path of the Python that runs the agent on this host."""
         return find_python(self, self.chosen_python)
-
-    def put(self, data: bytes, path: str, *, mode: int = 0o644) -> None:
-        if not path.startswith(OWN_FOLDERS):
-            ask(self, "record_installed", {"files": [path], "trees": []})
-        super().put(data, path, mode=mode)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -95,7 +91,7 @@ class InventoryRunning(Running):
     """Hosts on which the agent is installed."""
 
 
-class Inventory(SshCluster[InventoryRunning]):
+class Inventory(LastingCluster[InventoryRunning]):
     """The `Cluster` of hosts that are listed in a TOML file, or as `ssh:HOST,HOST`.
 
     clocks_reason, network_reason, hosts_reason: why this facet is missing, or None.
@@ -126,6 +122,10 @@ class Inventory(SshCluster[InventoryRunning]):
     @property
     def hosts(self) -> Hosts | None:
         return self if any(entry.reboot for entry in self._entries.values()) else None
+
+    @property
+    def shape(self) -> object:
+        return self._list, tuple(self._mounts)
 
     def _set_addresses(self, addresses: Mapping[str, str | None]) -> None:
         """Set the addresses of the nodes; None means the address used for logging in."""
@@ -183,6 +183,8 @@ class Inventory(SshCluster[InventoryRunning]):
         started.
         """
         self._require_down()
+        self._forget_earlier_runs()
+        self._show("the checks of the hosts")
         conditions = self._conditions()
         require_ready(conditions.values(), self._list.source)
         helpful = [problem for item in conditions.values() for problem in item.problems]
@@ -195,13 +197,14 @@ class Inventory(SshCluster[InventoryRunning]):
         for node, host in hosts.items():
             host.chosen_python = conditions[node].python
         self._running = running = InventoryRunning(hosts=hosts)
+        self._show("the reservation of the hosts")
         on_nodes(self._entries, self._claim_host)
         logins = [(entry.login, entry.sudo) for entry in self._list.nodes]
         running.renew_leases(logins, _state_folder() / "lease.log")
+        self._show("the installation of the agent")
         on_nodes(self._entries, self._install_agent)
         self._try_preload()
-        self._provide_packages(running.hosts)
-        copy_to_hosts(running.hosts, self._mounts)
+        self._provide()
 
     def _spare_shared_kernels(self, conditions: Mapping[str, Condition]) -> None:
         """Forbid the faults that would reach a machine beyond the hosts, whatever is allowed."""
@@ -223,7 +226,7 @@ class Inventory(SshCluster[InventoryRunning]):
         """Return whether a host without a kernel of its own may be rebooted, as its entry says."""
         return container.reboots_alone
 
-    def _provide_packages(self, hosts: Mapping[str, InventoryHost]) -> None:
+    def _provide_packages(self, hosts: Mapping[str, SshHost]) -> None:
         """Install missing packages with the hosts' own apt-get, if the inventory allows it.
 
         Raises: SetupError naming them where it does not.

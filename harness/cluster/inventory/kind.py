@@ -8,6 +8,7 @@ KIND = ClusterKind(
     create=Lazy("splitbrain.cluster.inventory.attached:hosts_of"),
     patterns=("*.toml", f"{SSH_PREFIX}*"),
     options=("attach",),
+    has_lasting_hosts=True,
     lacks={"file-power": "splitbrain cannot cut the power of your hosts: use `file-crash`"},
     needs={
         "packets": "`/dev/net/tun`",

@@ -10,15 +10,15 @@ import contextlib
 import logging
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from splitbrain.cluster.agent_client import put_agent
-from splitbrain.cluster.copied_files import copy_to_hosts
 from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry
 from splitbrain.cluster.inventory.preflight import HostNeeds, check_hosts, memory_to_give, summary
 from splitbrain.cluster.packages import install_on
 from splitbrain.cluster.parallel import on_nodes
+from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.ssh.login import SshConnections
 from splitbrain.cluster.ssh_cluster import OWN_FOLDERS, Running, clean
 from splitbrain.cluster.vagrant.access import Roster
@@ -49,6 +49,8 @@ class _Running(Running):
 class Vagrant(VirtualCluster[_Running]):
     """The `Cluster` of one to nine virtual machines."""
 
+    _real_clock = True
+
     def __init__(self, node_count: int = NODE_COUNT) -> None:
         self._fleet = Fleet(read_settings(node_count), progress.info)
         self._reboot_locks = {node: threading.RLock() for node in self._fleet.settings.nodes}
@@ -62,15 +64,23 @@ class Vagrant(VirtualCluster[_Running]):
 
         Raises: SetupError naming what this machine lacks, or the process that uses the machines.
         """
-        with self._fleet.held():
-            self._fleet.prepare()
+        if self.is_up:  # it is kept from the run before, and so is the lock
+            self._fleet.libvirt_host.ensure()
+        else:
+            with self._fleet.held():
+                self._fleet.prepare()
         with self._fleet.libvirt_host.inside():
             yield
+
+    @property
+    def shape(self) -> object:
+        return self._fleet.settings, tuple(self._mounts)
 
     def up(self) -> None:
         """Start the machines that are not up, clean all of them, and set their clocks."""
         self._require_down()
         self._require_memory()
+        self._forget_earlier_runs()
         with contextlib.ExitStack() as stack:
             stack.enter_context(self._fleet.held())
             roster = self._fleet.up()
@@ -80,14 +90,17 @@ class Vagrant(VirtualCluster[_Running]):
             self._create_facets(topology, real_clock=True)
             self._running = running = self._begin(roster, stack.pop_all())
         began_s = time.monotonic()
+        self._show("the installation of the agent")
         on_nodes(self._topology.nodes, self._install_agent)
         progress.info("machines prepared: %.1f s", time.monotonic() - began_s)
-        is_offline = self._fleet.choice.builds_box or self._fleet.choice.private
-        install_on(running.hosts, self._packages, download=is_offline)
-        copy_to_hosts(running.hosts, self._mounts)
+        self._provide()
         logins = [item.login(self._fleet.key_file) for item in roster.entrances.values()]
         log = self._fleet.settings.folder / "lease.log"
         running.renew_leases([(login, None) for login in logins], log)
+
+    def _provide_packages(self, hosts: Mapping[str, SshHost]) -> None:
+        is_offline = self._fleet.choice.builds_box or self._fleet.choice.private
+        install_on(hosts, self._packages, download=is_offline)
 
     def down(self) -> None:
         """Undo every fault, end every daemon, and leave the machines up and clean; idempotent.

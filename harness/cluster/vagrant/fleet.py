@@ -17,6 +17,7 @@ from pathlib import Path
 
 from splitbrain.cluster.agent.paths import read_text
 from splitbrain.cluster.inventory.cluster import InventoryHost
+from splitbrain.cluster.lasting_cluster import LastingHost
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.vagrant import preflight
@@ -189,7 +190,8 @@ class Fleet:
     def host(self, entrance: Entrance, obstacle: Callable[[], str | None]) -> SshHost:
         """Return control of a machine, without connecting yet."""
         endpoint = entrance.login(self.key_file).endpoint()
-        kind = SshHost if self.choice.builds_box else InventoryHost  # which looks for a Python
+        # Of other boxes it is not known where their Python is.
+        kind = LastingHost if self.choice.builds_box else InventoryHost
         return kind(endpoint, connect=connector(self.libvirt_host), obstacle=obstacle)
 
     def _remove(self, roster: Roster) -> None:

@@ -13,6 +13,7 @@ KIND = ClusterKind(
     node_limit=NODE_LIMIT,
     hunt_time_limit_s=12.0,
     hunt_rate_hz=1500.0,
+    has_lasting_hosts=True,
     is_virtual=True,
     examine=lambda name: [(name, *Lazy("splitbrain.cluster.vagrant.cluster:status")())],
     fix=Lazy("splitbrain.cluster.vagrant.installation:set_up"),

@@ -67,6 +67,10 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
         with self._project.libvirt_host.inside():
             yield
 
+    @property
+    def shape(self) -> object:
+        return self._project.folder, tuple(self._names), tuple(self._mounts)
+
     def precheck(self) -> None:
         """Check nothing: Vagrant creates the keys with the machines."""
 
@@ -85,6 +89,10 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
         self.reach()
         self._checked_ports.clear()
         super().up()
+
+    def renew(self) -> None:
+        self._checked_ports.clear()
+        super().renew()
 
     def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Mapping[str, float] | None:
         """Start the daemons of all nodes, once it is clear that clients would reach them."""

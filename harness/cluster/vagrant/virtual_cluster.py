@@ -6,9 +6,10 @@ import logging
 from collections.abc import Mapping, Sequence
 
 from splitbrain.cluster.clocks import RealClocks
+from splitbrain.cluster.lasting_cluster import LastingCluster
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import SshHost
-from splitbrain.cluster.ssh_cluster import R, SshCluster
+from splitbrain.cluster.ssh_cluster import R
 from splitbrain.cluster.vagrant.machines import Machines
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
@@ -28,7 +29,7 @@ _BOOT_ID = """ip -o -4 address | grep -qF " $1/" || { echo "it lacks the address
 cat /proc/sys/kernel/random/boot_id"""
 
 
-class VirtualCluster(SshCluster[R]):
+class VirtualCluster(LastingCluster[R]):
     """A cluster whose hosts are virtual machines."""
 
     name = "vagrant"
@@ -73,16 +74,17 @@ class VirtualCluster(SshCluster[R]):
         return "the machine is off" if node in self._off else None
 
     def _prepare(self, node: str) -> None:
-        if not isinstance(
-            self.clocks, RealClocks
-        ):  # containers, whose kernel is not ours to change
-            super()._prepare(node)
-            return
-        # Debian loads these only on udev's request, which may be too late for faults.
-        self.host(node).run(("modprobe", "-aq", *_MODULES), check=False)
+        if isinstance(self.clocks, RealClocks):  # else a container, whose kernel is not ours
+            # Debian loads these only on udev's request, which may be too late for faults.
+            self.host(node).run(("modprobe", "-aq", *_MODULES), check=False)
         super()._prepare(node)
-        offset_ns, uncertainty_ns = self.clocks.set_right(node)
-        logger.info("%s: clock at %+d ± %d us", node, offset_ns // 1000, uncertainty_ns // 1000)
+
+    def _begin_run(self, node: str) -> None:
+        super()._begin_run(node)
+        if isinstance(self.clocks, RealClocks):
+            offset_ns, uncertainty_ns = self.clocks.set_right(node)
+            offset_us, uncertainty_us = offset_ns // 1000, uncertainty_ns // 1000
+            logger.info("%s: clock at %+d ± %d us", node, offset_us, uncertainty_us)
 
     def _await_reboot(self, node: str, before: str) -> Mapping[str, Value]:
         def booted(host: SshHost) -> str | None:

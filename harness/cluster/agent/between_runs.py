@@ -1,0 +1,114 @@
+"""Lets this node serve several runs of one controller, none of which sees anything of another.
+
+`clear` undoes a run as `withdraw` does, but leaves the agent, the reservation, and files that the
+next run would have to send again.
+"""
+
+from __future__ import annotations
+
+import binascii
+import itertools
+import os
+import shutil
+import zlib
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from typing import Any
+
+from . import host_lock, paths, uninstall
+from .tool import RefusedError
+
+SENT_FILES = paths.LASTING / "sent-files"
+"""The large files that the controller has installed, each named by the hash of its content."""
+_USED = paths.LASTING / "used-files"
+"""Has the names of those that this run has installed."""
+_MARK = paths.VOLATILE / "cleared"
+
+
+def clear(request: dict[str, Any]) -> dict[str, Any]:
+    """Undo a run; return what is "left" of it, and whether the node still "has_trees".
+
+    request: "token" as for `withdraw`; "mark", which `resume_use` must get; "trees", the copied
+        files and directories, which stay if they still have this "fingerprint".
+    """
+    with host_lock.alone():
+        uninstall.require_owner(request["token"])
+        left = uninstall.end_run()["left"]
+        has_trees = request["fingerprint"] == fingerprint(request["trees"])
+        left += uninstall.restore(spared=request["trees"] if has_trees else ())
+        if not left:  # else `withdraw` needs the records to try again
+            used = paths.read_text(_USED).split()
+            _empty(SENT_FILES, but=[SENT_FILES / name for name in used])
+            _empty(paths.LASTING, but=(SENT_FILES, uninstall.LIST))
+            _empty(paths.LOGS, but=())
+            _empty(paths.VOLATILE, but=(host_lock.OWNER, paths.LEASE))
+            paths.write_whole(_MARK, request["mark"])
+    return {"left": left, "has_trees": has_trees}
+
+
+def resume_use(request: dict[str, Any]) -> dict[str, Any]:
+    """Check that the node is as the `clear` with this "mark" has left it. Raises: RefusedError."""
+    if paths.read_text(_MARK) != request["mark"]:
+        raise RefusedError("it was restarted, or used by others, since the run before")
+    _MARK.unlink()
+    return {}
+
+
+def put(request: dict[str, Any]) -> dict[str, Any]:
+    """Write a file atomically; return whether it "is_written", or its content must be sent first.
+
+    request: "path" and "mode"; "records": whether it is to be restored; its "content" in base64, or
+        its "digest", which is its name in `SENT_FILES`.
+    """
+    sent = SENT_FILES / request["digest"] if "digest" in request else None
+    if sent is not None and not sent.exists():
+        return {"is_written": False}
+    path = Path(request["path"])
+    if request["records"]:
+        uninstall.record({"files": [str(path)], "trees": []})
+    path.parent.mkdir(parents=True, exist_ok=True)
+    part = path.with_name(f"{path.name}.{os.getpid()}.part")
+    try:
+        with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            if sent is None:
+                file.write(binascii.a2b_base64(request["content"]))
+            else:
+                with sent.open("rb") as source:
+                    os.fsync(source.fileno())  # or a power cut would leave zeros for later runs
+                    shutil.copyfileobj(source, file)
+                with _USED.open("a", encoding="ascii") as used:
+                    used.write(f"{sent.name}\n")
+        part.chmod(request["mode"])
+        part.replace(path)
+    finally:
+        part.unlink(missing_ok=True)
+    return {"is_written": True}
+
+
+def fingerprint(trees: Iterable[str]) -> str:
+    """Return a text that changes when anything in these files and directories does."""
+    count = checksum = 0
+    for tree in trees:
+        below = (
+            Path(parent, name)
+            for parent, folders, files in os.walk(tree)
+            for name in (*folders, *files)
+        )
+        for path in sorted(itertools.chain([Path(tree)], below)):
+            try:
+                about = path.lstat()
+            except OSError:
+                continue
+            state = f"{about.st_ino} {about.st_size} {about.st_mtime_ns} {about.st_ctime_ns}"
+            count, checksum = count + 1, zlib.crc32(os.fsencode(f"{path} {state}"), checksum)
+    return f"{count}-{checksum}"
+
+
+def _empty(folder: Path, but: Collection[Path]) -> None:
+    for path in sorted(folder.iterdir()) if folder.is_dir() else ():
+        if path in but:
+            continue
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        else:
+            path.unlink(missing_ok=True)

@@ -1,0 +1,187 @@
+"""Hosts that exist before and after a run, and that several runs of one process can share.
+
+On a slow machine, logging in, checking it and installing the agent take a minute. Between the runs
+of one process the connections, the reservation with its lease, the agent and all that was checked
+therefore stay. Everything else is undone after each run, as it is after the last one: faults are
+healed, daemons ended, their data removed, and replaced files put back.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import hashlib
+import logging
+import secrets
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from splitbrain.cluster.agent.between_runs import SENT_FILES, fingerprint
+from splitbrain.cluster.agent_client import NodeRefusedError, ask
+from splitbrain.cluster.copied_files import copy_to_hosts
+from splitbrain.cluster.parallel import on_nodes
+from splitbrain.cluster.ssh.control import PUT_TIMEOUT_S, SshHost
+from splitbrain.cluster.ssh_cluster import OWN_FOLDERS, WITHDRAW_LIMIT_S, R, SshCluster
+from splitbrain.core.errors import HarnessError, SetupError
+from splitbrain.core.system import DaemonSpec
+from splitbrain.core.value import Value
+
+logger = logging.getLogger(__name__)
+
+_SMALL_BYTES = 16 * 1024
+"""A file of this size is sent with each run; a larger one only if the host does not have it."""
+
+
+class LastingHost(SshHost):
+    """A host to which the same file is not sent twice."""
+
+    records_files = False
+    """Whether files that are written outside the harness's own folders are restored in the end."""
+    reuses_files = False
+    """Set while a system is installed on kept hosts. Later a disk fault might block the agent."""
+
+    def put(self, data: bytes, path: str, *, mode: int = 0o644) -> None:
+        is_recorded = self.records_files and not path.startswith(OWN_FOLDERS)
+        if self.reuses_files:
+            with contextlib.suppress(NodeRefusedError):  # the usual way reports the reason
+                self._put_by_agent(data, {"path": path, "mode": mode, "records": is_recorded})
+                return
+        if is_recorded:
+            ask(self, "record_installed", {"files": [path], "trees": []})
+        super().put(data, path, mode=mode)
+
+    def _put_by_agent(self, data: bytes, request: dict[str, Value]) -> None:
+        """Let the agent write a file, which takes no further process, and no transfer again."""
+        digest = hashlib.sha256(data).hexdigest()
+        if len(data) <= _SMALL_BYTES:
+            request["content"] = base64.b64encode(data).decode()
+        else:
+            request["digest"] = digest
+        if not ask(self, "put", request, timeout_s=PUT_TIMEOUT_S)["is_written"]:
+            super().put(data, str(SENT_FILES / digest), mode=0o600)
+            ask(self, "put", request, timeout_s=PUT_TIMEOUT_S)
+
+
+@dataclass(slots=True)
+class _Kept:
+    """What the hosts have from earlier runs since `up`."""
+
+    packages: set[str] = field(default_factory=set)
+    """Those that are known to be installed."""
+    copies: dict[str, Value] = field(default_factory=dict)
+    """For each node that has the mounted files, the fingerprint of its copy."""
+    originals: str = ""
+    """The fingerprint of those files on this machine."""
+    mark: str | None = None
+    """Set while the hosts are cleared. They have it too, unless they were restarted since."""
+
+
+class LastingCluster(SshCluster[R]):
+    """A cluster of such hosts. Its `up` ends with `_provide`."""
+
+    _real_clock: bool
+    """Whether faults skew the machines' own clocks."""
+    _token: str | None = None
+    """Names this process in the hosts' reservation; None if a lock on this machine holds them."""
+    _kept: _Kept
+    _step = ""
+
+    def current_step(self) -> str:
+        return self._step
+
+    def _show(self, step: str) -> None:
+        self._step = step
+
+    def can_stand_in_for(self, other: SshCluster[Any]) -> bool:
+        if not super().can_stand_in_for(other) or other._memory_mb > self._memory_mb:  # noqa: SLF001
+            return False
+        return not self.is_up or self._kept.originals == fingerprint(self._mounts)
+
+    def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Mapping[str, float] | None:
+        self._reuse_files(reuses=False)
+        return super().start(specs)
+
+    def end_run(self, *, is_clean: bool) -> bool:
+        """Clear the hosts, however the run has ended. If that fails, `down` reports the reason."""
+        del is_clean
+        for host in self._reached().values():
+            host.resume()
+        try:
+            self._clear()
+        except HarnessError as error:
+            logger.info("the hosts are not kept: %s", error)
+            return False
+        return True
+
+    def renew(self) -> None:
+        lease = self._require_running().lease
+        if lease is None or lease.poll() is not None:
+            raise SetupError("the process that renews the leases has ended")
+        if self._kept.mark is None:  # the daemons were kept, but do not suit this run
+            self._clear()
+        mark, self._kept.mark = self._kept.mark, None
+        on_nodes(self._reached(), lambda node: ask(self.host(node), "resume-use", {"mark": mark}))
+        self._renew_facets()
+        on_nodes(self._reached(), self._begin_run)
+        self._provide()
+
+    def _renew_facets(self) -> None:
+        """Create the facets anew, apart from those that `up` has found not to work."""
+        had_network, had_clocks = self.network is not None, self.clocks is not None
+        self._create_facets(self._topology, real_clock=self._real_clock)
+        if not had_network:
+            self.network = None
+        if not had_clocks and self.clocks is not None:
+            self._lose_clocks()
+
+    def _forget_earlier_runs(self) -> None:
+        self._kept = _Kept(originals=fingerprint(self._mounts) if self.is_kept else "")
+
+    def _provide(self) -> None:
+        """Give the hosts the packages and the mounted files of a run, unless they have them."""
+        hosts, kept = self._reached(), self._kept
+        if not kept.packages.issuperset(self._packages):
+            self._show("the system's packages")
+            self._provide_packages(hosts)
+            kept.packages.update(self._packages)
+        lacking = {node: host for node, host in hosts.items() if node not in kept.copies}
+        if self._mounts and lacking:
+            self._show("the copies of the files")
+            copy_to_hosts(lacking, self._mounts)
+            kept.copies |= on_nodes(lacking if self.is_kept else (), self._fingerprint)
+        self._reuse_files(reuses=self.is_kept and not self.is_attached)
+
+    def _provide_packages(self, hosts: Mapping[str, SshHost]) -> None:
+        """Make sure that the hosts have `_packages`. Raises: SetupError."""
+        raise NotImplementedError
+
+    def _fingerprint(self, node: str) -> Value:
+        request: dict[str, Value] = {"trees": [*self._mounts]}
+        answer = ask(self.host(node), "fingerprint", request, timeout_s=WITHDRAW_LIMIT_S)
+        return str(answer["fingerprint"])
+
+    def _reuse_files(self, *, reuses: bool) -> None:
+        for host in self._reached().values():
+            if isinstance(host, LastingHost):
+                host.reuses_files = reuses
+
+    def _clear(self) -> None:
+        """Undo all that a run has done on the hosts. Raises: HarnessError."""
+        mark, copies = secrets.token_hex(8), self._kept.copies
+
+        def clear(node: str) -> None:
+            request: dict[str, Value] = {
+                "token": self._token,
+                "mark": mark,
+                "trees": [*self._mounts],
+                "fingerprint": copies.get(node),
+            }
+            answer = ask(self.host(node), "clear", request, timeout_s=WITHDRAW_LIMIT_S)
+            if answer["left"]:
+                raise SetupError(f"{node}: not restored: {', '.join(answer['left'])}")
+            if not answer["has_trees"]:
+                copies.pop(node, None)
+
+        on_nodes(self._reached(), clear)
+        self._kept.mark = mark
