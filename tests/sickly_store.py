@@ -40,7 +40,7 @@ class SicklyStore(OnlySimulated):
     def __init__(self, *, illness="none", for_s=0.0):
         self.facts = {"recovery_bound_s": BOUND_S}
         self.illness, self.for_s = illness, for_s
-        self.data, self.hidden = {}, set()
+        self.data, self.hidden, self.old_sessions = {}, set(), set()
         self.restarts = self.ill_until_ns = 0
 
     def boot(self, node, topology, disk, moment, number):
@@ -50,8 +50,25 @@ class SicklyStore(OnlySimulated):
             self.hidden = set(self.data)
         return Booted(life=_Node(self), disk=disk)
 
-    def perform(self, now_ns, f, key, argument):
+    def refusal(self, illness, node, f):
+        """Return the error of an illness that depends on the node."""
+        if self.illness == "failover":  # only the primary serves, and clients do not look for it
+            return None if (node == "n1") == (self.restarts == 0) else "unavailable"
+        errors = {
+            "one-down": "no leader",
+            "one-redirects": "not the leader: ask n2",
+            "one-read-only": None if f == "read" else "database is locked",
+        }
+        return errors.get(illness) if node == "n1" else None
+
+    def perform(self, now_ns, node, session, f, key, argument):
         illness = self.illness if now_ns < self.ill_until_ns else "none"
+        if error := self.refusal(illness, node, f):
+            return {"error": error}
+        if illness == "none":
+            self.old_sessions.add(session)
+        elif illness == "blind-connections" and f == "read" and session in self.old_sessions:
+            return {"value": None}
         if self.illness == "other-client":
             return {"value": {"0": 10, "1": 10} if f == "read" else None}
         if illness == "down" or (illness == "read-only" and f != "read"):
@@ -106,12 +123,13 @@ class _Node:
 
 class _Client:
     def open(self, node, session):
-        self.node = node
+        self.node, self.session = node, session
 
     def exchange(self, f, key, argument):
         if f == "transfer":  # as the workload `bank` has it
             argument = argument["amount"]
-        response = yield Request(self.node, {"f": f, "key": key, "argument": argument})
+        client = {"node": self.node, "session": self.session}
+        response = yield Request(self.node, {**client, "f": f, "key": key, "argument": argument})
         if not isinstance(response, Answer):
             return Info(response.reason)
         return Fail(response.body["error"]) if "error" in response.body else Ok(**response.body)

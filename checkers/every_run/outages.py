@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
+from splitbrain.checkers.every_run.refusals import with_refusals
 from splitbrain.checkers.every_run.stats import ERROR_SHOWN, client_errors, most_frequent_error
 from splitbrain.checkers.every_run.unavailable_keys import ATTEMPTS
 from splitbrain.core.columns import Booleans, Integers, TransactionColumn
@@ -37,20 +38,20 @@ from splitbrain.core.verdict import Anomaly, Status, Verdict
 NS = 1_000_000_000
 CHANCE = 1e-9
 """A series of failures must be less likely than this: a hunt looks at millions of series."""
-_NEVER = int(np.iinfo(np.int64).max)
+NEVER = int(np.iinfo(np.int64).max)
 _CODES = {"fail": FAIL_CODE, "info": INFO_CODE}
 _EXIT_MARKS = ("ended by itself", "ends by itself")
 """What the harness writes to the log of a daemon that exits."""
 
 
 @dataclass(frozen=True, slots=True)
-class _QuietPeriod:
+class QuietPeriod:
     """A time without faults."""
 
     after: str
     """The fault whose healing began it."""
     from_ns: int
-    until_ns: int = _NEVER
+    until_ns: int = NEVER
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +73,7 @@ class _Series:
     """Failures of one kind in a quiet period, without an answer between them."""
 
     kind: _Kind
-    period: _QuietPeriod
+    period: QuietPeriod
     rows: Integers
     from_ns: int
     """The healing, or the first failure if the kind has worked since."""
@@ -82,7 +83,7 @@ class _Series:
 
 def with_outages(verdict: Verdict, history: History, evidence: Evidence, bound_s: float) -> Verdict:
     """Return a verdict on recovery with what the single kinds of operation show."""
-    periods = _quiet_periods(evidence)
+    periods = quiet_periods(evidence)
     exits = (GapKind.RESTARTED_DAEMON, GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON)
     if verdict.anomalies or not periods or any(recorded_gaps(evidence.notes, *exits)):
         return verdict
@@ -94,12 +95,15 @@ def with_outages(verdict: Verdict, history: History, evidence: Evidence, bound_s
     ]
     verdict = _with_slowest_recovery(verdict, all_series)
     outages = [series for series in all_series if _is_outage(history, series, bound_s)]
-    if outages and _has_exit_in_log(evidence):
+    if outages and has_exit_in_log(evidence):
         # A daemon may rightly exit under a fault, and during the load only a crash restarts it.
-        outages = [series for series in outages if series.period.until_ns == _NEVER]
+        outages = [series for series in outages if series.period.until_ns == NEVER]
     if not outages:
         return _with_open_ends(verdict, history, all_series, bound_s)
     outages.sort(key=lambda series: series.from_ns)
+    first = outages[0]
+    if first.answered_ns is None or first.answered_ns > first.period.until_ns:
+        verdict = with_refusals(verdict, history, evidence, first.rows)
     return replace(
         verdict,
         status=Status.INVALID,
@@ -109,12 +113,13 @@ def with_outages(verdict: Verdict, history: History, evidence: Evidence, bound_s
     )
 
 
-def _quiet_periods(evidence: Evidence) -> list[_QuietPeriod]:
-    periods: list[_QuietPeriod] = []
+def quiet_periods(evidence: Evidence) -> list[QuietPeriod]:
+    """Return the times from the healing of all faults to the beginning of the next."""
+    periods: list[QuietPeriod] = []
     for life in by_beginning(fault_lives(evidence.faults)):
         if life.begun_ns is None or life.healed_ns is None:
             continue
-        following = _QuietPeriod(life.id, life.healed_ns)
+        following = QuietPeriod(life.id, life.healed_ns)
         if not periods:
             periods.append(following)
         elif life.begun_ns > periods[-1].from_ns:
@@ -124,24 +129,15 @@ def _quiet_periods(evidence: Evidence) -> list[_QuietPeriod]:
     return periods
 
 
-def _kinds(
-    history: History, evidence: Evidence, periods: Sequence[_QuietPeriod]
-) -> Iterator[_Kind]:
+def _kinds(history: History, evidence: Evidence, periods: Sequence[QuietPeriod]) -> Iterator[_Kind]:
     ok = history.outcome == OK_CODE
     counts = history.end_ns.present & ~client_errors(history)
     # Final reads go on with the keys that fail, which says nothing about the other keys.
-    in_load = history.start_ns < (evidence.phase_start_ns("final") or _NEVER)
-    succeeded_late = [
-        note.data.get("invoke", -1)
-        for _, note in evidence.notes
-        if isinstance(note.data, dict) and note.data.get("outcome") == "ok"
-    ]
-    is_slow = np.isin(history.invoke_index, np.array(succeeded_late))
+    in_load = history.start_ns < (evidence.phase_start_ns("final") or NEVER)
     ended, is_quiet = history.end_ns.items, _met_no_fault(history, evidence, periods)
-    for name, rows in _rows_by_kind(history):
-        outcomes = outage_outcomes(name, marks_refusals=bool((rows & ok & ~history.applied).any()))
-        failed = np.isin(history.outcome, [_CODES[outcome] for outcome in outcomes]) & ~is_slow
-        in_question = np.flatnonzero(rows & counts & failed & in_load)
+    for name, rows in rows_by_kind(history):
+        failed = unserved(history, evidence, name, rows)
+        in_question = np.flatnonzero(failed & in_load)
         if len(in_question) >= LEAST_FAILURES and (rows & ok).any():
             answered = rows & counts & ~failed
             yield _Kind(
@@ -153,9 +149,22 @@ def _kinds(
             )
 
 
-def _met_no_fault(
-    history: History, evidence: Evidence, periods: Sequence[_QuietPeriod]
-) -> Booleans:
+def unserved(history: History, evidence: Evidence, kind: str, rows: Booleans) -> Booleans:
+    """Return the operations of a kind whose failure shows that the system did not serve them."""
+    marks_refusals = bool((rows & (history.outcome == OK_CODE) & ~history.applied).any())
+    codes = [_CODES[outcome] for outcome in outage_outcomes(kind, marks_refusals=marks_refusals)]
+    succeeded_late = [
+        note.data.get("invoke", -1)
+        for _, note in evidence.notes
+        if isinstance(note.data, dict) and note.data.get("outcome") == "ok"
+    ]
+    is_slow = np.isin(history.invoke_index, np.array(succeeded_late))
+    counts = rows & history.end_ns.present & ~client_errors(history) & ~is_slow
+    failed: Booleans = counts & np.isin(history.outcome, codes)
+    return failed
+
+
+def _met_no_fault(history: History, evidence: Evidence, periods: Sequence[QuietPeriod]) -> Booleans:
     first_fault_ns = by_beginning(fault_lives(evidence.faults))[0].begun_ns
     until_ns = np.array([first_fault_ns, *(period.until_ns for period in periods)])
     number = np.searchsorted([period.from_ns for period in periods], history.start_ns, "right")
@@ -163,7 +172,8 @@ def _met_no_fault(
     return is_quiet
 
 
-def _rows_by_kind(history: History) -> Iterator[tuple[str, Booleans]]:
+def rows_by_kind(history: History) -> Iterator[tuple[str, Booleans]]:
+    """Yield each kind of operation with its rows."""
     for f in sorted(history.functions):
         if f == TXN.name:
             writes = _writing_transactions(history)
@@ -186,7 +196,7 @@ def _writing_transactions(history: History) -> Booleans:
     return writes
 
 
-def _series_of(history: History, kind: _Kind, period: _QuietPeriod) -> Iterator[_Series]:
+def _series_of(history: History, kind: _Kind, period: QuietPeriod) -> Iterator[_Series]:
     """Yield the series of failures that chance does not explain."""
     started, ended = history.start_ns[kind.failed], history.end_ns.items[kind.failed]
     inside = (started >= period.from_ns) & (ended <= period.until_ns)
@@ -196,8 +206,8 @@ def _series_of(history: History, kind: _Kind, period: _QuietPeriod) -> Iterator[
     for answers in numbers[(numbers > 0) & (sizes >= LEAST_FAILURES)].tolist():
         worked_ns = int(kind.answered_ns[answers - 1])
         rows = kind.failed[inside][(answers_before == answers) & (started[inside] >= worked_ns)]
-        overall = _chance(len(rows), answers, int((ended <= worked_ns).sum()))
-        without_faults = _chance(
+        overall = chance_of_series(len(rows), answers, int((ended <= worked_ns).sum()))
+        without_faults = chance_of_series(
             len(rows),
             int((kind.quiet_answers_ns <= worked_ns).sum()),
             int((kind.quiet_failures_ns <= worked_ns).sum()),
@@ -209,7 +219,7 @@ def _series_of(history: History, kind: _Kind, period: _QuietPeriod) -> Iterator[
         yield _Series(kind, period, rows, from_ns, again_ns)
 
 
-def _chance(length: int, answers: int, failures: int) -> float:
+def chance_of_series(length: int, answers: int, failures: int) -> float:
     """Return how likely so many failures in a row are, after these answers and failures.
 
     It is Laplace's rule of succession, applied to one failure after another.
@@ -228,7 +238,8 @@ def _is_outage(history: History, series: _Series, bound_s: float) -> bool:
     return bool(np.isin(asked, history.node.items[series.rows]).all())
 
 
-def _has_exit_in_log(evidence: Evidence) -> bool:
+def has_exit_in_log(evidence: Evidence) -> bool:
+    """Return whether a daemon exited by itself at some time."""
     pieces = (piece for log in evidence.logs or () for piece in log.pieces())
     return any(mark in piece for piece in pieces for mark in _EXIT_MARKS)
 
@@ -242,7 +253,7 @@ def _with_slowest_recovery(verdict: Verdict, all_series: Sequence[_Series]) -> V
         (series.answered_ns - series.from_ns) / NS
         for series in all_series
         if series.answered_ns is not None
-        and (series.period.from_ns, series.period.until_ns) == (series.from_ns, _NEVER)
+        and (series.period.from_ns, series.period.until_ns) == (series.from_ns, NEVER)
     ]
     slowest_s = round(max([first_s, *times_s]), 3)
     return replace(verdict, stats={**verdict.stats, "recovery_s": slowest_s})

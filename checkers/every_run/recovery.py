@@ -2,7 +2,8 @@
 
 A system that stays down after a partition is as broken as one that returns wrong results. But
 "nothing succeeded" proves it only if healing is certain, operations were still tried, and the time
-limit has passed. `outages` applies the same to each kind of operation, and to earlier faults.
+limit has passed. `outages` applies the same to each kind of operation, and to earlier faults,
+and `node_outages` to each node.
 """
 
 from __future__ import annotations
@@ -14,7 +15,9 @@ from typing import ClassVar
 import numpy as np
 
 from splitbrain.checkers.every_run.down_daemons import with_down_daemons
+from splitbrain.checkers.every_run.node_outages import with_node_outages
 from splitbrain.checkers.every_run.outages import with_outages
+from splitbrain.checkers.every_run.refusals import with_refusals
 from splitbrain.checkers.every_run.stats import client_errors, most_frequent_error
 from splitbrain.checkers.every_run.total_loss import total_losses
 from splitbrain.checkers.every_run.unavailable_keys import ATTEMPTS, unavailable_keys
@@ -59,7 +62,8 @@ class Recovery(HistoryChecker):
         bound_s = recovery_bound_s(evidence.facts) if self.bound_s is None else self.bound_s
         verdict = self._of_operations(history, evidence, bound_s)
         verdict = with_outages(verdict, history, evidence, bound_s)
-        return with_down_daemons(verdict, history, evidence)
+        verdict = with_down_daemons(verdict, history, evidence)
+        return with_node_outages(verdict, history, evidence, bound_s)
 
     def _of_operations(self, history: History, evidence: Evidence, bound_s: float) -> Verdict:
         by_default = self.bound_s is None and has_default_recovery_bound(evidence.facts)
@@ -84,8 +88,15 @@ class Recovery(HistoryChecker):
                 "system or this machine is slow; raise --operation-timeout, or lower the load"
             )
             return unknown(reason, **verdict.stats)
+        if verdict.anomalies and window.recovery_s is None:
+            failed = np.concatenate([window.within, window.late])
+            verdict = with_refusals(verdict, history, evidence, failed)
         if not verdict.anomalies and (keys := _unavailable(history, evidence, from_ns, bound_s)):
             verdict = invalid(keys[:SHOWN], **verdict.stats, found={"unavailable-key": len(keys)})
+            key_codes = history.key.codes().items
+            is_shown = history.invoke_index == keys[0].operations[0].invoke_index
+            refused = window.late[np.isin(key_codes[window.late], key_codes[is_shown])]
+            verdict = with_refusals(verdict, history, evidence, refused)
         verdict = _unless_client_failed(verdict, history, from_ns)
         if healed_ns is None and verdict.valid:
             return figures(**verdict.stats)  # there was no fault to recover from

@@ -61,7 +61,10 @@ def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, V
     if not evidence.phases:  # a history file has no client of ours
         return verdicts
     from splitbrain.checking.client_fit import with_client_fit  # noqa: PLC0415 - slow
+    from splitbrain.checking.one_connection import with_lone_observers  # noqa: PLC0415
 
+    for checker, name in zip(checkers, [*verdicts], strict=True):
+        verdicts[name] = with_lone_observers(verdicts[name], checker, evidence.history)
     return with_client_fit(verdicts, checkers, evidence)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from splitbrain.checkers.every_run.refusals import PROMPT_REFUSALS
 from splitbrain.core.controller_pause import NS, starved_s
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
@@ -11,7 +12,8 @@ from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import Verdict, unknown
 
-AFTER_HEALING = {"no-recovery", "no-leader", "unavailable-key", "diverged-views", "outlived-lease"}
+NOT_SERVED = {"no-recovery", "no-leader", "unavailable-key"}
+AFTER_HEALING = NOT_SERVED | {"diverged-views", "outlived-lease"}
 UNLESS_SETTLED = {"diverged-replicas", "missing-replica", "undelivered-hint"}
 SHARE = 0.25
 """Overload explains these if it took this share of the recovery bound."""
@@ -41,6 +43,8 @@ def unless_overloaded(verdict: Verdict, evidence: Evidence) -> Verdict:
                 excused.add(anomaly.name)
     if any(recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON)):
         excused.discard("no-recovery")  # a daemon that has exited is not just late
+    if PROMPT_REFUSALS in verdict.stats:
+        excused -= NOT_SERVED  # nor is a system that answers at once, with errors
     if left := tuple(one for one in verdict.anomalies if one.name not in excused):
         return replace(verdict, anomalies=left)
     first = verdict.anomalies[0]

@@ -59,7 +59,7 @@ from splitbrain.runs.fault_validation import naming_fault, require_faults, requi
 from splitbrain.runs.local_files import mount_files, mounts_left_out, use_home, with_release
 from splitbrain.runs.upgrade_releases import with_upgrades
 from splitbrain.runtime.episode_player import Overtime
-from splitbrain.runtime.experiment import Experiment
+from splitbrain.runtime.experiment import Experiment, Probe
 from splitbrain.runtime.testbed import left_out, make_testbed, require_allowed
 from splitbrain.workloads.derived import Names, NewKeys, Replayed
 from splitbrain.workloads.readers import WithReaders, own_timeouts, reader_count
@@ -163,6 +163,7 @@ def prepare(plan: Plan) -> Prepared:
         own_timeouts=own_timeouts(plan, readers, asked_nodes),
         overtime=_overtime(plan, system, cluster, checkers, nemeses, spare=spare),
         missing_keys=partial(_missing_keys, checkers),
+        probe=_probe,
     )
     recipes = tuple(_recipe(checker) for checker in checkers)
     with plugin_code(f"{plan.system}: goals"):
@@ -170,6 +171,12 @@ def prepare(plan: Plan) -> Prepared:
     return Prepared(
         experiment=experiment, checkers=checkers, recipes=recipes, goals=goals, warnings=warnings
     )
+
+
+def _probe(evidence: Evidence, bound_s: float) -> Probe | None:
+    from splitbrain.checking.failing_nodes import probe_of  # noqa: PLC0415 - slow
+
+    return probe_of(evidence, bound_s)
 
 
 def _missing_keys(

@@ -121,6 +121,8 @@ class EventInterpreter(ABC):
         self._workers = [
             Worker(number, nodes[number % len(nodes)]) for number in range(concurrency)
         ]
+        self.placement: Value = {"concurrency": concurrency, "nodes": [*nodes]}
+        """The fact `CLIENTS`."""
         self._counts = {"ok": 0, "fail": 0, "info": 0}
         self._keys: dict[object, Value] = {}
         self._generator: Generator | None = None
@@ -153,6 +155,20 @@ class EventInterpreter(ABC):
         """Return the keys of all operations so far, in the order of their first use."""
         with self._journal.lock:
             return tuple(self._keys.values())
+
+    def failing_nodes(self, since_ns: int) -> Sequence[str]:
+        """Return the nodes whose latest operation began after a time, and did not succeed."""
+        latest = {one.node: one for one in sorted(self._workers, key=lambda one: one.invoked_ns)}
+        return [node for node, one in latest.items() if one.failures and one.invoked_ns >= since_ns]
+
+    def renew_clients(self, numbers: Sequence[int] = ()) -> None:
+        """Let these workers, by default all, continue with new clients. Call it between phases."""
+        with self._journal.lock:
+            for number in numbers or range(self._concurrency):
+                self._retire(self._workers[number])
+
+    def _retire(self, worker: Worker) -> None:
+        worker.process += self._concurrency
 
     # The phase.
 

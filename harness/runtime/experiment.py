@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import Nemesis, Schedule
+from splitbrain.core.generator import Invocation
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.roles import Roles
 from splitbrain.core.run import Plan
@@ -15,6 +16,15 @@ from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.core.workload import BringsClients, Load, Workload
 from splitbrain.runtime.episode_player import Overtime
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """How to find out whether the nodes that fail at the end of a run serve again."""
+
+    read: Invocation
+    deadlines_s: Mapping[str, float]
+    """By node, when its recovery bound ends."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,6 +59,8 @@ class Experiment:
     """None if the load ends at its time limit in any case."""
     missing_keys: Callable[[Evidence, Sequence[Value]], Sequence[Value]] | None = None
     """Returns those of the keys whose data the checkers would call lost."""
+    probe: Callable[[Evidence, float], Probe | None] | None = None
+    """Gets the evidence so far, and the recovery bound."""
     patience_s: float | None = None
     """Limits the wait for a system that does not settle, though not below its recovery bound. Its
     final phase is shorter then."""

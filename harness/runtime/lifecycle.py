@@ -24,7 +24,15 @@ from splitbrain.core.errors import (
     InterruptedRunError,
     UsageError,
 )
-from splitbrain.core.evidence import LEFTOVER, OVERTIME, OWN_CLIENTS, READY, VERSION, Evidence
+from splitbrain.core.evidence import (
+    CLIENTS,
+    LEFTOVER,
+    OVERTIME,
+    OWN_CLIENTS,
+    READY,
+    VERSION,
+    Evidence,
+)
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Nemesis, Prepares, Schedule, When
 from splitbrain.core.fault_history import fault_lives
@@ -287,6 +295,8 @@ class Lifecycle:
         )
         self._phase("setup", limit_s=SETUP_LIMIT_S, expected=expected.to_value())
         self._interpreter = self._timing.workers(self._experiment, self._journal, self._clients)
+        self._measured[CLIENTS] = self._interpreter.placement
+        self._run.write_json("facts.json", self._facts())
         self._settler().settle("the system has not come up")
         self._record_version()
         self._perform(self._workload.setup(self._experiment.load), SETUP_LIMIT_S)
@@ -321,6 +331,7 @@ class Lifecycle:
         self._is_sound &= settler.finish(
             self._interpreter, load, limit_s, healed_s=self._healed_s, is_sound=self._is_sound
         )
+        settler.ask_failing_nodes(self._interpreter, limit_s, healed_s=self._healed_s)
         settler.read_missing_again(self._interpreter, load, limit_s, healed_s=self._healed_s)
 
     def _has_down_daemon(self) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import count
 
 from splitbrain.core.abilities import Abilities
 from splitbrain.core.evidence import Evidence
@@ -12,6 +13,7 @@ from splitbrain.core.host import Topology
 from splitbrain.core.polling import pause_after
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
+from splitbrain.generators import DONE, Invocation, limit, once, repeat, reserve, until_ok
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.experiment import Experiment
 from splitbrain.runtime.timing import Timing, Workers
@@ -23,6 +25,8 @@ FINAL_SHARE = 1 / 30
 UNSETTLED_FINAL_S = 15.0
 FIRST_REREAD_S = 0.5
 """The pause before missing data is read again. It doubles, so that the history stays short."""
+PROBE_TRIES = 4
+"""How often in a row a node that fails at the end is asked."""
 DOWN_PATIENCE_S = 3.0
 """How long the others get to settle, or to answer a final read, once a daemon stays down."""
 
@@ -46,6 +50,16 @@ class Settler:
     @property
     def _topology(self) -> Topology:
         return self.experiment.cluster.topology
+
+    @property
+    def _is_simulated(self) -> bool:
+        return self.experiment.cluster.cluster_kind.is_simulated
+
+    @property
+    def _is_fixed(self) -> bool:
+        """Whether the plan allows no operations beyond the final ones."""
+        plan = self.experiment.plan
+        return plan.operations is not None or not plan.awaits_recovery
 
     def settle(self, why: str) -> tuple[bool, str | None]:
         """Wait until the system has settled; return whether it did, and the reason for a delay.
@@ -112,27 +126,63 @@ class Settler:
         self._perform_final(workers, load, limit_s)
         return not has_lost_key
 
+    def ask_failing_nodes(self, workers: Workers, limit_s: float, *, healed_s: float) -> None:
+        """Read at each node that has not served again, until it does or the bound has passed.
+
+        Each round has new clients, since a broken connection is no failure of the node.
+        """
+        # A simulated run must stay as its seed made it, unless a node has failed after healing.
+        since_ns = round(healed_s * 1e9) if self._is_simulated else 0
+        asked_s, pause_s, probe = -math.inf, 0.0, None
+        for number in count():
+            failing = workers.failing_nodes(since_ns)
+            if not failing or self._is_fixed or self.control.stopped or self.has_down_daemon():
+                break
+            if number <= 1 and self.experiment.probe:  # the first answers may show a new leader
+                probe = self.experiment.probe(self.evidence(), self.bound_s)
+            deadlines_s = probe.deadlines_s if probe else {}
+            due = [node for node in failing if deadlines_s.get(node, asked_s) > asked_s]
+            if probe is None or not due:
+                break
+            self.wait_for(f"{', '.join(due)} to serve again, up to {self.bound_s:g} s")
+            left_s = max(deadlines_s[node] for node in due) + SETTLE_POLL_S - self.now_s()
+            self.timing.wait(self.control, max(0.0, min(pause_s, left_s)))
+            asked_s, pause_s = self.now_s(), max(FIRST_REREAD_S, min(2 * pause_s, self.bound_s / 8))
+            self._read_at(due, probe.read, workers, limit_s)
+
+    def _read_at(
+        self, due: Sequence[str], read: Invocation, workers: Workers, limit_s: float
+    ) -> None:
+        """Let the first worker of each of these nodes read, with a new client."""
+        nodes = self._topology.client_nodes
+        workers.renew_clients([nodes.index(node) for node in due])
+        tries = until_ok(limit(repeat(once(read.f, read.key, read.argument)), PROBE_TRIES))
+        reads = reserve(*((1, tries if node in due else DONE) for node in nodes), rest=DONE)
+        workers.run(reads, limit_s=limit_s, stopped=lambda: self.control.stopped)
+
     def read_missing_again(
         self, workers: Workers, load: Load, limit_s: float, *, healed_s: float
     ) -> None:
         """Read the keys that lack data until it is back, or the recovery bound has passed.
 
-        A system that reports when it has settled has had its time before the final reads.
+        Each round has new clients, since a broken connection may hide data that is there. A system
+        that reports when it has settled has had its time before the final reads, so it gets one
+        round; none in the simulator, which has no connections.
         """
-        plan, missing_keys = self.experiment.plan, self.experiment.missing_keys
-        is_fixed = plan.operations is not None or not plan.awaits_recovery
-        if missing_keys is None or is_fixed or self.abilities.unsettled is not None:
+        missing_keys, has_had_time = self.experiment.missing_keys, bool(self.abilities.unsettled)
+        if missing_keys is None or self._is_fixed or (has_had_time and self._is_simulated):
             return
-        deadline_s, pause_s = healed_s + self.bound_s, FIRST_REREAD_S
+        deadline_s, pause_s = healed_s + (0.0 if has_had_time else self.bound_s), FIRST_REREAD_S
         is_last = False
         while not (is_last or self.control.stopped or workers.has_lost_key):
             keys = missing_keys(self.evidence(), workers.keys_used())
             if not keys or self.has_down_daemon():
                 break
             self.wait_for(f"missing data to come back, up to {self.bound_s:g} s after healing")
-            left_s = max(0.0, deadline_s - self.now_s())
+            left_s = max(0.0, deadline_s + 0.001 - self.now_s())
             is_last = left_s <= pause_s
             self.timing.wait(self.control, min(pause_s, left_s))
+            workers.renew_clients()
             self._perform_final(workers, load, limit_s, keys)
             pause_s *= 2
 
@@ -147,8 +197,8 @@ class Settler:
 
         def is_futile() -> bool:
             nonlocal succeeded, succeeded_s
-            if (count := workers.counts().get("ok", 0)) > succeeded:
-                succeeded, succeeded_s = count, self.now_s()
+            if (so_far := workers.counts().get("ok", 0)) > succeeded:
+                succeeded, succeeded_s = so_far, self.now_s()
             is_stuck = self.now_s() > succeeded_s + patience_s
             return workers.has_lost_key or (is_stuck and self.has_down_daemon())
 

@@ -134,6 +134,10 @@ class VirtualInterpreter(EventInterpreter):
             return
         self._resume(worker, state, worker.turn, None)
 
+    def _retire(self, worker: Worker) -> None:
+        super()._retire(worker)
+        self._drop_client(self._states[worker.number])
+
     def _open(self, worker: Worker) -> ClientCore | Fail:
         try:
             core = self._core_factory()

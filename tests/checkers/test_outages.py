@@ -112,6 +112,11 @@ def test_what_excuses_an_outage():
     )
     assert Recovery().check(replace(evidence, notes=late_replies)).valid
     overloaded = replace(evidence, notes=((0, overload_note(50 * TICK, 80 * TICK)),))
+    assert unless_overloaded(Recovery().check(overloaded), overloaded).status is Status.INVALID
+    timeouts = (
+        replace(it, error=None if it.outcome == "ok" else "timed out") for it in evidence.history
+    )
+    overloaded = replace(overloaded, history=History.of(timeouts))
     assert unless_overloaded(Recovery().check(overloaded), overloaded).status is Status.UNKNOWN
 
 

@@ -8,7 +8,9 @@ import pytest
 
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.checkers.every_run.unavailable_keys import unavailable_keys
+from splitbrain.core.crash import client_error_text
 from splitbrain.core.evidence import Evidence, Trace
+from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
@@ -83,6 +85,26 @@ def test_no_success_after_the_time_limit():
     assert anomaly.name == "no-recovery"
     assert "nothing succeeded in 10 s after every fault was healed" in anomaly.explanation
     assert [item.start_ns // S for item in anomaly.operations] == [31, 32, 33]
+
+
+def test_the_restart_of_a_daemon_that_had_exited_is_part_of_healing():
+    operations = [*tries(*range(20, 34)), *tries(35, outcome="ok", first=20)]
+    phases = ((1, Phase(name="main", time_ns=0)), (800, Phase(name="settle", time_ns=32 * S)))
+    restart = Gap(GapKind.RESTARTED_DAEMON, "it was started again", "n1", "db").to_note(31 * S)
+    assert check(operations, phases=phases).status is Status.INVALID
+    verdict = check(operations, phases=phases, notes=((799, restart),))
+    assert (verdict.status, verdict.stats["recovery_s"]) == (Status.VALID, 3.1)
+
+
+def test_a_programming_error_in_the_client_does_not_accuse_the_system():
+    try:
+        len(None)
+    except TypeError as error:
+        text = client_error_text(error)
+    failed = [replace(one, error=text) for one in tries(31, 32, 33, first=5)]
+    verdict = check([*tries(12, outcome="ok"), *failed])
+    assert verdict.status is Status.UNKNOWN
+    assert "this error in the client ended 3 operations" in verdict.reasons[0]
 
 
 def test_system_that_never_worked_is_unknown():

@@ -295,6 +295,8 @@ def test_a_system_that_refuses_everything_after_healing_is_dead_and_not_unknown(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(memory.MemorySystem, "facts", {"recovery_bound_s": 1.0, "initial": None})
+    # A refused connection after a kill may be a slow start, which overload would excuse.
+    monkeypatch.setattr("splitbrain.checking.overload.starved_s", lambda *_: 0.0)
 
     def die() -> None:
         if "kill" in memory.CONTROL.steps:
