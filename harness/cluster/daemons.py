@@ -31,7 +31,7 @@ _AFTER_FAILURE_S = 5.0
 """How long the other nodes are still awaited after one failed to start. They may be waiting for it,
 or be about to fail too: then the first node is the one that is reported."""
 _SENT_FIELDS = (
-    *("name", "argv", "data_dirs", "logs", "restarts"),
+    *("name", "argv", "data_dirs", "logs", "ports", "restarts"),
     *("ready_port", "ready_line", "ready_timeout_s"),
 )
 
@@ -186,8 +186,11 @@ class AgentDaemons:
                 self._starting.pop(target, None)
 
             def act(node: str) -> Value:
-                names: list[Value] = list(by_node[node])
-                return ask(self._host(node), command, {"names": names}, timeout_s=limit_s)
+                request: dict[str, Value] = {
+                    "names": [*by_node[node]],
+                    "address": self._addresses[node],
+                }
+                return ask(self._host(node), command, request, timeout_s=limit_s)
 
             return dict(on_nodes(by_node, act))
 

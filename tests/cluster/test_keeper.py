@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import socket
+import subprocess
+import sys
 import time
 
 import pytest
@@ -108,3 +110,57 @@ def test_local_port_is_not_ready(address, is_ready):
         )
     wanted = f"port {port} is open on 127.0.0.1 only: let it listen on 0.0.0.0 for other nodes"
     assert lack == (None if is_ready else wanted)
+
+
+SERVER = """
+import os, socket, subprocess, sys, time
+port, stop, how = int(sys.argv[1]), sys.argv[2], sys.argv[3]
+if how == "forks first" and os.fork():
+    sys.exit()
+server = socket.create_server(("127.0.0.1", port))
+if how == "forks later":
+    time.sleep(0.3)
+    if os.fork():
+        os._exit(0)
+child = subprocess.Popen(["sleep", "60"], pass_fds=[server.fileno()] * (how == "leaks"))
+time.sleep(1.2)
+open(stop + ".child", "w").write(str(child.pid))
+while not os.path.exists(stop):
+    time.sleep(0.01)
+os.remove(stop)
+os._exit(0)
+"""
+
+
+@pytest.mark.thorough(after=1)
+@pytest.mark.parametrize("how", ["plain", "leaks", "forks first", "forks later", "without a port"])
+def test_a_daemon_is_restarted_when_its_server_exits_beside_a_child(starts, wait_until, how):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    script, stop, child = (starts.with_name(name) for name in ("server.py", "stop", "stop.child"))
+    script.write_text(SERVER)
+    server = spec(starts, f"exec {sys.executable} -IS {script} {port} {stop} '{how}'")
+    daemons.start({"daemons": [{**server, "ports": [port] * (how != "without a port")}]})
+    wait_until(lambda: child.exists() and child.read_text(), "the server has run for a while")
+    left = processes.ProcessId.of(int(child.read_text()))
+    assert count(starts) == 1, "the exit of a launcher is not the end"
+    stop.touch()
+    wait_until(lambda: count(starts) == 2, "the second life")
+    assert not left.is_alive()
+
+
+def test_a_kill_is_unproved_if_a_stranger_serves_the_port(starts):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+        stranger = subprocess.Popen(["sleep", "60"], pass_fds=[server.fileno()])
+    request = {"names": [NAME], "address": "127.0.0.1"}
+    with stranger:
+        try:
+            daemons.start({"daemons": [{**spec(starts, "exec sleep 60"), "ports": [port]}]})
+            for fault in (process.pause, process.kill):
+                proof = fault(request)
+                assert f"process {stranger.pid} (sleep) serves its port" in proof["unproved"]
+            assert stranger.poll() is None
+        finally:
+            stranger.kill()
+    assert process.kill(request) == {NAME: []}

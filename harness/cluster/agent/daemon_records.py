@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from . import keeper, listener, ownership, paths, processes
+from . import keeper, ownership, paths, processes, servers
 from .creations import Creations
 from .data_names import alike, is_data, pattern_of
 
@@ -91,7 +91,7 @@ def walk(place: str) -> Iterator[tuple[str, list[str], list[str]]]:
 
 def down() -> list[str]:
     """Return the daemons that were started and are not alive."""
-    return [name for name in known() if not pids(name)]
+    return [name for name in known() if not is_alive(name)]
 
 
 def stopped(name: str) -> bool:
@@ -119,7 +119,7 @@ def identity(name: str) -> processes.Daemon:
     if "container" in about:
         return processes.Daemon(name, container=about["container"])
     if "port" in about:  # it ran before the harness came, and others may restart it
-        return processes.Daemon(name, listener.find(about["port"]))
+        return processes.Daemon(name, servers=tuple(item.pid for item in servers.find(about)))
     mark = mark_of(name)
     if "pid" not in about:
         return processes.Daemon(name, keeper=kept_by, mark=mark)
@@ -134,6 +134,13 @@ def mark_of(name: str) -> str | None:
     return None if token is None else f"{token}/{name}"
 
 
+def obstacle(name: str) -> str | None:
+    """Return why the processes of an adopted daemon cannot be found; None if they can."""
+    return record(name).get("obstacle")
+
+
 def is_alive(name: str) -> bool:
-    """Return whether a daemon has any process."""
+    """Return whether a daemon has any process; if they cannot be found, whether it listens."""
+    if obstacle(name):
+        return servers.is_open(record(name))
     return bool(processes.of_daemon(identity(name)))

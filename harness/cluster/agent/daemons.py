@@ -17,8 +17,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from . import creation_watch, keeper, listener, ownership, paths, processes
-from .daemon_records import down, identity, inferred, is_alive, mark_of, pids, record
+from . import creation_watch, keeper, listener, ownership, paths, processes, servers
+from .daemon_records import down, identity, inferred, is_alive, mark_of, obstacle, pids, record
 from .fatal_lines import READ_BYTES, fatal_lines
 from .faults import clock, disk
 from .shared_folders import refuse_shared
@@ -108,7 +108,8 @@ def running(request: dict[str, Any]) -> dict[str, Any]:
     runs = {}
     for name in request["names"]:
         states = {process.state for process in processes.of_daemon(identity(name))}
-        runs[name] = bool(states) and states.isdisjoint("Tt") and not keeper.status(name)
+        is_there = is_alive(name) if obstacle(name) else bool(states)
+        runs[name] = is_there and states.isdisjoint("Tt") and not keeper.status(name)
     return runs
 
 
@@ -136,6 +137,7 @@ def _launch(spec: dict[str, Any]) -> int:
             restarts=spec["restarts"],
             restarted=partial(_note_restart, spec, offset),
             prepare=be_watched,
+            port=next(iter(_ports(spec)), None),
         )
     except OSError as error:
         message = f"the daemon {name} cannot be started: {spec['argv'][0]}: {error.strerror}"
@@ -148,8 +150,13 @@ def _launch(spec: dict[str, Any]) -> int:
 
 def _record(spec: dict[str, Any], process: dict[str, int], log_offset: int) -> None:
     files = {"data_dirs": spec["data_dirs"], "logs": spec.get("logs", [])}
-    text = json.dumps({**process, **files, "log_offset": log_offset})
+    text = json.dumps({**process, **files, "ports": _ports(spec), "log_offset": log_offset})
     paths.write_whole(paths.PIDS / f"{spec['name']}.json", text)
+
+
+def _ports(spec: dict[str, Any]) -> list[int]:
+    """Return the ports of a daemon, first the one that shows that it is ready."""
+    return [*dict.fromkeys(filter(None, (spec.get("ready_port"), *spec.get("ports", ()))))]
 
 
 def _note_restart(spec: dict[str, Any], log_offset: int, process: dict[str, int]) -> None:
@@ -210,9 +217,9 @@ def _failure(spec: dict[str, Any], what: str, offset: int) -> str:
 def adopt(request: dict[str, Any]) -> dict[str, Any]:
     """Register daemons as those of the run; return their process ids.
 
-    request: "daemons": the "name" of each, and its "port" or its "container", which may have
-        "data_dirs"; "start": the command that starts stopped ones, or null; "may_be_down": true
-        after a reboot.
+    request: "daemons": the "name" of each, and its "port" and "address", or its "container", which
+        may have "data_dirs"; "start": the command that starts stopped ones, or null; "may_be_down":
+        true after a reboot.
 
     Raises: RefusedError for a port on which no process listens.
     """
@@ -221,11 +228,23 @@ def adopt(request: dict[str, Any]) -> dict[str, Any]:
     for item in request["daemons"]:
         name = item["name"]
         record = {"data_dirs": [], **item, "start": request["start"]}
-        must_listen = "port" in item and not request.get("may_be_down")
-        if must_listen and listener.find(item["port"]) is None:
-            raise RefusedError(f"no process listens on port {item['port']} of {name}")
+        if "port" in item:
+            record.update(_examined(item, request))
+            record.update(servers.managers(record))
         paths.write_whole(paths.PIDS / f"{name}.json", json.dumps(record))
         found[name] = pids(name)
+    return found
+
+
+def _examined(item: dict[str, Any], request: dict[str, Any]) -> dict[str, Any]:
+    """Return how to find the servers of a port; after a reboot, what was found out before."""
+    file = paths.LASTING / f"examined-{item['name']}.json"
+    if request.get("may_be_down"):
+        return paths.read_json(file) or {}
+    if not servers.is_open(item):
+        raise RefusedError(f"no process listens on port {item['port']} of {item['name']}")
+    found = servers.examine(item, [daemon["port"] for daemon in request["daemons"]])
+    paths.write_whole(file, json.dumps(found))
     return found
 
 
@@ -234,11 +253,11 @@ def restart(request: dict[str, Any]) -> dict[str, Any]:
 
     Raises: RefusedError when one does not listen in time.
     """
-    dead = [name for name in request["names"] if not pids(name)]
+    dead = [name for name in request["names"] if not is_alive(name)]
     for command in dict.fromkeys(filter(None, map(start_command, dead))):
         start_detached(("sh", "-c", command))
-    wait_until(lambda: all(map(pids, dead)), _OWNER_LIMIT_S, _POLL_S)
-    if left := [name for name in dead if not pids(name)]:
+    wait_until(lambda: all(map(is_alive, dead)), _OWNER_LIMIT_S, _POLL_S)
+    if left := [name for name in dead if not is_alive(name)]:
         raise RefusedError(f"{', '.join(left)} did not come back by {start_command(left[0])!r}")
     if not down():
         paths.forget(HELD_DOWN)

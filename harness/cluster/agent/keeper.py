@@ -2,7 +2,8 @@
 
 So a process is recognised as the daemon's even if its own parent has ended and it has changed
 session and environment. The keeper ends with the last of them, or restarts the daemon if that is
-requested. If the keeper is killed, the daemon's processes continue without it.
+requested; then it first ends what the daemon's main process has left behind. If the keeper is
+killed, the daemon's processes continue without it.
 """
 
 from __future__ import annotations
@@ -18,10 +19,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from . import background, paths, processes
+from .main_process import MainProcess
 from .tool import start_detached, wait_until
 
 _PR_SET_CHILD_SUBREAPER = 36
 _RESTART_S = 1.0
+_LOOK_S = 0.1
+_KILL_LIMIT_S = 10.0
 _NO_FAILURES = (0, -9, -15, 128 + 9, 128 + 15)
 """Faults send SIGKILL and SIGTERM; a shell reports them as a status."""
 
@@ -35,6 +39,7 @@ def start(
     restarts: bool,
     restarted: Callable[[dict[str, int]], None],
     prepare: Callable[[], None] | None = None,
+    port: int | None = None,
 ) -> dict[str, int]:
     """Start a daemon under a keeper of its own; return its "pid" and "start_ticks".
 
@@ -42,6 +47,7 @@ def start(
     restarts: whether it is restarted whenever it ends by itself.
     restarted: called after each restart.
     prepare: called in the keeper first, for what the daemon is to inherit.
+    port: where its main process listens.
     """
     background.stop(_record(name))
     _status(name).unlink(missing_ok=True)
@@ -60,7 +66,7 @@ def start(
                 json.dump({"error": error.errno}, pipe)
                 return
             json.dump(_process_id(child), pipe)
-        _await_children(child, name, log)
+        _await_children(child, name, log, MainProcess(child.pid, port) if restarts else None)
         while restarts or _restarts_once(name).exists():
             _restarts_once(name).unlink(missing_ok=True)
             wait_until(_stays_down(name).exists, _RESTART_S, 0.05)
@@ -70,7 +76,7 @@ def start(
                 child = _begin(argv, environment, log)
             _status(name).unlink(missing_ok=True)
             restarted(_process_id(child))
-            _await_children(child, name, log)
+            _await_children(child, name, log, MainProcess(child.pid, port) if restarts else None)
 
     background.start(_record(name), keep, keep=(write_end,))
     os.close(write_end)
@@ -131,17 +137,27 @@ def _restart_lock(name: str) -> Iterator[None]:
         yield
 
 
-def _await_children(first: subprocess.Popen[bytes], name: str, log: Path) -> None:
+def _await_children(
+    first: subprocess.Popen[bytes], name: str, log: Path, main: MainProcess | None
+) -> None:
+    """Wait until the daemon has no process left. main: if given, the others end with it."""
     with contextlib.suppress(ChildProcessError):
         while True:
-            pid, how = os.wait()
+            pid, how = os.waitpid(-1, 0 if main is None or main.is_known() else os.WNOHANG)
+            if pid == 0:
+                time.sleep(_LOOK_S)
+                continue
+            code, is_by_itself = os.waitstatus_to_exitcode(how), not _stays_down(name).exists()
             if pid == first.pid:
-                code = os.waitstatus_to_exitcode(how)
-                if code not in _NO_FAILURES and not _stays_down(name).exists():
+                if code not in _NO_FAILURES and is_by_itself:
                     with contextlib.suppress(OSError), log.open("a", encoding="ascii") as output:
                         how_and_when = f"with status {code} at Unix time {time.time():.3f}"
                         output.write(f"splitbrain: it ended by itself {how_and_when}\n")
                 paths.write_whole(_status(name), str(code))
+            if main is not None and is_by_itself and main.ends_with(pid, code):
+                main, rest = None, processes.Daemon(name, keeper=os.getpid())
+                with contextlib.suppress(TimeoutError):  # then they are waited for
+                    processes.end_all(rest, _RESTART_S, _KILL_LIMIT_S)
 
 
 def _record(name: str) -> Path:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import select
 import socket
 import time
@@ -64,6 +65,13 @@ def ipv6_addresses(_request: dict[str, Any]) -> dict[str, Any]:
         if int(scope, 16) != _LOOPBACK and not int(flags, 16) & _UNUSABLE:
             found.append(socket.inet_ntop(socket.AF_INET6, bytes.fromhex(number)))
     return {"addresses": sorted(found)}
+
+
+def ipv4_addresses(network: Path = Path("/proc/net")) -> set[str]:
+    """Return the IPv4 addresses of a network namespace, given as /proc/PID/net, but not 127.*."""
+    local = r"\|-- ([\d.]+)\n(?: +/.*\n)*? +/32 host LOCAL"
+    found = re.findall(local, paths.read_text(network / "fib_trie"))
+    return {address for address in found if not address.startswith("127.")}
 
 
 def _socket_to(address: str) -> socket.socket:

@@ -52,6 +52,8 @@ class Daemon(NamedTuple):
     start."""
     container: str | None = None
     """Id of the container whose processes are the daemon's."""
+    servers: tuple[int, ...] = ()
+    """Ids of the processes that serve its port, for a daemon that the harness did not start."""
 
 
 class ProcessId(NamedTuple):
@@ -106,10 +108,11 @@ def of_daemon(daemon: Daemon) -> list[Process]:
     """Return the processes of a daemon, without its keeper."""
     mark = None if daemon.mark is None else f"{MARK}={daemon.mark}".encode()
     children: dict[int, list[Process]] = {}
+    leaders = (daemon.leader, *daemon.servers)
     left = []
     for process in running():
         children.setdefault(process.parent, []).append(process)
-        is_led = daemon.leader in (process.session, process.pid)
+        is_led = process.session in leaders or process.pid in leaders
         is_marked = mark is not None and has_mark(process.pid, mark)
         if is_led or is_marked or (daemon.container and _is_in(process.pid, daemon.container)):
             left.append(process)

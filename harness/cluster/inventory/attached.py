@@ -149,7 +149,10 @@ class AttachedDaemons(AgentDaemons):
         self, node: str, specs: Sequence[DaemonSpec], *, may_be_down: bool = False
     ) -> Mapping[str, Sequence[int]]:
         """Tell the agent the ports of daemons and how to start them; return their process ids."""
-        listed: list[Value] = [{"name": spec.name, "port": port_of(spec)} for spec in specs]
+        listed: list[Value] = [
+            {"name": spec.name, "port": port_of(spec), "address": self._addresses[node]}
+            for spec in specs
+        ]
         request: dict[str, Value] = {
             "daemons": listed,
             "start": self._starts[node],

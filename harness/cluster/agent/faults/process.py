@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from .. import daemons, keeper, paths, processes
-from ..daemon_records import down, identity, known, record, stopped
+from .. import daemons, keeper, paths, processes, servers
+from ..daemon_records import down, identity, known, obstacle, pids, record, stopped
 from ..daemons import END_GRACE_S, HELD_DOWN, KILL_LIMIT_S
+from ..listener import Endpoint
+from ..tool import RefusedError
 
 INTENT = "process"
 _STOP_LIMIT_S = 5.0
@@ -15,7 +17,8 @@ _STOP_LIMIT_S = 5.0
 def kill(request: dict[str, Any]) -> dict[str, Any]:
     """Kill daemons with SIGKILL; return the killed process ids by daemon."""
     _let_end(request["names"])
-    return {name: processes.kill_all(identity(name), KILL_LIMIT_S) for name in request["names"]}
+    found = {name: processes.kill_all(identity(name), KILL_LIMIT_S) for name in request["names"]}
+    return {**found, **_survivor(request)}
 
 
 def terminate(request: dict[str, Any]) -> dict[str, Any]:
@@ -26,13 +29,15 @@ def terminate(request: dict[str, Any]) -> dict[str, Any]:
         stop = record(name).get("stop", {"grace_s": END_GRACE_S})
         terminated, killed = processes.end_all(identity(name), limit_s=KILL_LIMIT_S, **stop)
         found[name] = {"asked": terminated, "killed": killed}
-    return found
+    return {**found, **_survivor(request)}
 
 
 def pause(request: dict[str, Any]) -> dict[str, Any]:
     """Pause daemons with SIGSTOP; return the stopped process ids by daemon."""
+    _require_found(request["names"])
     paths.intend(INTENT)
-    return {name: processes.stop_all(identity(name), _STOP_LIMIT_S) for name in request["names"]}
+    found = {name: processes.stop_all(identity(name), _STOP_LIMIT_S) for name in request["names"]}
+    return {**found, **_survivor(request)}
 
 
 def resume(request: dict[str, Any]) -> dict[str, Any]:
@@ -43,7 +48,28 @@ def resume(request: dict[str, Any]) -> dict[str, Any]:
     return result
 
 
+def _require_found(names: list[str]) -> None:
+    for name in names:
+        if why := obstacle(name):
+            raise RefusedError(f"the process that answers the clients of {name} is unknown: {why}")
+
+
+def _survivor(request: dict[str, Any]) -> dict[str, Any]:
+    """Return what the proof lacks if a port of the daemons is served by a process that was not hit.
+
+    That is so if a daemon's command only asks another program, such as Docker, to run the server.
+    """
+    ports = [(name, port) for name in request["names"] for port in record(name).get("ports", ())]
+    own = {pid for name in known() for pid in pids(name)} if ports else set()
+    for name, port in ports:
+        if who := servers.stranger(Endpoint(request.get("address", ""), port), own):
+            why = f"{who}, and {name} did not start it: let `argv` run the server itself"
+            return {"unproved": f"the daemon {name} was hit, but {why}", "bypassed": True}
+    return {}
+
+
 def _let_end(names: list[str]) -> None:
+    _require_found(names)
     paths.intend(HELD_DOWN)
     for name in names:
         keeper.let_end(name)
