@@ -177,8 +177,8 @@ def hunt(
     """Search for failures with many random runs, and shrink each one found.
 
     Workloads, faults, load, cluster size and options of the system vary from run to run. Exit
-    codes: 1 for a finding that is not accepted; 2 if no run reached a verdict or had a fault, or
-    `--known` is undecided; else 0.
+    codes: 1 for a finding that is not accepted; 2 if the hunt proves too little, as without
+    verdicts, faults or workers, or with an outage that stays open; else 0.
     """
     from splitbrain.hunt.plans import plan_in_turn, plans_of, usual_cluster  # noqa: PLC0415
 

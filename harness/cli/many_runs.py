@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 from splitbrain.cli.output import console, ignoring_closed_pipe, say
-from splitbrain.hunt.runner import PoolRunner, Runner
+from splitbrain.hunt.runner import ExecutorRunner, PoolRunner, Runner
 from splitbrain.hunt.search import Search, search
 from splitbrain.report.many_runs import ProgressLine, show_many_runs
 from splitbrain.signals import collected_interrupts
@@ -29,6 +29,8 @@ def show_search(
         found.say = line.say
         if isinstance(runner, PoolRunner):
             show_clusters(runner.pool, line, found.progress)
+        elif isinstance(runner, ExecutorRunner):
+            runner.on_progress = partial(line.update, found.progress)
         if notice is not None:
             line.say(notice)
         search(found, runner, pressed=pressed, on_progress=lambda: line.update(found.progress))

@@ -23,7 +23,7 @@ from splitbrain.executors.origin import Installed, difference, installed, origin
 
 CONNECT_S = 30.0
 WORKERS_S = 60.0
-"""Time limit for the first worker."""
+"""Time limit for the first worker, and for another one once all are gone."""
 LEAVE_S = 10.0
 COUNT_S = 2.0
 """Interval for counting the workers, which may come and go."""
@@ -43,7 +43,8 @@ class DaskExecutor(Executor):
         self._client = connected(address)
         self._futures: dict[Job[Any], Future] = {}
         self._ended: SimpleQueue[Job[Any]] = SimpleQueue()
-        self._width, self._counted_s = 0, -math.inf
+        self._width, self._counted_s = 1, -math.inf
+        self._had_worker_s = time.monotonic()
         try:
             self._require_workers()
         except BaseException:
@@ -59,7 +60,18 @@ class DaskExecutor(Executor):
             except OSError as error:  # also a closed connection, and a time-out
                 raise self._lost(error) from error
             self._counted_s = now_s
+            self._had_worker_s = now_s if self._width else self._had_worker_s
         return self._width
+
+    @property
+    def lost_workers(self) -> str | None:
+        text = f"all workers are gone; start one: dask worker {self._address}"
+        return None if self.width else text
+
+    @property
+    def has_room(self) -> bool:
+        """A call waits even without workers, so that an adaptive cluster starts one."""
+        return self.under_way < max(1, self.width) * self.ahead
 
     @property
     def under_way(self) -> int:
@@ -72,6 +84,7 @@ class DaskExecutor(Executor):
         future.add_done_callback(lambda future: self._fetch(job, future))
 
     def done(self, timeout_s: float | None) -> Sequence[Job[Any]]:
+        """Raises: ExecutorLostError if there has been no worker for `WORKERS_S`."""
         ended: list[Job[Any]] = []
         try:
             while True:
@@ -79,7 +92,10 @@ class DaskExecutor(Executor):
                 if self._futures.pop(job, None) is not None:  # otherwise it was dismissed
                     ended.append(job)
         except Empty:
-            return ended
+            lost = None if ended or self._width else self.lost_workers
+        if lost and time.monotonic() > self._had_worker_s + WORKERS_S:
+            raise ExecutorLostError(lost)
+        return ended
 
     def dismiss(self) -> None:
         futures = list(self._futures.values())

@@ -68,6 +68,11 @@ class Executor(ABC):
         """The number of calls that were submitted and not yet returned by `done`."""
 
     @property
+    def lost_workers(self) -> str | None:
+        """A line that says so while all workers are gone."""
+        return None
+
+    @property
     def has_room(self) -> bool:
         """Whether another call should be submitted now."""
         return self.under_way < self.width * self.ahead

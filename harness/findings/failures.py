@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from splitbrain.core.run import RunResult
 from splitbrain.core.suspects import SUSPECTS
-from splitbrain.core.verdict import Anomaly, Failure, Status, found_anomalies
+from splitbrain.core.verdict import Anomaly, Failure, Status, Verdict, found_anomalies
 from splitbrain.store.summary_file import UnknownGroup
 
 _NUMBER = re.compile(r"[0-9]+(\.[0-9]+)?")
@@ -58,10 +58,15 @@ def unknown_reason_of(result: RunResult) -> UnknownReason | None:
         return None
     unknown_reasons = (
         UnknownReason(name, verdict.reasons[0])
-        for name, verdict in result.verdicts.items()
+        for name, verdict in sorted(result.verdicts.items(), key=_outage_first)
         if verdict.status is Status.UNKNOWN and verdict.judges and verdict.reasons
     )
     return next(unknown_reasons, UnknownReason("", "no reason given"))
+
+
+def _outage_first(item: tuple[str, Verdict]) -> bool:
+    """Other checkers are often unknown only because the system did not serve."""
+    return item[1].stats.get("recovery_s", 0) is not None
 
 
 def by_reason(unknown_reasons: Mapping[UnknownReason, Sequence[int]]) -> Sequence[UnknownGroup]:

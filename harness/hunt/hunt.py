@@ -33,17 +33,18 @@ from splitbrain.findings.failures import NOT_RUN, UnknownReason, by_reason
 from splitbrain.findings.grouping import Finding, Findings, Occurrence
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.stored_failure import StoredFailure
+from splitbrain.hunt.doubts import OpenOutages, lack_of_verdicts
 from splitbrain.hunt.runner import PoolRunner, Runner
 from splitbrain.hunt.search import Search
 from splitbrain.hunt.trial import TrialResult, record, shrink_stored, try_plan
 from splitbrain.report.durations import clock_text
 from splitbrain.report.headline import count_text
 from splitbrain.report.situations import observed_text
-from splitbrain.runs.deadline import stopping_runs_when
+from splitbrain.runs.deadline import stopping_runs_when, time_is_up
 from splitbrain.shrinking.recheck import Presence, recheck
 from splitbrain.shrinking.stored_run import plan_to_repeat
 from splitbrain.store.run_copy import keep_summary
-from splitbrain.store.summary_file import HuntSummary, Rechecked
+from splitbrain.store.summary_file import NO_FAULTS, HuntSummary, Rechecked
 from splitbrain.workers.pool import Pool
 
 SHRINK_S = 50.0
@@ -113,6 +114,9 @@ class Hunt(Search):
     branched: int = 0
     """The number of runs that continued from a branch."""
     _pool: Pool | None = None
+    _open_outages: OpenOutages = field(default_factory=OpenOutages)
+    _is_repetition_due: bool = False
+    """Whether the run that was taken last left an outage open."""
     _wants_faults: bool = False
     _has_observed: bool = False
     _over: str | None = None
@@ -144,17 +148,27 @@ class Hunt(Search):
     def exit_code(self) -> int:
         """The exit code: 1 if something failed, 2 if the hunt proves too little, else 0."""
         errors = [item.symptoms[0].anomaly for item in self.findings if item.is_of_harness]
-        if self.error or not all(error.startswith(NOT_RUN) for error in errors):
+        has_failed = self.error and not self.has_lost_workers
+        if has_failed or not all(error.startswith(NOT_RUN) for error in errors):
             return FAILED
         if errors:
             return BAD_USAGE
         if self.failures:
             return INVALID
-        has_verdict = self.runs > self.counts[Status.UNKNOWN]
         is_undecided = any(item.status is Status.UNKNOWN for item in self.rechecked)
-        if not has_verdict or is_undecided or self.no_faults or self.interrupted:
-            return UNKNOWN
-        return VALID
+        return UNKNOWN if self.doubts or is_undecided or self.interrupted else VALID
+
+    @property
+    def doubts(self) -> Sequence[str]:
+        """Why the hunt may have missed a failure, each in one line."""
+        lines = [*self._open_outages.lines()]
+        if self.has_lost_workers:
+            lines.append(f"the hunt lost its workers: {self.error}")
+        if not self.failures and (lack := lack_of_verdicts(self.counts)):
+            lines.append(lack)
+        if self.no_faults:
+            lines.append(NO_FAULTS)
+        return lines
 
     @property
     def no_faults(self) -> bool:
@@ -194,6 +208,9 @@ class Hunt(Search):
     def left_s(self) -> float | None:
         """Return for how long runs may still go on; None without a limit."""
         return None if self.limit_s is None else self.limit_s - self._set_aside_s - self.elapsed_s
+
+    def is_time_up(self) -> bool:
+        return self.limit_s is not None and self.elapsed_s > self.limit_s
 
     def is_late(self) -> bool:
         """The first run is never stopped, so that even a very short hunt has a verdict."""
@@ -297,7 +314,10 @@ class Hunt(Search):
     def take(self, result: TrialResult) -> Sequence[Finding]:
         """Count a run; return the findings that it is the first to show."""
         is_cut = result.interrupted and self.stops_runs() and not result.failures
-        if is_cut or not self.chooser.counts(result):
+        if not (is_cut or self.chooser.counts(result)):
+            return ()
+        self._is_repetition_due = self._open_outages.take(result)
+        if is_cut:
             return ()
         error = result.run and result.run.failure
         if error and result.overloaded and self.operations:  # other runs show that it can work
@@ -314,6 +334,7 @@ class Hunt(Search):
 
     def handle(self, result: TrialResult, runner: Runner) -> bool:
         new_findings = self.take(result)
+        self._repeat_if_due(result, runner)
         if not self._has_observed and (tested := self.chooser.tested()) and tested.observed:
             self._has_observed = True
             self.say(f"observed: {observed_text(tested)}")
@@ -323,6 +344,12 @@ class Hunt(Search):
             with suppress(OSError):  # the user may have deleted it
                 self._limit_size(result.path)
         return bool(new_findings)
+
+    def _repeat_if_due(self, result: TrialResult, runner: Runner) -> None:
+        is_due, self._is_repetition_due = self._is_repetition_due, False
+        if is_due and not (self.interrupted or self.is_time_up() or time_is_up()):
+            self.say(f"seed {result.plan.seed} may have had an outage: repeating it alone")
+            runner.start(result.plan, is_alone=True)
 
     def _limit_size(self, valid: Path) -> None:
         had_room = self.valid_mb > 0
@@ -481,6 +508,7 @@ class Hunt(Search):
             unsettled=by_reason(self.unsettled),
             coverage=self.coverage.summary(),
             no_faults=self.no_faults,
+            doubts=self.doubts,
             tested=self.chooser.tested(),
         )
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
@@ -11,9 +10,10 @@ from typing import Any, Protocol, TypeVar
 from splitbrain.core.errors import HarnessError, InterruptedRunError
 from splitbrain.core.run import Plan
 from splitbrain.executors import Executor, Job, WorkerDiedError
-from splitbrain.executors.executor import SerialExecutor, Workers
+from splitbrain.executors.executor import POLL_S, SerialExecutor, Workers
 from splitbrain.hunt.trial import TrialResult, died, not_started
 from splitbrain.runs.deadline import time_is_up
+from splitbrain.runtime.background import repeating
 from splitbrain.workers.call import Call
 from splitbrain.workers.pool import Pool, Run
 
@@ -23,8 +23,12 @@ T = TypeVar("T")
 class Runner(Workers[TrialResult], AbstractContextManager[object], Protocol):
     """Performs runs, whose results `done` returns. As a context, it removes its hosts."""
 
-    def start(self, plan: Plan) -> None:
-        """Begin a run, or let it wait for its turn."""
+    @property
+    def lost_workers(self) -> str | None:
+        """A line that says so while all workers are gone, after there had been some."""
+
+    def start(self, plan: Plan, *, is_alone: bool = False) -> None:
+        """Begin a run, or let it wait for its turn. is_alone: it gets a machine to itself."""
 
     def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
         """Call a function beside the runs, such as one that shrinks a failure; `then` gets it."""
@@ -43,6 +47,8 @@ class ExecutorRunner:
     """Entered with the runner, so that its workers start and end while Ctrl-C is handled."""
     trial: Callable[[Plan], TrialResult]
     """Performs a run; it must be picklable."""
+    on_progress: Callable[[], None] | None = None
+    """Called from another thread while a run in this process takes its time."""
     _calls: dict[Job[Any], Callable[[Job[Any]], None]] = field(default_factory=dict)
     executor: Executor = field(init=False)
 
@@ -60,7 +66,12 @@ class ExecutorRunner:
     def under_way(self) -> int:
         return self.executor.under_way
 
-    def start(self, plan: Plan) -> None:
+    @property
+    def lost_workers(self) -> str | None:
+        return self.executor.lost_workers
+
+    def start(self, plan: Plan, *, is_alone: bool = False) -> None:
+        del is_alone  # real runs come one after the other here, and simulated ones disturb none
         self.executor.submit(self.trial, plan)
 
     def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
@@ -68,7 +79,7 @@ class ExecutorRunner:
 
     def done(self, timeout_s: float | None) -> Sequence[TrialResult]:
         results = []
-        for job in self.executor.done(timeout_s):
+        for job in self._ended_jobs(timeout_s):
             if job in self._calls:
                 self._calls.pop(job)(job)
                 continue
@@ -77,6 +88,12 @@ class ExecutorRunner:
             except WorkerDiedError as error:
                 results.append(died(job.given[0], error))
         return results
+
+    def _ended_jobs(self, timeout_s: float | None) -> Sequence[Job[Any]]:
+        if self.on_progress is None or not isinstance(self.executor, SerialExecutor):
+            return self.executor.done(timeout_s)
+        with repeating(self.on_progress, POLL_S, name="progress"):
+            return self.executor.done(timeout_s)
 
     def dismiss(self) -> None:
         self.executor.dismiss()
@@ -89,7 +106,6 @@ class PoolRunner:
     pool: Pool
     call_of: Callable[[Plan], Call]
     _runs: list[Run] = field(default_factory=list)
-    _withdrawn: Counter[tuple[str, ...]] = field(default_factory=Counter)
 
     def __enter__(self) -> None:
         self.pool.__enter__()
@@ -105,8 +121,12 @@ class PoolRunner:
     def under_way(self) -> int:
         return len(self._runs)
 
-    def start(self, plan: Plan) -> None:
-        self._runs.append(self.pool.submit(self.call_of(plan)))
+    @property
+    def lost_workers(self) -> str | None:
+        return self.pool.lost_workers
+
+    def start(self, plan: Plan, *, is_alone: bool = False) -> None:
+        self._runs.append(self.pool.submit(self.call_of(plan), is_alone=is_alone))
 
     def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
         here = SerialExecutor()
@@ -119,27 +139,11 @@ class PoolRunner:
         self.pool.poll()
         ended = [run for run in self._runs if run.outcome is not None]
         self._runs = [run for run in self._runs if run.outcome is None]
-        self._runs += [
-            self.pool.submit(run.call, is_alone=True) for run in ended if self._is_repeated(run)
-        ]
         return [
             not_started(run.call.plan, outcome) if isinstance(outcome, HarnessError) else outcome
             for run in ended
             if not isinstance(outcome := run.outcome, InterruptedRunError)
         ]
-
-    def _is_repeated(self, run: Run) -> bool:
-        """Return whether overload has hidden its anomaly for the 1st, 2nd, 4th, 8th... time."""
-        result = run.outcome
-        if (
-            not isinstance(result, TrialResult)
-            or result.failures
-            or not (result.withdrawn and result.has_served)
-        ):
-            return False
-        self._withdrawn[result.withdrawn] += 1
-        is_due = self._withdrawn[result.withdrawn].bit_count() == 1
-        return is_due and self.pool.width > 1 and not (run.is_alone or run.is_stopped)
 
     def dismiss(self) -> None:
         self._runs.clear()

@@ -18,6 +18,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
 from splitbrain.executors.executor import keep_busy
+from splitbrain.executors.job import ExecutorLostError
 from splitbrain.findings.failures import UnknownReason
 from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.trial import TrialResult
@@ -42,6 +43,8 @@ class Search(ABC):
     interrupted: bool = False
     error: str | None = None
     """Why the search could not go on, or its summary could not be written."""
+    has_lost_workers: bool = False
+    """Whether that is the error."""
     summary_path: Path | None = None
     """Set once the search is over."""
 
@@ -89,6 +92,10 @@ class Search(ABC):
     def summary(self) -> Summary:
         """Return what the terminal, the browser and `--json` show."""
 
+    def is_time_up(self) -> bool:
+        """Return whether the search has a time limit, which has passed."""
+        return False
+
     def is_late(self) -> bool:
         """Return whether all runs on hosts are to stop now, also those of `finish`."""
         return False
@@ -128,15 +135,18 @@ def search(
             workers.enter_context(runner)
             with stopping_runs_when(lambda: bool(pressed) or found.stops_runs()):
                 found.begin(runner)
+                lost = None
                 for ended in keep_busy(runner, runner.start, found.plans(), pressed, found.say):
                     kept = [found.handle(result, runner) for result in ended]
                     found.interrupted |= bool(pressed)
                     on_progress()
                     file.write_periodically(found.summary, is_due=any(kept))
+                    lost = _watch_workers(found, runner, lost)
         except UsageError:
             raise
         except HarnessError as error:
             found.error = str(error)
+            found.has_lost_workers = isinstance(error, ExecutorLostError)
         found.interrupted |= bool(pressed)
         with stopping_runs_when(found.is_late):
             found.finish(pressed)
@@ -146,3 +156,16 @@ def search(
     except StoreError as error:
         found.error = found.error or str(error)
     found.summary_path = file.path
+
+
+def _watch_workers(found: Search, runner: Runner, before: str | None) -> str | None:
+    """Say when the last worker has gone, and return that line for as long as none is back.
+
+    Raises: ExecutorLostError if the search is to end meanwhile, since its runs never would.
+    """
+    lost = runner.lost_workers
+    if lost and (found.interrupted or found.is_time_up()):
+        raise ExecutorLostError(lost)
+    if lost and not before:
+        found.say(lost)
+    return lost

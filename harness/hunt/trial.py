@@ -13,7 +13,7 @@ from typing import TypeAlias
 import msgspec
 
 from splitbrain import catalog
-from splitbrain.checking.overload import WITHDRAWN
+from splitbrain.checking.undecided import UndecidedOutage, undecided_outage
 from splitbrain.checking.warnings import settling_warning
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.controller_pause import starved_s
@@ -95,8 +95,8 @@ class TrialResult:
     interrupted: bool = False
     overloaded: bool = False
     """Whether its machine was, at some time."""
-    withdrawn: tuple[str, ...] = ()
-    """The anomalies that do not count for that reason."""
+    undecided_outage: UndecidedOutage | None = None
+    """Only on clusters whose runs can end differently when they are repeated."""
     branched: bool = False
     """Whether the run continued from a branch, or saved one."""
     endings: frozenset[Ending] = frozenset()
@@ -218,7 +218,6 @@ def _hunted(
     known = {failure: one.name for one in result.known_findings for failure in one.failures}
     phases = result.evidence.phases or ()
     times_s = {phase.name: (phase.time_ns - phases[0][1].time_ns) / 1e9 for _, phase in phases}
-    stats = [verdict.stats for verdict in result.verdicts.values()]
     return replace(
         trial,
         has_served=_has_served(result.evidence.history),
@@ -238,7 +237,7 @@ def _hunted(
         path=None if kind.is_simulated else result.path,
         interrupted=result.interrupted,
         overloaded=starved_s(result.evidence) > 0,
-        withdrawn=tuple(str(one[WITHDRAWN]) for one in stats if WITHDRAWN in one),
+        undecided_outage=None if kind.reproducible else undecided_outage(result),
         branched=BRANCH in faults,
         endings=_endings(result.evidence.history or ()) if kind.emulated else frozenset(),
     )

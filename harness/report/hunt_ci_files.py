@@ -37,7 +37,8 @@ def _status(summary: HuntSummary) -> Status:
 def _about(summary: HuntSummary) -> Sequence[str]:
     """Return the lines about the hunt as a whole."""
     runs = f"{count_text(summary.runs, 'run')} in {clock_text(summary.elapsed_s)}"
-    lines = [f"{runs}, with {count_text(sum(summary.faults.values()), 'fault')}; {summary.ended}"]
+    lines = [f"unknown: {doubt}" for doubt in summary.doubts]
+    lines += [f"{runs}, with {count_text(sum(summary.faults.values()), 'fault')}; {summary.ended}"]
     lines += [line for _, line in recheck_lines(summary)]
     lines += [f"unknown in {len(it.seeds):,}: {it.reason}" for it in summary.unknown_reasons[:3]]
     return [*lines, *coverage_lines(summary)]

@@ -163,11 +163,13 @@ def _show_hunt(
     for group in summary.unsettled[:UNKNOWN_SHOWN_HUNT]:
         _show_heading(console, Status.UNKNOWN, f"slow to settle in {len(group.seeds):,}")
         _show_lines(console, [group.reason, _seeds_text(group.seeds)])
-    if summary.no_faults:
-        _show_heading(console, Status.UNKNOWN, "unknown: faults were wanted, and none took hold")
     for status, line in recheck_lines(summary):
         _show_heading(console, status, line)
     show_findings(console, summary, None if path is None else path.parents[1])
+    for doubt in summary.all_doubts:
+        console.print()
+        text = glyphs.text(f"unknown: {doubt}", LINE_LIMIT)
+        console.print(Text(text, f"bold {STATUS_STYLES[Status.UNKNOWN]}"), soft_wrap=True)
 
 
 def _show_coverage(console: Console, summary: HuntSummary) -> None:

@@ -22,6 +22,7 @@ from splitbrain.coverage.summary import CoverageSummary, Tested
 from splitbrain.store.reading import read_json_file
 from splitbrain.store.run_directory import RunDirectory, family_of, now_for_names, plan_to_value
 
+NO_FAULTS = "faults were wanted, and none took hold"
 WRITE_INTERVAL_S = 5.0
 """Minimum time between two updates during the runs."""
 
@@ -126,7 +127,13 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     exit_code: int | None = None
     unsettled: Sequence[UnknownGroup] = ()
     no_faults: bool = False
+    doubts: Sequence[str] = ()
     tested: Tested | None = None
+
+    @property
+    def all_doubts(self) -> Sequence[str]:
+        """The doubts, also of releases that stored only `no_faults`."""
+        return self.doubts or [NO_FAULTS] * self.no_faults
 
 
 def read_summary(file: Path) -> tuple[Mapping[str, Value], Summary]:

@@ -99,7 +99,7 @@ def campaign_page(file: Path) -> str:
         groups=shown,
         counts=summary.counts,
         pace=pace_text(coverage) if coverage.behaviours and not tested else "",
-        no_faults=isinstance(summary, HuntSummary) and summary.no_faults,
+        doubts=summary.all_doubts if isinstance(summary, HuntSummary) else (),
         rechecked=[(status, UNICODE.text(line, TEXT_LIMIT)) for status, line in rechecked],
         tables=_tested_tables(tested) if tested else (),
         goals=[

@@ -76,6 +76,7 @@ class Pool:
         self._waiting: list[Run] = []
         self._numbers = count()
         self._why_alone = f"start one: dask worker {dask}"
+        self._has_lost_one = False
         self._stack = ExitStack()
 
     def __enter__(self) -> Self:
@@ -101,6 +102,14 @@ class Pool:
     @property
     def width(self) -> int:
         return sum(member.report.width for member in self._members.values())
+
+    @property
+    def lost_workers(self) -> str | None:
+        """A line that says so while all machines are gone, after there had been some."""
+        return self._no_worker() if self._has_lost_one and not self._members else None
+
+    def _no_worker(self) -> str:
+        return f"{self._dask} has no usable worker: {self._why_alone}"
 
     def lines(self) -> list[str]:
         """Return a line for each cluster that performs a run."""
@@ -133,7 +142,7 @@ class Pool:
             except (ExecutorLostError, NoHostsError) as error:
                 self._leave_out(name, error)
         if not self._members and time.monotonic() >= self._gives_up_s:
-            raise ExecutorLostError(f"{self._dask} has no usable worker: {self._why_alone}")
+            raise ExecutorLostError(self._no_worker())
         self.on_progress()
         time.sleep(POLL_S)
 
@@ -165,6 +174,7 @@ class Pool:
     def _leave_out(self, name: str, error: HarnessError) -> None:
         member, is_lost = self._members.pop(name), isinstance(error, ExecutorLostError)
         member.machine.close()
+        self._has_lost_one |= member.had_hosts or is_lost
         what = "is left out" if is_lost else "cannot make hosts"
         self._why_alone = f"the worker {name} {what}: {error}"
         self.say(self._why_alone)

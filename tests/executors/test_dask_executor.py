@@ -209,6 +209,20 @@ def test_a_lost_scheduler_is_reported_for_each_call(
     assert not logged  # Dask's tracebacks say the same in forty lines
 
 
+@pytest.mark.thorough
+def test_calls_do_not_wait_for_ever_once_the_last_worker_is_gone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with dask_programs(tmp_path) as programs:
+        worker = programs.begin_worker("--no-nanny")
+        with open_executor(dask=programs.address) as workers:
+            assert workers.lost_workers is None
+            monkeypatch.setattr(dask_executor, "WORKERS_S", 0.0)
+            programs.end(worker, signal.SIGKILL)
+            with pytest.raises(ExecutorLostError, match="all workers are gone; start one"):
+                list(run_calls(workers, double, [(1,)]))
+
+
 def test_an_address_without_a_scheduler_is_reported_in_one_line(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -13,17 +13,9 @@ from splitbrain.core.controller_pause import NS, overload_note, pause_note
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Phase
-from splitbrain.core.verdict import Anomaly, Status, invalid
-from splitbrain.executors.executor import keep_busy
-from splitbrain.executors.job import executed, packed
-from splitbrain.hunt.runner import PoolRunner
-from splitbrain.hunt.trial import TrialResult
+from splitbrain.core.verdict import Anomaly, invalid
 from splitbrain.machine_load import Sample
-from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runtime.stall_detector import detecting_overload
-from splitbrain.workers import pool
-from splitbrain.workers.call import Call
-from splitbrain.workers.machine import Report
 
 EXITED = Gap(GapKind.DOWN_DAEMON, "it has exited", "n1", "own").to_note(20 * NS)
 
@@ -51,32 +43,6 @@ def test_overload_excuses_only_lateness_at_that_time(anomaly, notes, status):
     verdict = judge_all([checker], evidence)["own"]
     assert verdict.status == status
     assert verdict.stats.get("withdrawn") == (anomaly if status == "unknown" else None)
-
-
-def test_a_run_whose_anomaly_was_withdrawn_is_repeated_alone(monkeypatch, tmp_path):
-    rounds = []
-
-    def exchange(calls, _):
-        """End each run at once; the second seed is always too late."""
-        rounds.append([plan.seed for plan in calls.values()])
-        results = {
-            number: TrialResult(
-                plan=plan,
-                status=Status.UNKNOWN,
-                has_served=True,
-                withdrawn=("no-recovery",) * (plan.seed == 1),
-            )
-            for number, plan in calls.items()
-        }
-        return Report(3, {n: executed(packed(tuple, ((one, None),))) for n, one in results.items()})
-
-    monkeypatch.setattr(pool, "Machine", lambda *_: SimpleNamespace(exchange=exchange, close=bool))
-    monkeypatch.setattr(pool, "packed", lambda perform, _: perform.__self__.plan)
-    plans = [make_plan(PlanOptions(cluster="embedded", system="raft", seed=n)) for n in range(6)]
-    runner = PoolRunner(pool.Pool(plans, tmp_path, 3), lambda plan: Call(print, plan, tmp_path))
-    with runner:
-        assert sum(map(len, keep_busy(runner, runner.start, plans, (), print))) == 7
-    assert [*filter(None, rounds)] == [[0, 1, 2], [1], [3, 4, 5]]
 
 
 def test_a_starving_machine_is_reported_and_a_busy_one_is_not():

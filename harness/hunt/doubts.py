@@ -1,0 +1,82 @@
+"""Why a hunt that found nothing may still prove nothing, so that it must not exit with 0.
+
+A run may see an outage that it cannot count, because its machine was overloaded or the run was
+stopped. The hunt then repeats that plan with no other run beside it. The outage is settled once a
+repetition counts it, or once the system recovers in enough of them. Until then it is open.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from splitbrain.checking.undecided import UndecidedOutage
+from splitbrain.core.findings import OUTAGES
+from splitbrain.core.verdict import Status
+from splitbrain.hunt.trial import TrialResult
+from splitbrain.report.headline import count_text
+
+MOST_REPETITIONS = 3
+RECOVERIES_AFTER_NONE = 2
+"""How often the system must recover in repetitions, if it never did in the run itself."""
+LEAST_VERDICT_SHARE = 0.2
+"""A hunt in which fewer runs have a verdict has mostly tested nothing."""
+SHOWN = 3
+
+
+@dataclass(slots=True)
+class _OpenOutage:
+    seen: UndecidedOutage
+    where: str
+    repetitions: int = 0
+    recoveries: int = 0
+
+
+@dataclass(slots=True)
+class OpenOutages:
+    """The outages that runs on real nodes could not count, by the seed of their plan."""
+
+    _by_seed: dict[int, _OpenOutage] = field(default_factory=dict)
+
+    def take(self, result: TrialResult) -> bool:
+        """Take note of a run; return whether its plan should be repeated."""
+        seed, seen = result.plan.seed, result.undecided_outage
+        outage = self._by_seed.get(seed)
+        if outage is None:
+            if seen is not None:
+                self._by_seed[seed] = _OpenOutage(seen, str(result.path or f"seed {seed}"))
+            return seen is not None
+        outage.repetitions += 1
+        if seen is None:
+            outage.recoveries += result.status is not Status.UNKNOWN and not result.interrupted
+        elif not seen.is_over:
+            outage.seen = seen
+        is_counted = any(failure.anomaly in OUTAGES for failure in result.failures)
+        if is_counted or outage.recoveries >= (1 if outage.seen.is_over else RECOVERIES_AFTER_NONE):
+            del self._by_seed[seed]
+            return False
+        return outage.repetitions < MOST_REPETITIONS
+
+    def lines(self) -> Iterator[str]:
+        """Yield a line for each of the first few that are still open."""
+        for outage in [*self._by_seed.values()][:SHOWN]:
+            tried = f"{count_text(outage.repetitions, 'repetition')} did not settle it"
+            yield (
+                f"an outage is still open, since {tried if outage.repetitions else _NO_TIME}: "
+                f"{outage.seen.reason}; see {outage.where}"
+            )
+        if len(self._by_seed) > SHOWN:
+            yield f"{len(self._by_seed) - SHOWN} more outages are still open"
+
+
+_NO_TIME = "no time was left to repeat its run"
+
+
+def lack_of_verdicts(counts: Mapping[Status, int]) -> str | None:
+    """Return a line if hardly any run had a verdict."""
+    runs = sum(counts.values())
+    judged = runs - counts.get(Status.UNKNOWN, 0)
+    if not judged:
+        return "no run had a verdict"
+    is_enough = judged >= LEAST_VERDICT_SHARE * runs
+    return None if is_enough else f"only {judged:,} of {runs:,} runs had a verdict"

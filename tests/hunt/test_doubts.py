@@ -1,0 +1,150 @@
+"""Test that a hunt exits with 0 only if it hunted."""
+
+from __future__ import annotations
+
+import threading
+from dataclasses import replace
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+from sickly_store import BOUND_S, sickly_plan
+
+from splitbrain.checking.undecided import UndecidedOutage, undecided_outage
+from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
+from splitbrain.core.findings import Symptom
+from splitbrain.core.run import Plan
+from splitbrain.core.verdict import Failure, Status, unknown
+from splitbrain.executors.job import ExecutorLostError, executed, packed
+from splitbrain.findings.incidents import Incident
+from splitbrain.hunt.branches import Branches
+from splitbrain.hunt.hunt import Hunt
+from splitbrain.hunt.runner import PoolRunner, in_this_process
+from splitbrain.hunt.search import search
+from splitbrain.hunt.trial import TrialResult
+from splitbrain.pytest_plugin import Hunted
+from splitbrain.report.hunt_ci_files import write_ci_files
+from splitbrain.runs.simulate import simulate
+from splitbrain.workers import pool
+from splitbrain.workers.call import Call
+from splitbrain.workers.machine import Report
+
+PLAN = Plan(system="raft", workload="register", cluster="embedded", nemeses=())
+DOWN = Failure("recovery", "no-recovery")
+RESULTS = {
+    "valid": {"status": Status.VALID},
+    "unknown": {"status": Status.UNKNOWN},
+    "late": {"status": Status.UNKNOWN, "undecided_outage": UndecidedOutage("it was late", True)},
+    "dead": {"status": Status.UNKNOWN, "undecided_outage": UndecidedOutage("it was dead", False)},
+    "counted": {
+        "status": Status.INVALID,
+        "failures": (DOWN,),
+        "incidents": (Incident(symptoms=(Symptom(*DOWN),)),),
+    },
+}
+
+
+@pytest.fixture
+def hunt(monkeypatch, tmp_path):
+    """Hunts on a machine for three runs, where each round of runs takes a second."""
+
+    def perform(of_second_seed=(), others="valid", limit_s=8.0, lost_after=None):
+        rounds, script, ticks = [], iter(of_second_seed), count(1)
+        state = SimpleNamespace(now_s=0.0)
+
+        def result_of(plan):
+            name = next(script, others) if plan.seed == 2 else others
+            return TrialResult(plan=plan, real_s=1.0, **RESULTS[name])
+
+        def exchange(calls, _):
+            if len(rounds) == lost_after:
+                raise ExecutorLostError("it was killed")
+            rounds.append([plan.seed for plan in calls.values()])
+            ended = {
+                n: executed(packed(tuple, ((result_of(it), None),))) for n, it in calls.items()
+            }
+            return Report(3, ended)
+
+        machine = SimpleNamespace(exchange=exchange, close=bool)
+        monkeypatch.setattr(pool, "Machine", lambda *_: machine)
+        monkeypatch.setattr(pool, "packed", lambda act, _: act.__self__.plan)
+        monkeypatch.setattr(pool, "POLL_S", 0.0)
+        machines = pool.Pool([PLAN], tmp_path, 3)
+        machines.on_progress = lambda: setattr(state, "now_s", next(ticks))
+        found = Hunt(
+            chooser=Branches(lambda seed: replace(PLAN, seed=seed)),
+            seed=1,
+            store=tmp_path,
+            limit_s=limit_s,
+            shrinks=False,
+            clock=lambda: state.now_s,
+        )
+        search(found, PoolRunner(machines, lambda plan: Call(print, plan, tmp_path)))
+        return found, rounds
+
+    return perform
+
+
+@pytest.mark.parametrize(
+    ("script", "exit_code"),
+    [
+        (["valid"], VALID),
+        (["late", "valid"], VALID),
+        (["dead", "valid", "valid"], VALID),
+        (["dead", "counted"], INVALID),
+        (["late", "late", "unknown", "late"], UNKNOWN),
+        (["late", "dead", "valid", "unknown"], UNKNOWN),
+    ],
+)
+def test_an_undecided_outage_is_repeated_alone_until_it_is_settled(hunt, script, exit_code):
+    found, rounds = hunt(script, limit_s=12.0)
+    assert found.exit_code == exit_code
+    assert [seeds for seeds in rounds if 2 in seeds][1:] == [[2]] * (len(script) - 1)
+    assert bool(found.doubts) == (exit_code == UNKNOWN)
+
+
+def test_every_report_names_an_outage_that_no_time_was_left_for(hunt, tmp_path):
+    found, _ = hunt(["dead"], limit_s=1.6)
+    assert found.exit_code == UNKNOWN
+    files = {"markdown": tmp_path / "hunt.md", "junit": tmp_path / "hunt.xml"}
+    write_ci_files(found.summary(), "raft", **files)
+    screen = Hunted(found.summary()).explanation
+    assert "an outage is still open, since no time was left" in screen.splitlines()[-1]
+    assert all("it was dead" in file.read_text() for file in files.values())
+    assert '<error message="unknown: an outage is still open' in files["junit"].read_text()
+
+
+def test_a_hunt_that_lost_its_workers_is_unknown(hunt):
+    found, _ = hunt(lost_after=3)
+    assert found.counts[Status.VALID] > 0
+    assert found.exit_code == UNKNOWN
+    assert "it was killed" in found.doubts[0]
+
+
+def test_one_verdict_among_many_runs_is_too_little(hunt):
+    found, _ = hunt(["valid"], others="unknown")
+    assert found.exit_code == UNKNOWN
+    assert found.doubts == [f"only 1 of {found.runs} runs had a verdict"]
+
+
+def test_progress_is_shown_while_a_run_in_this_process_takes_its_time():
+    runner = in_this_process(_await_progress)
+    runner.on_progress = _SHOWN.set
+    with runner:
+        runner.start(PLAN)
+        assert runner.done(None) == [True]
+
+
+_SHOWN = threading.Event()
+
+
+def _await_progress(_plan):
+    return _SHOWN.wait(60)
+
+
+@pytest.mark.parametrize(("for_s", "is_open"), [(1000.0, True), (BOUND_S / 6, False)])
+def test_a_run_that_is_stopped_during_an_outage_leaves_it_open(for_s, is_open):
+    run = simulate(sickly_plan("down", for_s))
+    stopped = replace(run, interrupted=True, verdicts={"recovery": unknown("too few")})
+    assert (undecided_outage(stopped) is not None) == is_open
+    assert undecided_outage(run) is None  # it has a verdict
