@@ -62,6 +62,7 @@ from splitbrain.runtime.fault_scheduler import ActiveSchedule
 from splitbrain.runtime.fetcher import Fetcher
 from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts, Specs
 from splitbrain.runtime.interpreter import RealTimeInterpreter
+from splitbrain.runtime.leader_watch import LeaderWatch
 from splitbrain.runtime.observer import Observer
 from splitbrain.runtime.pacer import Pacer
 from splitbrain.runtime.progress import ProgressReporter
@@ -128,6 +129,7 @@ class Lifecycle:
         self._healed_s = 0.0
         self._is_loading = False
         self._observer = Observer(experiment.plan, experiment.cluster)
+        self._leaders: LeaderWatch | None = None
         self._fetcher = Fetcher(experiment.cluster, experiment.system, run.path)
         self._specs: Specs = {}
         self._failure: HarnessError | None = None
@@ -389,6 +391,10 @@ class Lifecycle:
             idle=self._while_idle,
             hurried=lambda: self._control.stopped,
         )
+        primaries, cluster = self._abilities.primaries, self._cluster
+        if primaries and not cluster.cluster_kind.is_simulated:  # there, traces show who leads
+            query = partial(primaries, cluster.topology)
+            self._leaders = LeaderWatch(query, self._records.append, self._timing.now_ns)
         self._is_loading = True
         scheduler.start()
         try:
@@ -629,6 +635,8 @@ class Lifecycle:
         """Called again and again during the load, in a thread of its own on real hosts."""
         self._records.sample_clocks(self._cluster, lambda: self._is_loading)
         self._observer.poll()
+        if self._leaders is not None:
+            self._leaders.poll()
         self._fetcher.fetch_early(self._specs)
 
     def _phase(
