@@ -79,7 +79,8 @@ _HELD_S = 3600.0
     "--finding",
     metavar="NAME",
     shell_complete=completion.findings,
-    help="Reproduce a known anomaly of a real database (docs/findings.md).",
+    help="Reproduce a finding of a hunt in the store, or a known anomaly of a real database "
+    "(docs/findings.md).",
 )
 @catalog_option("cluster", f"Where nodes run: {cluster_values()}.  [default: embedded]")
 @DISK
@@ -239,6 +240,7 @@ def run(
     """Start a cluster, run clients while faults are injected, and check the history."""
     from splitbrain.cli.trust import trust_faults  # noqa: PLC0415
 
+    finding, replay = (finding, replay) if replay else _finding_or_run(finding, store)
     repeated = None if replay is None else _repeated(replay, store, trust=trust)
     shown = partial(Results, as_json=as_json, summary=summary, junit=junit, required=require)
     cluster = cluster or ("embedded" if repeated is None else repeated.plan.cluster)
@@ -298,6 +300,20 @@ def _with_learned(plan: Plan, store: Path) -> Plan:
     if used:
         say(f"from hunts in {store}: {'; '.join(used)}", 0)
     return plan
+
+
+def _finding_or_run(finding: str | None, store: Path) -> tuple[str | None, Path | None]:
+    """Return the built-in finding that `--finding` names, or else the run of a hunt's finding."""
+    from splitbrain import catalog  # noqa: PLC0415
+
+    if finding is None or any(known.name == finding for known in catalog.findings()):
+        return finding, None
+    from splitbrain.findings.by_name import run_of_finding  # noqa: PLC0415
+
+    if (run := run_of_finding(store, finding)) is None:
+        return finding, None
+    say(f"the finding {finding} is replayed from {run}", 0)
+    return None, run
 
 
 def _repeated(source: Path, store: Path, *, trust: bool) -> RepeatedRun:

@@ -34,6 +34,7 @@ _PLANNED = (
 _DECIDES: Mapping[str, Sequence[str]] = {
     "replay": (*_PLANNED, "bug", "cluster", "disk", "messages", "checkers", "seed"),
     "bug": _PLANNED,
+    "finding": (*_PLANNED, "bug"),
     "system": ("bug", "workload", "options", "parameters"),
     "workload": ("parameters",),
     "cluster": ("disk", "messages"),
