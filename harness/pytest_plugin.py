@@ -14,11 +14,12 @@ are imported. Without the option, the session is unchanged, and each run is a se
 from __future__ import annotations
 
 import io
-from collections.abc import Iterator, Mapping
+import shutil
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 import pytest
 
@@ -28,6 +29,8 @@ from splitbrain.core.exit_code import BAD_USAGE, FAILED, VALID, code_of
 from splitbrain.pytest_cluster_option import OPTION, cluster_before_conftests, define_short
 
 if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
+    from rich.console import Console
+
     from splitbrain.core.findings import Symptom, Tally
     from splitbrain.core.run import Plan, RunResult
     from splitbrain.core.verdict import Status, Verdict
@@ -35,7 +38,13 @@ if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
     from splitbrain.shrinking.recheck import Recheck
     from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
+T = TypeVar("T")
+
 _EMBEDDED = "embedded"
+_MARGIN = 14
+"""pytest begins each line of a failure with "E", and indents it by the depth of the assertion."""
+_LEAST_WIDTH, _USUAL_WIDTH = 46, 80 - _MARGIN
+_WIDTH = pytest.StashKey[int]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -64,7 +73,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the mark of the suites for built-in systems."""
+    """Register the mark of the suites for built-in systems, and measure the terminal."""
+    columns = shutil.get_terminal_size().columns  # during tests, the output is captured
+    config.stash[_WIDTH] = max(_LEAST_WIDTH, columns - _MARGIN)
     config.addinivalue_line("markers", "embedded: brings up hosts, for which it needs root")
 
 
@@ -97,6 +108,8 @@ class Checked:
     """Of several runs, the first one with the verdict that `require` gives to all of them."""
     results: tuple[RunResult, ...] = ()
     """Those of all runs; `test_count` asks for several."""
+    width: int = _USUAL_WIDTH
+    """That of `explanation`, in columns."""
 
     @property
     def valid(self) -> bool:
@@ -119,14 +132,20 @@ class Checked:
 
     @property
     def explanation(self) -> str:
-        """The report as plain text."""
-        from rich.console import Console  # noqa: PLC0415 - only a failing test needs it
+        """The report as plain text. Its first line, which pytest's summary quotes, says why."""
+        from splitbrain.report.console import show_result  # noqa: PLC0415 - only if a test fails
 
-        from splitbrain.report.console import show_result  # noqa: PLC0415
+        return f"{self._verdict}\n{_printed(show_result, self.result, self.width)}"
 
-        text = io.StringIO()
-        show_result(Console(file=text, width=100, markup=False, emoji=False), self.result)
-        return f"{self.status.value}\n{text.getvalue()}"
+    @property
+    def _verdict(self) -> str:
+        from splitbrain.report.console import why  # noqa: PLC0415 - only if a test fails
+        from splitbrain.report.glyphs import UNICODE  # noqa: PLC0415
+
+        return ": ".join(filter(None, [self.status.value, why(self.result, UNICODE)]))
+
+    def __repr__(self) -> str:
+        return f"<Checked {self._verdict}>"
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +154,8 @@ class Hunted:
 
     summary: HuntSummary
     """Has the fields of `hunt --json`."""
+    width: int = _USUAL_WIDTH
+    """That of `explanation`, in columns."""
 
     @property
     def valid(self) -> bool:
@@ -148,14 +169,27 @@ class Hunted:
 
     @property
     def explanation(self) -> str:
-        """The report as plain text."""
-        from rich.console import Console  # noqa: PLC0415 - only a failing test needs it
+        """The report as plain text. Its first line, which pytest's summary quotes, says why."""
+        from splitbrain.report.many_runs import show_many_runs  # noqa: PLC0415 - only if it fails
 
-        from splitbrain.report.many_runs import show_many_runs  # noqa: PLC0415
+        return f"{self._verdict}\n{_printed(show_many_runs, self.summary, self.width)}"
 
-        text = io.StringIO()
-        show_many_runs(Console(file=text, width=100, markup=False, emoji=False), self.summary)
-        return text.getvalue()
+    @property
+    def _verdict(self) -> str:
+        names = [finding.name or finding.anomaly for finding in self.findings]
+        return f"found {', '.join(names)}" if names else f"no findings; {self.summary.ended}"
+
+    def __repr__(self) -> str:
+        return f"<Hunted {self._verdict}>"
+
+
+def _printed(show: Callable[[Console, T], None], value: T, width: int) -> str:
+    """Return the report that a function prints."""
+    from rich.console import Console  # noqa: PLC0415 - only a failing test needs it
+
+    text = io.StringIO()
+    show(Console(file=text, width=width, markup=False, emoji=False), value)
+    return text.getvalue()
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +207,8 @@ class Runner:
     """Whether the system already runs there."""
     hosts: KeptHosts | None = None
     """The Vagrant or SSH hosts that the tests of the session share."""
+    width: int = _USUAL_WIDTH
+    """That of reports, in columns."""
 
     def _sharing_hosts(self) -> AbstractContextManager[None]:
         return nullcontext() if self.hosts is None else self.hosts.in_use()
@@ -206,7 +242,7 @@ class Runner:
         deciding = next((result for result in results if code_of(result) == code), None)
         if deciding is None:
             pytest.fail(f"the runs ended early with code {code}; see standard error", pytrace=False)
-        return Checked(deciding, tuple(results))
+        return Checked(deciding, tuple(results), self.width)
 
     def hunt(self, *, duration: float | str, **arguments: object) -> Hunted:
         """Hunt for a time, such as "5m"; the other options of `splitbrain hunt` are as for `run`.
@@ -219,7 +255,8 @@ class Runner:
         session = {"for": duration, "store": self.store, "cluster": self.cluster, "seed": self.seed}
         try:
             with self._sharing_hosts():
-                hunted = Hunted(hunt_with({**session, "attach": self.is_attached} | given))
+                summary = hunt_with({**session, "attach": self.is_attached} | given)
+            hunted = Hunted(summary, self.width)
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
         if hunted.summary.ended == "interrupted":
@@ -272,6 +309,7 @@ def splitbrain(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPath
         cluster=request.config.getoption(OPTION) or _EMBEDDED,
         store=tmp_path_factory.mktemp("store") if store is None else Path(store),
         seed=request.config.getoption("--splitbrain-seed"),
+        width=request.config.stash.get(_WIDTH, _USUAL_WIDTH),
         is_attached=request.config.getoption("--splitbrain-attach"),
         hosts=request.getfixturevalue("_splitbrain_hosts"),
     )

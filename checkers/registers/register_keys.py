@@ -24,6 +24,7 @@ from splitbrain.core.columns import (
 )
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import OK_CODE, History
+from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value, canonical, from_canonical
 from splitbrain.core.verdict import Anomaly
 
@@ -68,12 +69,15 @@ class RegisterKeys:
     def _with_deletes(self, anomaly: Anomaly, phrases: Phrases) -> Anomaly:
         explanation, operations = anomaly.explanation, []
         for item in anomaly.operations:
-            row = int(np.searchsorted(self.original.invoke_index, item.invoke_index))
-            recorded = self.original[row]
+            recorded = self._recorded(item)
             if recorded.f == DELETE:
                 explanation = explanation.replace(phrases.name(item), phrases.name(recorded))
             operations.append(recorded)
-        return replace(anomaly, explanation=explanation, operations=tuple(operations))
+        order = anomaly.order and anomaly.order.with_operations(self._recorded)
+        return replace(anomaly, explanation=explanation, operations=tuple(operations), order=order)
+
+    def _recorded(self, item: Operation) -> Operation:
+        return self.original[int(np.searchsorted(self.original.invoke_index, item.invoke_index))]
 
 
 def select_registers(

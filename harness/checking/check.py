@@ -217,6 +217,7 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
         refused=before.get("refused") is True,
         interrupted=before.get("interrupted") is True,
         notes=(*result.notes, *_unfinished(stored)),
+        warnings=(*(_left_out(before, verdicts) if options.checkers else ()), *result.warnings),
     )
     if not options.checkers and not options.facts and stored.result is None:
         result = _keep(RunDirectory(path), result)
@@ -225,6 +226,19 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
     from splitbrain.checking.minimize import with_minimal_histories  # noqa: PLC0415 - slow to import
 
     return with_minimal_histories(result, checkers)
+
+
+def _left_out(stored_result: Mapping[str, Value], verdicts: Mapping[str, Verdict]) -> Iterator[str]:
+    """Yield a warning if `--checker` has replaced checkers that had judged the run."""
+    earlier = stored_result.get("verdicts")
+    left_out = {
+        name: verdict.get("status")
+        for name, verdict in (earlier.items() if isinstance(earlier, dict) else ())
+        if name not in verdicts and isinstance(verdict, dict) and verdict.get("judges", True)
+    }
+    if left_out:
+        names = [name if said == "valid" else f"{name} ({said})" for name, said in left_out.items()]
+        yield f"this verdict leaves out the run's own checkers: {', '.join(names)}"
 
 
 def _with_lost_evidence(

@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+from click.core import ParameterSource
 
 from splitbrain.cli import completion
 from splitbrain.cli.options import (
@@ -40,6 +42,7 @@ if TYPE_CHECKING:
     from splitbrain.core.run import RunResult
 
 
+_NOT_DECIDING = frozenset({"workers", "dask", "summary", "junit", "as_json", "merge", "minimize"})
 _FAILED_CAS = click.option(
     "--failed-cas",
     type=click.Choice(["observed", "dropped"]),
@@ -186,7 +189,7 @@ def check(
         except HarnessError as error:
             results.add_printed(_refused(path, error, as_json=as_json))
         else:
-            results.add(result)
+            results.add(replace(result, check_options=_deciding_options()))
     return results.finish()
 
 
@@ -244,7 +247,7 @@ def export(
 @click.command()
 @click.argument("run", metavar="[RUN|FILE]", required=False, shell_complete=completion.runs)
 @STORE
-@click.option("--verbose", is_flag=True, help="Show every anomaly and all of its evidence.")
+@click.option("--verbose", is_flag=True, help="Show every anomaly, all of its evidence, and logs.")
 @click.option(
     "--diagram",
     is_flag=False,
@@ -334,6 +337,22 @@ def show(
         else:
             show_result(console(), result, verbose=verbose)
     return VALID
+
+
+def _deciding_options() -> tuple[str, ...]:
+    """Return the options of this command that can change a verdict, for commands in its report."""
+    context, words = click.get_current_context(), list[str]()
+    for option in context.command.params:
+        is_given = context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE
+        if not is_given or not isinstance(option, click.Option) or option.name in _NOT_DECIDING:
+            continue
+        value = context.params[option.name or ""]
+        if option.is_flag:
+            words.append(option.opts[0] if value else option.secondary_opts[0])
+        else:
+            for item in value if option.multiple else [value]:
+                words += [option.opts[0], str(item)]
+    return tuple(words)
 
 
 @contextmanager

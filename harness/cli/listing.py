@@ -146,6 +146,8 @@ def _releases(name: str, options: Mapping[str, Value]) -> list[dict[str, Value]]
 
 
 def _summary(row: Mapping[str, Value]) -> str:
-    """Return the description of a name; for a bug also its system, checker and anomaly."""
-    found_by = f" ({row['system']}; {row['checker']}: {row['anomaly']})" if "checker" in row else ""
-    return f"{row['summary']}{found_by}"
+    """Return the description of a name; for a bug what it breaks, and how that is found."""
+    if "checker" not in row:
+        return str(row["summary"])
+    found_as = f"found as {row['anomaly']} by {row['checker']}"
+    return f"makes {row['system']} break the promise that {row['summary']}; {found_as}"

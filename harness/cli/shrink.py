@@ -105,7 +105,7 @@ def shrink(
         if as_json:
             click.echo(json.dumps(shrunk_as_json(found, tried)))
         else:
-            show_result(console(), found.result)
+            show_result(console(), found.result, advises=False)
             show_shrunk(console(), found, tried)
     return INVALID
 

@@ -191,6 +191,8 @@ class RunResult:
     """The trace hashes of runs that repeated this one."""
     known_findings: tuple[MatchedFinding, ...] = ()
     """Those that explain its anomalies."""
+    check_options: tuple[str, ...] = ()
+    """The options of `splitbrain check` that led to this result, as words of its command line."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "verdicts", worst_first(self.verdicts))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import IntEnum, StrEnum
 from typing import NamedTuple, Protocol
@@ -35,6 +35,32 @@ GOALS = "goals"
 """The figure in which a checker may name goals of its own, each with whether it was reached."""
 
 
+@dataclass(frozen=True, slots=True)
+class OrderStep:
+    """An operation of a legal order, and the state of the object after it, as text."""
+
+    operation: Operation
+    state: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LegalOrder:
+    """The end of the longest order that the model allows, for operations that have no whole one."""
+
+    earlier: int
+    """How many operations come before those of `steps`."""
+    state: str
+    """The state after those."""
+    steps: tuple[OrderStep, ...]
+    blocked: Operation
+    """An operation that has to come next, and is not possible in the last state."""
+
+    def with_operations(self, recorded: Callable[[Operation], Operation]) -> LegalOrder:
+        """Return it with operations as they were recorded, if a checker has rewritten them."""
+        steps = tuple(OrderStep(recorded(step.operation), step.state) for step in self.steps)
+        return replace(self, steps=steps, blocked=recorded(self.blocked))
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Anomaly:
     """One violation of a guarantee."""
@@ -56,6 +82,8 @@ class Anomaly:
     signature: str | None = None
     """A line that tells this anomaly from others of its name, and is the same whenever it recurs.
     For a crash it is the message and the innermost frames. Hunts group their findings by it."""
+    order: LegalOrder | None = None
+    """For a violation of linearizability that has no simpler name, how far an order gets."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

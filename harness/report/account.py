@@ -10,12 +10,14 @@ A fault has one time in all of them, `FaultLife.at_ns`, and `Account.moment` wri
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife, by_beginning, fault_lives
+from splitbrain.core.node_time import LogLine, NodeTime, log_lines
 from splitbrain.core.operation import Operation
 from splitbrain.core.suspects import is_loss, likeliest
 from splitbrain.core.verdict import Anomaly
@@ -82,6 +84,18 @@ class Account:
     def leaders_at(self, time_ns: int) -> frozenset[str]:
         """Return the nodes that led at a time, as far as is known."""
         return frozenset(term.node for term in self.terms if term.includes(time_ns))
+
+    @cached_property
+    def logs(self) -> Mapping[str, Sequence[LogLine]]:
+        """The last lines of each log, by its node, and also its daemon if the node has several."""
+        logs, time = self.evidence.logs or (), NodeTime(self.evidence)
+        counts = Counter(log.node for log in logs)
+        found: dict[str, list[LogLine]] = {}
+        for log in logs:
+            source = log.node if counts[log.node] == 1 else f"{log.node} {log.daemon}"
+            lines = (line for line in log_lines(log, time) if line.text.strip())
+            found.setdefault(source, []).extend(lines)
+        return found
 
     def suspects(self, anomaly: Anomaly) -> Sequence[FaultLife]:
         """Return the few faults that most likely led to an anomaly. No experiment supports this."""

@@ -9,6 +9,7 @@ from pathlib import Path
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from splitbrain.core.clues import Clues
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.operation import Operation
@@ -16,14 +17,16 @@ from splitbrain.core.run import MinimalHistory
 from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.account import Account
+from splitbrain.report.clues import clues_of
 from splitbrain.report.commands import command_line, command_to_repeat
 from splitbrain.report.durations import NS_PER_MS, duration_text
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.indented import INDENT, Indented
+from splitbrain.report.legal_order import order_lines
 from splitbrain.report.operation_text import transaction_text
 from splitbrain.report.proof import ROWS_SHOWN, proof_table
 from splitbrain.report.timeline import draw, touches, window_ns
-from splitbrain.report.what_happened import HEADING, just_before, step_lines, what_happened
+from splitbrain.report.what_happened import just_before
 from splitbrain.store.run_directory import OWN_MACHINE
 
 PROSE_WIDTH = 100
@@ -61,6 +64,11 @@ class Scene:
         """Return the faults that most likely led to an anomaly; empty if none came before it."""
         return self.glyphs.text(self.account.suspects_text(anomaly), EXPLANATION_LIMIT)
 
+    def clues(self, anomaly: Anomaly) -> Clues:
+        """Return unusual log lines and damaged files. Each call reads all logs."""
+        run = self.run if self.run is not None and self.run.is_dir() else None
+        return clues_of(self.evidence, self.account.narrowed(anomaly), run)
+
     def look_inside(self, anomaly: Anomaly) -> str:
         """Return the command that enters a node just before an anomaly; empty unless emulated."""
         if self.run is None or not (self.run / OWN_MACHINE).is_file():
@@ -73,24 +81,36 @@ class Scene:
 
 def anomaly_card(anomaly: Anomaly, checker: str, scene: Scene) -> RenderableType:
     """Return the card of an anomaly."""
-    glyphs = scene.glyphs
-    head = _head(glyphs.text(anomaly.name, 60), "red", glyphs.text(checker, 40))
-    prose = Text(glyphs.text(anomaly.explanation, EXPLANATION_LIMIT))
-    parts: list[RenderableType] = [head, Indented(prose, most=PROSE_WIDTH)]
-    if suspects := scene.suspects(anomaly):
-        text = Text(f"{SUSPECTS}: ", style="dim").append(suspects, "not dim")
-        parts.append(Indented(text, most=PROSE_WIDTH))
+    head, words = card_head(anomaly, checker, scene), card_words(anomaly, scene)
+    return Group(head, words, *card_drawings(anomaly, scene))
+
+
+def card_head(anomaly: Anomaly, about: str, scene: Scene) -> Text:
+    """Return the first line of a card. about: what follows the name, such as the checker."""
+    return _head(scene.glyphs.text(anomaly.name, 60), "red", scene.glyphs.text(about, 40))
+
+
+def card_words(anomaly: Anomaly, scene: Scene, brief_cells: int | None = None) -> RenderableType:
+    """Return the explanation and the suspects; with `brief_cells` only the former, shortened."""
+    parts = [Text(scene.glyphs.text(anomaly.explanation, brief_cells or EXPLANATION_LIMIT))]
+    if brief_cells is None and (suspects := scene.suspects(anomaly)):
+        parts.append(Text(f"{SUSPECTS}: ", style="dim").append(suspects, "not dim"))
+    return Indented(Group(*parts), most=PROSE_WIDTH)
+
+
+def card_drawings(anomaly: Anomaly, scene: Scene) -> Sequence[RenderableType]:
+    """Return the drawings and tables that prove an anomaly, each after an empty line."""
+    drawings: list[RenderableType] = []
     if anomaly.cycle:
-        width = min(scene.width, PROSE_WIDTH) - INDENT
-        parts += ["", Indented(_cycle(anomaly, glyphs, width))]
+        drawings.append(_cycle(anomaly, scene.glyphs, min(scene.width, PROSE_WIDTH) - INDENT))
     if anomaly.operations:
-        parts += ["", Indented(_drawing(anomaly, scene))]
+        drawings.append(_drawing(anomaly, scene))
+    if anomaly.order:
+        lines = order_lines(anomaly.order, min(scene.width, DRAWING_WIDTH) - INDENT, scene.glyphs)
+        drawings.append(Text("\n", no_wrap=True, overflow="crop").join(lines))
     if anomaly.evidence:
-        parts += ["", Indented(_proof(anomaly, scene))]
-    if scene.verbose and (steps := what_happened(scene.account, anomaly)):
-        lines = (Text(glyphs.text(line)) for line in step_lines(scene.account, steps))
-        parts += ["", Indented(Text(HEADING, style="bold")), Indented(Group(*lines), 2 * INDENT)]
-    return Group(*parts)
+        drawings.append(_proof(anomaly, scene))
+    return [part for drawing in drawings for part in ("", Indented(drawing))]
 
 
 def minimal_card(minimal: MinimalHistory, scene: Scene) -> RenderableType:
@@ -164,7 +184,7 @@ def _proof(anomaly: Anomaly, scene: Scene) -> RenderableType:
 
 
 def remarks(anomaly: Anomaly, operations: Sequence[Operation], scene: Scene) -> Iterator[str]:
-    """Yield what a drawing of these operations does not show: others, the last fault, clocks."""
+    """Yield what a drawing of these operations does not show: others, faults, clocks."""
     left_out = len(anomaly.operations) - len(operations)
     if left_out:
         yield f"and {left_out:,} more operations"
@@ -173,6 +193,11 @@ def remarks(anomaly: Anomaly, operations: Sequence[Operation], scene: Scene) -> 
         touches(fault, operations) for fault in scene.faults
     ):
         yield _last_fault(operations, scene)
+    first_ns, _ = window_ns(operations)
+    for fault in scene.faults:
+        if touches(fault, operations) and fault.at_ns > max(first_ns, fault.earliest_ns):
+            name, moment = scene.glyphs.text(fault.id, 24), scene.account.moment(fault.at_ns)
+            yield f"{name} was being injected until {moment}, and may have acted before"
     offsets = _offsets(operations, scene)
     if offsets:
         yield f"clocks off by {offsets}"

@@ -20,12 +20,13 @@ def result_as_json(result: RunResult) -> dict[str, Value]:
     """Return the output of `--json` for one run or one checked history.
 
     Optional fields: "guarantee" for runs whose workload has a consistency level, "cycle" for
-    anomalies with a cycle, "what_happened" with the events around an anomaly if they are known, and
-    "context" with the same in one line, "seed" for runs, "version" if the system reports it,
-    "ready_s" with the seconds that each node took to be ready, "faults" that took hold, "leaders"
-    of an invalid run, "trace_hash" if equal seeds give equal runs, "repetitions" with the hashes of
-    repeated runs, "minimal" if requested and found, "failure" if the harness itself failed,
-    "interrupted" if the run was, "known_findings", "gaps", "warnings" and "notes" if any.
+    anomalies with a cycle, "order" for those with a longest legal order, "what_happened" with the
+    events around an anomaly if they are known, and "context" with the same in one line, "seed" for
+    runs, "version" if the system reports it, "ready_s" with the seconds that each node took to be
+    ready, "faults" that took hold, "leaders" of an invalid run, "trace_hash" if equal seeds give
+    equal runs, "repetitions" with the hashes of repeated runs, "minimal" if requested and found,
+    "failure" if the harness itself failed, "interrupted" if the run was, "known_findings", "gaps",
+    "warnings" and "notes" if any.
     """
     account = Account.of(result.evidence)
     value: dict[str, Value] = {
@@ -110,6 +111,8 @@ def _anomaly(anomaly: Anomaly, account: Account) -> Value:
             {"operation": index, "reason": why, **kind}
             for (index, why), kind in zip(anomaly.cycle, types, strict=True)
         ]
+    if anomaly.order:
+        value["order"] = msgspec.to_builtins(anomaly.order)
     if steps := what_happened(account, anomaly):
         value["what_happened"] = [
             {"at_s": _seconds(step.time_ns, account), "kind": step.kind.value, "text": step.text}

@@ -9,14 +9,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
-from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status, found_anomalies
-from splitbrain.report.commands import command_to_repeat
+from splitbrain.report.account import Account
+from splitbrain.report.commands import command_line, command_to_repeat
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import about, names_text, unknown_reasons, verdict_reasons
 from splitbrain.report.output import write_text
 from splitbrain.report.safe_text import escape_markdown
+from splitbrain.report.timeline import draw
+from splitbrain.report.what_happened import HEADING, step_lines, what_happened
 
 SIGNS = {Status.VALID: "✅", Status.UNKNOWN: "⚠️", Status.INVALID: "❌"}
 SHOWN = 20
@@ -47,7 +49,7 @@ class CiFiles:
             return
         self._counts[result.status] += 1
         if result.plan is None:
-            command = command_to_repeat(result.path, is_run=False)
+            command = command_line("check", result.path, *result.check_options)
         elif path is None:
             command = f"{self.command} --seed {result.plan.seed}"
         else:
@@ -97,16 +99,16 @@ def _names(result: RunResult) -> str:
 
 def _section(result: RunResult, command: str) -> Iterator[str]:
     """Yield the section of a run that is not valid: worst anomaly, drawing, reasons, command."""
-    from splitbrain.report.timeline import draw  # noqa: PLC0415 - slow to import
-
     yield f"#### {SIGNS[result.status]} {escape_markdown(result.label + _names(result))}\n"
     for _, anomaly in found_anomalies(result.verdicts)[:1]:
         explanation = UNICODE.text(anomaly.explanation, TEXT_LIMIT)
         yield f"**{escape_markdown(anomaly.name)}**: {escape_markdown(explanation)}"
-        faults = by_beginning(fault_lives(result.evidence.faults))
+        faults = Account.of(result.evidence).faults
         operations = anomaly.operations[:OPERATIONS_SHOWN]
         origin_ns = result.evidence.origin_ns
         lines = [line.plain for line in draw(operations, faults, WIDTH, origin_ns=origin_ns)]
+        if steps := _what_happened(result):
+            lines += ["", *steps] if lines else steps
         if lines:
             yield "\n".join(["", *(f"    {line}".rstrip() for line in lines), ""])
     for line in _why(result):
@@ -114,6 +116,15 @@ def _section(result: RunResult, command: str) -> Iterator[str]:
     for line in about(result, UNICODE)[:2]:
         yield f"- {escape_markdown(line)}"
     yield f"\n{as_code(command)}"
+
+
+def _what_happened(result: RunResult) -> list[str]:
+    """Return the steps around the worst anomaly below their heading; nothing if there are none."""
+    account = Account.of(result.evidence)
+    for _, anomaly in found_anomalies(result.verdicts)[:1]:
+        if lines := step_lines(account, what_happened(account, anomaly)):
+            return [f"{HEADING}:", *(f"  {UNICODE.text(line, TEXT_LIMIT)}" for line in lines)]
+    return []
 
 
 def as_code(command: str) -> str:
@@ -148,5 +159,6 @@ def _case(result: RunResult, command: str) -> ET.Element:
         f"{item.name}: {UNICODE.text(item.explanation, TEXT_LIMIT)}"
         for _, item in found_anomalies(result.verdicts)[:SHOWN]
     ]
+    shown[1:1] = _what_happened(result)
     what.text = "\n".join([*(UNICODE.text(line) for line in shown or lines), command])
     return case

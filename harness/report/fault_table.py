@@ -12,6 +12,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.journal import FaultState
 from splitbrain.core.roles import recorded_roles
+from splitbrain.report.account import Account
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.indented import table_of
 
@@ -22,18 +23,17 @@ NODES_COUNTED = 10
 IDS_SHOWN = 5
 
 
-def fault_table(
-    faults: Sequence[FaultLife], evidence: Evidence, glyphs: Glyphs, *, verbose: bool = False
-) -> Table:
+def fault_table(account: Account, glyphs: Glyphs, *, verbose: bool = False) -> Table:
     """Return the table of faults.
 
     verbose: all faults, instead of `ROWS_SHOWN`, which omits faults that went as planned.
     """
     columns = ("left", "wrapped", "wrapped", "right", "right", "left")
     table = table_of(glyphs, columns, ("", "shape", "nodes", "at", "for", ""))
+    faults = account.faults
     shown = faults if verbose else _chosen(faults)
     for fault in shown:
-        cells = fault_cells(fault, evidence, glyphs)
+        cells = fault_cells(fault, account, glyphs)
         table.add_row(*map(Text, cells), fault_state(fault))
     if len(shown) < len(faults):
         left_out = f"{glyphs.ellipsis} {len(faults) - len(shown)} more"
@@ -41,15 +41,15 @@ def fault_table(
     return table
 
 
-def fault_cells(fault: FaultLife, evidence: Evidence, glyphs: Glyphs) -> Sequence[str]:
+def fault_cells(fault: FaultLife, account: Account, glyphs: Glyphs) -> Sequence[str]:
     """Return name, shape, nodes, start and duration of a fault; it ends with the run at last."""
-    origin_ns = fault.active_ns if evidence.origin_ns is None else evidence.origin_ns
+    evidence = account.evidence
     end_ns = evidence.phases[-1][1].time_ns if evidence.phases else None
     return (
         glyphs.text(fault.id if fault.kind in fault.id else f"{fault.id} {fault.kind}", 24),
         glyphs.text(fault.shape, 24),
         glyphs.text(_nodes_text(fault.nodes, evidence), NODES_LIMIT),
-        _seconds(origin_ns, fault.active_ns if fault.took_hold else fault.begun_ns),
+        account.moment(fault.at_ns) if fault.took_hold or fault.begun_ns is not None else "-",
         _seconds(fault.active_ns, end_ns if fault.healed_ns is None else fault.healed_ns),
     )
 

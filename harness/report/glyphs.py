@@ -20,9 +20,9 @@ class Glyphs:
     """The characters of reports, each one cell wide unless noted; either `UNICODE` or `ASCII`.
 
     start, line, end, fail_end: a bar. open_line, arrow: an operation that never completed. unknown:
-    the moment at which its client gave up. broken: omitted time. shade: an active fault. mark: a
-    record that proves something. left, right: before an argument, before a result (right may be two
-    cells).
+    the moment at which its client gave up. broken: omitted time. shade: an active fault.
+    injecting: one that has not taken hold yet. mark: a record that proves something. left, right:
+    before an argument, before a result (right may be two cells).
     """
 
     ascii_only: bool
@@ -35,6 +35,7 @@ class Glyphs:
     unknown: str
     broken: str
     shade: str
+    injecting: str
     mark: str
     left: str
     right: str
@@ -102,6 +103,7 @@ UNICODE = Glyphs(
     unknown="?",
     broken="≈",
     shade="░",
+    injecting="·",
     mark="◆",
     left="←",
     right="→",
@@ -125,6 +127,7 @@ ASCII = Glyphs(
     unknown="?",
     broken="~",
     shade=":",
+    injecting=".",
     mark="#",
     left="<-",
     right="->",

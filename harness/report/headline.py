@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from splitbrain.core.effects import OF_OLDER_RUNS
 from splitbrain.core.evidence import MACHINE, OVERTIME, READY, VERSION
 from splitbrain.core.fault import Schedule
 from splitbrain.core.guarantee import CheckedLevel
@@ -115,6 +116,11 @@ def about(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
     return lines + [glyphs.text(note, REASON_LIMIT) for note in notes]
 
 
+def is_simulated(result: RunResult) -> bool:
+    """Return whether a run was simulated, without importing the cluster that it names."""
+    return result.trace_hash is not None and MACHINE not in result.evidence.facts
+
+
 def count_text(number: int, noun: str) -> str:
     """Return a number with its noun, in the plural unless it is 1."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
@@ -125,12 +131,22 @@ def _plan_text(result: RunResult, glyphs: Glyphs) -> str:
     if plan is None:
         return ""
     parts = [] if version is None else [glyphs.text(str(version), LABEL_LIMIT)]
-    parts += [count_text(plan.node_count, f"{glyphs.text(plan.cluster, 40)} node")]
+    parts += [_nodes_text(plan, glyphs)]
     overtime_s = result.evidence.facts.get(OVERTIME)
     more = f" + {overtime_s:g} s" if isinstance(overtime_s, int | float) else ""
     parts += [f"{plan.time_limit_s:g} s{more}", count_text(plan.concurrency, "client")]
-    parts.append(", ".join(glyphs.text(name, 40) for name in _kinds(plan)) or "no faults")
+    parts.append(", ".join(glyphs.text(name, 40) for name in _kinds(plan, result)) or "no faults")
     return f" {glyphs.dot} ".join(parts)
+
+
+def _nodes_text(plan: Plan, glyphs: Glyphs) -> str:
+    """Return a text such as "5 embedded nodes", also for a cluster that is given by a path."""
+    if plan.cluster.partition(":")[0] == "vagrant":
+        return count_text(plan.node_count, "Vagrant machine")
+    if plan.cluster.isidentifier():
+        return count_text(plan.node_count, f"{glyphs.text(plan.cluster, 40)} node")
+    name = glyphs.text(plan.cluster.rpartition("/")[2] or plan.cluster, 40)
+    return f"{count_text(plan.node_count, 'node')} of {name}"
 
 
 def _repetitions_text(result: RunResult) -> str:
@@ -157,8 +173,16 @@ def _ready_text(ready_s: Value) -> str:
     return f"ready after {', '.join(f'{taken_s} s ({node})' for node, taken_s in ready_s.items())}"
 
 
-def _kinds(plan: Plan) -> Sequence[str]:
+def _kinds(plan: Plan, result: RunResult) -> Sequence[str]:
     """Return the kinds of fault that may occur in the run."""
     if plan.resolved is not None:
         return Schedule(tuple(item.fault for item in plan.resolved)).kinds
-    return plan.nemeses if plan.schedule is None else plan.schedule.kinds
+    if plan.schedule is not None:
+        return plan.schedule.kinds
+    # A user's nemesis is given as file.py:Name, and only its faults show its kind.
+    named = [name for name in plan.nemeses if ".py:" not in name]
+    if len(named) == len(plan.nemeses):
+        return named
+    occurred = {event.kind for _, event in result.evidence.faults or () if event.resolved}
+    classes = [name.rpartition(":")[2] for name in plan.nemeses if name not in named]
+    return [*named, *(sorted(occurred - {*named, *OF_OLDER_RUNS}) or classes)]

@@ -55,6 +55,11 @@ class Term:
     last_index: int | None = None
     """As in `Election`."""
 
+    @property
+    def text(self) -> str:
+        """How it began, in a sentence."""
+        return f"{self.node} {'became' if self.is_exact else 'was first seen as'} leader"
+
     def includes(self, time_ns: int) -> bool:
         return self.from_ns <= time_ns and (self.until_ns is None or time_ns <= self.until_ns)
 

@@ -12,7 +12,9 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Message
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly
+from splitbrain.report.commands import command_line, command_to_repeat
 from splitbrain.report.glyphs import Glyphs, glyphs_for
+from splitbrain.report.headline import is_simulated
 from splitbrain.report.message_scene import (
     Limits,
     MessageScene,
@@ -138,6 +140,17 @@ TEXT_LIMITS = Limits(messages=60, operations=10, faults=6)
 SVG_LIMITS = Limits(messages=120, operations=16, faults=12)
 
 
+def _how_to_record(result: RunResult) -> str:
+    if is_simulated(result):
+        return f"record them with `{command_to_repeat(result.path)} --messages`"
+    if result.plan is None:
+        return "a history file has only operations, which `splitbrain show --html` draws"
+    return (
+        "only simulated runs and Maelstrom nodes have them; "
+        f"`{command_line('show', '--verbose', result.path)}` interleaves the nodes' logs"
+    )
+
+
 def write_diagram(
     console: Console, result: RunResult, anomaly: Anomaly | None, file: Path | None
 ) -> None:
@@ -147,8 +160,7 @@ def write_diagram(
     file cannot be written.
     """
     if result.evidence.messages is None:
-        message = f"{result.path} has no recorded messages: add --messages to `splitbrain run`"
-        raise UsageError(message)
+        raise UsageError(f"{result.path} has no recorded messages", advice=_how_to_record(result))
     if file is not None and file.suffix != ".svg":
         message = f"a diagram is written as FILE.svg, not as {file}: name RUN before --diagram"
         raise UsageError(message)

@@ -8,9 +8,10 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from splitbrain.core.evidence import Evidence, Message
-from splitbrain.core.fault_history import FaultLife, by_beginning, fault_lives
+from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.operation import Operation
 from splitbrain.core.verdict import Anomaly
+from splitbrain.report.account import Account
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.proof import ProofMark, proof_marks
 from splitbrain.report.timeline import end_ns
@@ -115,7 +116,7 @@ def message_scene(
     end = max((end for _, end in wide), default=0)
     lives = [
         fault
-        for fault in by_beginning(fault_lives(evidence.faults))
+        for fault in Account.of(evidence).faults
         if fault.active_ns is not None
         and fault.active_ns <= end
         and (fault.healed_ns is None or fault.healed_ns >= begin)

@@ -7,9 +7,9 @@ from pathlib import Path
 import numpy as np
 
 from splitbrain.core.errors import UsageError
-from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.history import OUTCOMES
 from splitbrain.core.run import RunResult
+from splitbrain.report.account import Account
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.operation_text import OUTCOME_WORDS
 from splitbrain.report.output import writing
@@ -57,7 +57,7 @@ def write_plot(result: RunResult, target: Path) -> None:
         rate = np.histogram(start[history.outcome == code], edges)[0] / np.diff(edges)
         below.stairs(base + rate, edges, baseline=base, fill=True, color=colour)
         base += rate
-    for fault in by_beginning(fault_lives(result.evidence.faults)):
+    for fault in Account.of(result.evidence).faults:
         if fault.active_ns is not None:
             begin = (fault.active_ns - origin_ns) / 1e9
             end = start.max() if fault.healed_ns is None else (fault.healed_ns - origin_ns) / 1e9

@@ -37,7 +37,7 @@ _FAINT = "dim"
 
 
 @dataclass(frozen=True, slots=True)
-class _Bar:
+class Bar:
     """A bar between two columns, inclusive, with its label."""
 
     left: int
@@ -112,7 +112,7 @@ def draw(
     names = [glyphs.text(name, NAME_LIMIT) for name in names]
     margin = max(map(cell_len, names)) + MARGIN
     area = max(LEAST_AREA, width - margin)
-    layout = _Layout(ordered, area, glyphs)
+    layout = Layout(ordered, area, glyphs)
     lanes = [[layout.shade(fault)] for fault in near]
     lanes += [
         [layout.bar(item, item.node if len(nodes[process]) > 1 else None) for item in items]
@@ -149,13 +149,10 @@ def window_ns(operations: Sequence[Operation]) -> tuple[int, int]:
 
 def touches(fault: FaultLife, operations: Sequence[Operation]) -> bool:
     """Return whether a fault was active at any time during these operations."""
-    if fault.begun_ns is None or not fault.took_hold:
-        return False
-    first_ns, last_ns = window_ns(operations)
-    return fault.begun_ns <= last_ns and (fault.healed_ns is None or fault.healed_ns >= first_ns)
+    return fault.overlaps(*window_ns(operations))
 
 
-class _Layout:
+class Layout:
     """The columns of the operations' events."""
 
     def __init__(self, operations: Sequence[Operation], area: int, glyphs: Glyphs) -> None:
@@ -171,7 +168,7 @@ class _Layout:
         }
         self._breaks = self.scale.break_columns()
 
-    def bar(self, operation: Operation, node: str | None) -> _Bar:
+    def bar(self, operation: Operation, node: str | None) -> Bar:
         left = self._column[operation.invoke_index]
         right = left + 1
         if operation.complete_index is not None:
@@ -179,7 +176,7 @@ class _Layout:
         drawn = self._body(operation, left, min(right, self.area - 1))
         label = operation_text(operation, self.glyphs, self.area * 2 // 3, node=node)
         style = _COLOURS[operation.outcome]
-        return _Bar(left, left + len(drawn) - 1, drawn, label, style)
+        return Bar(left, left + len(drawn) - 1, drawn, label, style)
 
     def _body(self, operation: Operation, left: int, right: int) -> str:
         marks = self.glyphs
@@ -193,17 +190,20 @@ class _Layout:
         rest = self.broken(marks.open_line * (self.area - right - 2), right + 1)
         return marks.start + inner + marks.unknown + rest + marks.arrow
 
-    def shade(self, fault: FaultLife) -> _Bar:
-        assert fault.begun_ns is not None
-        left = self.scale.column_at(fault.begun_ns)
+    def shade(self, fault: FaultLife) -> Bar:
+        """Return the bar of a fault, which is fainter until the fault has taken hold."""
+        left = self.scale.column_at(fault.earliest_ns)
         right = self.area - 1
         if fault.healed_ns is not None and fault.healed_ns <= self.scale.times_ns[-1]:
             right = max(left, self.scale.column_at(fault.healed_ns))
-        drawn = self.broken(self.glyphs.shade * (right - left + 1), left)
+        is_late = fault.at_ns > self.scale.times_ns[-1]
+        held = right + 1 if is_late else min(self.scale.column_at(fault.at_ns), right)
+        body = self.glyphs.injecting * (held - left) + self.glyphs.shade * (right + 1 - held)
+        drawn = self.broken(body, left)
         kind = "" if fault.kind in fault.id else fault.kind
         what = " ".join(filter(None, [kind, fault.shape, *fault.nodes]))
         label = self.glyphs.text(what, self.area // 2)
-        return _Bar(left, right, drawn, label, _SHADE)
+        return Bar(left, right, drawn, label, _SHADE)
 
     def broken(self, body: str, left: int) -> str:
         """Insert the break marks into a body that begins at this column."""
@@ -238,7 +238,7 @@ def _clear(labels: Sequence[tuple[int, str]], column: int, length: int) -> bool:
     return all(column + length < at or column > at + len(text) for at, text in labels)
 
 
-def _drawn(name: str, bars: Sequence[_Bar], margin: int, area: int) -> list[Text]:
+def _drawn(name: str, bars: Sequence[Bar], margin: int, area: int) -> list[Text]:
     """Return the lines of a process or fault: its name at the left of the last one."""
     canvas = _Canvas(area)
     unlabelled = [bar for bar in bars if not _put_bar(canvas, bar)]
@@ -249,7 +249,7 @@ def _drawn(name: str, bars: Sequence[_Bar], margin: int, area: int) -> list[Text
     return [head.append_text(line) for head, line in zip(heads, [*above, last], strict=True)]
 
 
-def _put_bar(canvas: _Canvas, bar: _Bar) -> bool:
+def _put_bar(canvas: _Canvas, bar: Bar) -> bool:
     """Draw a bar, with its label inside if there is space; return whether there was."""
     length = cell_len(bar.label)
     at = _room_within(bar.drawn, length + 2)
@@ -274,7 +274,7 @@ def _room_within(drawn: str, length: int) -> int | None:
     return None
 
 
-def _put_label(canvas: _Canvas, bar: _Bar, *, alone: bool) -> None:
+def _put_label(canvas: _Canvas, bar: Bar, *, alone: bool) -> None:
     """Draw a label to the right of its bar, to the left if the bar is alone, or else above."""
     length = cell_len(bar.label)
     right, left = bar.right + 2, bar.left - 1 - length

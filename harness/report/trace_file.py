@@ -6,16 +6,17 @@ overlap. Times are in microseconds.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
 from pathlib import Path
 
 import msgspec
 
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.fault_history import FaultLife, by_beginning, fault_lives
+from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.run import RunResult
 from splitbrain.core.value import Value
+from splitbrain.report.account import Account
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.operation_text import OUTCOME_WORDS, operation_text
 from splitbrain.report.output import writing
@@ -40,10 +41,10 @@ def trace_events(result: RunResult) -> Iterator[Mapping[str, Value]]:
         yield {"ph": "M", "pid": number, "name": "process_name", "args": {"name": name}}
     clients = None if result.plan is None else result.plan.concurrency
     yield from _operations(evidence, clients, end_ns)
-    faults = by_beginning(fault_lives(evidence.faults))
-    yield from _faults(faults, end_ns)
+    account = Account.of(evidence)
+    yield from _faults(account.faults, end_ns)
     tracks: dict[str, int] = {}
-    for event in events(evidence, faults):
+    for event in events(account):
         if event.kind is not None and event.time_ns is not None:
             if event.source not in tracks:
                 tracks[event.source] = len(tracks)
@@ -72,7 +73,7 @@ def _operations(
         yield _slice(CLIENTS, track, name, item.start_ns, until_ns) | {"args": args}
 
 
-def _faults(faults: tuple[FaultLife, ...], end_ns: int) -> Iterator[Mapping[str, Value]]:
+def _faults(faults: Sequence[FaultLife], end_ns: int) -> Iterator[Mapping[str, Value]]:
     free: list[int] = []  # when each track becomes free
     for fault in faults:
         if fault.active_ns is None:

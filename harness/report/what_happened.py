@@ -69,7 +69,7 @@ class Step:
 
 def what_happened(account: Account, anomaly: Anomaly) -> Sequence[Step]:
     """Return the steps around an anomaly; none if nothing is known beside its own proof."""
-    proof = _proof_steps(account, anomaly)
+    proof = proof_steps(account, anomaly)
     steps = [*proof]
     for group in _Context(account, anomaly, proof).groups():
         if len(steps) + len(group) <= STEPS_SHOWN:
@@ -103,7 +103,8 @@ def just_before(account: Account, anomaly: Anomaly) -> tuple[str | None, int | N
     return next((node for node in nodes if isinstance(node, str)), None), None
 
 
-def _proof_steps(account: Account, anomaly: Anomaly) -> Sequence[Step]:
+def proof_steps(account: Account, anomaly: Anomaly) -> Sequence[Step]:
+    """Return the steps that are operations or records of the anomaly itself, in order."""
     steps = []
     for item, did in told_operations(account, anomaly):
         time_ns = item.start_ns if item.end_ns is None else item.end_ns
@@ -226,15 +227,11 @@ class _Context:
         return [*begun[:2], *earlier[-1:], *begun[2:]]
 
     def _leader_step(self, term: Term) -> Step:
-        time_ns = max(term.from_ns, self._account.origin_ns)
+        time_ns, text = max(term.from_ns, self._account.origin_ns), term.text
         if term.from_ns < time_ns:
             text = f"{term.node} was leader when the load began"
-        elif not term.is_exact:
-            text = f"{term.node} was first seen as leader"
         elif self._lacks_write(term):
-            text = f"{term.node} became leader, with a log that ended before that write"
-        else:
-            text = f"{term.node} became leader"
+            text += ", with a log that ended before that write"
         return Step(time_ns=time_ns, kind=StepKind.LEADER, text=text, node=term.node)
 
     def _lacks_write(self, term: Term) -> bool:

@@ -95,7 +95,7 @@ def test_final_report_follows_the_progress(samples):
     show_result(console, samples.found_invalid())
     text = samples.written(console)
     assert text.index("main 10.0 of 30 s") < text.index(" INVALID   raft register")
-    assert text.rstrip().endswith("splitbrain show store/raft-register/20261123T190812-42")
+    assert text.rstrip().endswith("splitbrain show --html store/raft-register/20261123T190812-42")
     report.message("too late")
     report.progress(moment("done", 99))
     report.close()

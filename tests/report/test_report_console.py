@@ -54,7 +54,7 @@ def test_reports_match_the_golden_files(samples, name, width):
     assert "\x1b" not in text
     lines = text.splitlines()
     assert all(line == line.rstrip() for line in lines)
-    assert all(cell_len(line) <= width or "splitbrain show" in line for line in lines)
+    assert all(cell_len(line) <= width or "splitbrain " in line for line in lines)
 
 
 def test_fault_kinds_of_a_schedule_are_listed(samples):
@@ -101,7 +101,8 @@ def test_the_verdict_comes_first_and_last(samples):
         lines = shown(samples, make()).split("\n")
         verdict = make().status.value.upper()
         assert lines[1].startswith(f" {verdict} ")
-        assert lines[-2].startswith(f"{verdict}  splitbrain show ")
+        last = "stale-read" if verdict == "INVALID" else "splitbrain show "
+        assert any(line.startswith(f"{verdict}  {last}") for line in lines[-5:])
 
 
 def test_the_reason_is_in_the_first_lines(samples):
@@ -115,7 +116,7 @@ def test_the_reason_is_in_the_first_lines(samples):
 def test_one_card_per_anomaly_name_unless_verbose(samples):
     found = samples.found_invalid()
     assert shown(samples, found).count("stale-read  linearizable") == 1
-    assert "and 2 more anomalies" in shown(samples, found)
+    assert "not shown: 2 more anomalies" in shown(samples, found)
     verbose = shown(samples, found, verbose=True)
     assert verbose.count("stale-read  linearizable") == 3
     assert "more anomal" not in verbose

@@ -308,7 +308,8 @@ class _Dequeues:
         """Return an anomaly of that history with the original operations."""
         positions = {item.invoke_index // self.room for item in anomaly.operations}
         rows = np.searchsorted(self.record.begin, sorted(positions))
-        return replace(anomaly, operations=tuple(self.record.history[row] for row in rows.tolist()))
+        operations = tuple(self.record.history[row] for row in rows.tolist())
+        return replace(anomaly, operations=operations, order=None)  # that has rewritten operations
 
     def _operations(self) -> Iterator[Operation]:
         record, room = self.record, self.room

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from math import inf
 
+from splitbrain.checkers.registers.linearizability import longest_order
 from splitbrain.checkers.registers.linearizability.append_diagnosis import AppendCase
 from splitbrain.checkers.registers.linearizability.diagnosis import SMALL, RegisterCase
 from splitbrain.checkers.registers.linearizability.encoding import Encoded
@@ -83,7 +84,8 @@ def anomaly(encoded: Encoded, answer: Answer, initial: Value, phrases: Phrases) 
     history = [without_end(item) for item in originals.values() if is_well_formed(item)]
     found = _Explanation(encoded, answer, encoded.model, initial, phrases, history).anomaly()
     operations = tuple(originals[item.invoke_index] for item in found.operations)
-    return replace(found, operations=operations)
+    order = found.order and found.order.with_operations(lambda item: originals[item.invoke_index])
+    return replace(found, operations=operations, order=order)
 
 
 def _unexplained(history: History, why: str) -> Anomaly:
@@ -156,19 +158,25 @@ class _Explanation:
             described += [f"{more} more"] if more else []
             others = f"{len(rest)} operation{'s' * (len(rest) != 1)}"
             explanation += f", whatever the order of the other {others}: {listed(described)}"
-        return Anomaly(name="nonlinearizable", explanation=explanation, operations=tuple(few))
+        order = longest_order.searched(few, self.model, self.initial)
+        return Anomaly(
+            name="nonlinearizable", explanation=explanation, operations=tuple(few), order=order
+        )
 
     def _unnamed_many(self, culprit: Operation | None) -> Anomaly:
         """Describe how far Porcupine came if the search for few operations took too long."""
         if culprit is None:
             why = "time ran out before fewer were found that prove it"
             return _unexplained(self.encoded.used, why)
+        used = self.encoded.used
+        linearized = (without_end(used[row]) for row in self.answer.linearized)
         return Anomaly(
             name="nonlinearizable",
             explanation=f"{self.phrases.describe(culprit)}{self.phrases.at(culprit)}, and no order "
             f"of the operations up to there explains it: at most {len(self.answer.linearized)} of "
             "them fit into one order; the operations around it are shown",
-            operations=around(culprit, map(without_end, self.encoded.used), _OPERATIONS_SHOWN),
+            operations=around(culprit, map(without_end, used), _OPERATIONS_SHOWN),
+            order=longest_order.of_register(linearized, culprit, self.model, self.initial),
         )
 
     def _impossible(self, last: Operation, rest: Sequence[Operation], budget: Budget) -> str:

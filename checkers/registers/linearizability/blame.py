@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from splitbrain.checkers.registers.linearizability.linearization_search import Budget, linearizable
+from splitbrain.checkers.registers.linearizability.longest_order import searched
 from splitbrain.checkers.registers.models import Model
 from splitbrain.checkers.shared.observations import effect, is_well_formed, observation, without_end
 from splitbrain.checkers.shared.phrases import Phrases, listed
@@ -51,13 +52,17 @@ def blamed(found: Anomaly, key: History, model: Model, initial: Value, phrases: 
         text = f"{phrases.describe(read)}{phrases.at(read)}, {why}; without this read the others"
         return replace(found, name=name, explanation=f"{text} have an order: {listed(rest)}")
 
+    recorded = {item.invoke_index: item for item in found.operations}
     before_all = min(item.invoke_index for item in proof) - 1
     for read in reads:
         if has_order([replace(read, invoke_index=before_all), *others(read)]):
             return as_that_of(read, "stale-read", "which had been replaced before the read began")
     for read in reads if found.name == "lost-update" else ():
         if has_order(others(read)):
-            return as_that_of(read, "nonlinearizable", "which cannot have been there at that time")
+            named = as_that_of(read, "nonlinearizable", "which cannot have been there at that time")
+            order = searched(_founded(proof, initial), model, initial)
+            order = order and order.with_operations(lambda item: recorded[item.invoke_index])
+            return replace(named, order=order)
     return found
 
 

@@ -7,11 +7,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from splitbrain.checkers.registers.linearizability.linearization_search import LinearizationSearch
+from splitbrain.checkers.registers.linearizability.longest_order import replayed
 from splitbrain.checkers.registers.models import Specification, name_of
 from splitbrain.checkers.shared.observations import around
 from splitbrain.checkers.shared.phrases import Phrases, listed, shown
 from splitbrain.core.errors import CheckerError
 from splitbrain.core.history import History
+from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict
 
@@ -37,6 +39,8 @@ class _Key:
     """What the model cannot check, or how it failed."""
     is_full: bool = False
     """The memory ran out."""
+    longest: Sequence[Operation] = ()
+    """The longest legal order, if there is no linearization."""
 
     def run(self, until_s: float, memory_bytes: int) -> None:
         """Continue the search until some process time, within a limit on memory."""
@@ -46,6 +50,8 @@ class _Key:
                 self.is_full = self.search.memory_bytes > memory_bytes
         except CheckerError as error:
             self.problem = str(error)
+        if self.answer is False:
+            self.longest = self.search.longest_order()
         if self.answer is not None:
             self.search.forget()
 
@@ -73,7 +79,7 @@ def judge_by(
         reasons.append(f"and {len(undecided) - _KEYS_SHOWN} keys more")
     return Verdict(
         status=Status.INVALID if wrong else Status.UNKNOWN if undecided else Status.VALID,
-        anomalies=tuple(_anomaly(item.search, model, phrases) for item in wrong[:_KEYS_SHOWN]),
+        anomalies=tuple(_anomaly(item, specification, phrases) for item in wrong[:_KEYS_SHOWN]),
         reasons=tuple(reasons),
         stats={
             "model": model,
@@ -137,8 +143,9 @@ def _undecided(item: _Key, time_s: float, memory_mb: int) -> str:
     )
 
 
-def _anomaly(search: LinearizationSearch, model: str, phrases: Phrases) -> Anomaly:
+def _anomaly(key: _Key, specification: Specification, phrases: Phrases) -> Anomaly:
     """Describe the operation that no order explains, with those that overlap or precede it."""
+    search, model = key.search, name_of(specification)
     culprit = search.must[search.blocked]
     states = [_shortened(repr(item)) for item in search.states[:_STATES_SHOWN]]
     more = len(search.states) - len(states)
@@ -149,6 +156,7 @@ def _anomaly(search: LinearizationSearch, model: str, phrases: Phrases) -> Anoma
         f"does not allow: whatever the order of what had ended before, the state was "
         f"{listed(states, 'or')}",
         operations=around(culprit, [*search.must, *search.may], _OPERATIONS_SHOWN),
+        order=replayed(key.longest, culprit, specification.step, specification.initial),
     )
 
 

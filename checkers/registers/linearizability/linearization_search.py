@@ -83,7 +83,9 @@ class LinearizationSearch:
         self._steps: dict[tuple[int, int], int] = {}
         self._allowed: set[str] = set()
         start = 0, 0, 0, self._number(initial)
-        self._known = {start}
+        self._known: dict[Configuration, Configuration | None] = {start: None}
+        """Each configuration that was reached, with the one from which it was."""
+        self._furthest = start
         self._stack: list[Configuration] = [start]
 
     @property
@@ -111,6 +113,17 @@ class LinearizationSearch:
             self._expand(configuration)
         return None if self._stack else False
 
+    def longest_order(self) -> list[Operation]:
+        """Return the most operations that can come before the blocked one, in a legal order."""
+        order, after = [], self._furthest
+        while (before := self._known[after]) is not None:
+            if unknown := after[2] ^ before[2]:
+                order.append(self.may[unknown.bit_length() - 1])
+            else:
+                order.append(self.must[(_placed(after) ^ _placed(before)).bit_length() - 1])
+            after = before
+        return order[::-1]
+
     def forget(self) -> None:
         """Release what only the search needed."""
         self._known.clear()
@@ -121,20 +134,20 @@ class LinearizationSearch:
         """Place each operation that can come next. The one that ends first is tried first."""
         base, beyond, unknown, state = configuration
         candidates, first = self._candidates(base, beyond)
-        self._note(first, state)
+        self._note(first, configuration)
         for number, item in enumerate(self.may):
             if item.invoke_index > self._end[first]:
                 break
             if not unknown >> number & 1:
                 after = self._after(len(self.must) + number, item, state)
                 if after not in (-1, state):
-                    self._reach((base, beyond, unknown | 1 << number, after))
+                    self._reach((base, beyond, unknown | 1 << number, after), configuration)
         for number in sorted(candidates, key=self._end.__getitem__, reverse=True):
             after = self._after(number, self.must[number], state)
             if after >= 0:
                 placed = beyond | 1 << (number - base)
                 skipped = (~placed & (placed + 1)).bit_length() - 1
-                self._reach((base + skipped, placed >> skipped, unknown, after))
+                self._reach((base + skipped, placed >> skipped, unknown, after), configuration)
 
     def _candidates(self, base: int, beyond: int) -> tuple[list[int], int]:
         """Return the unplaced operations that begin before any has ended, and the first to end."""
@@ -147,18 +160,19 @@ class LinearizationSearch:
             number += 1
         return candidates, first
 
-    def _note(self, first: int, state: int) -> None:
+    def _note(self, first: int, configuration: Configuration) -> None:
         """Record how far everything was explained."""
-        checked = bisect_left(self._ends, self._end[first])
+        checked, state = bisect_left(self._ends, self._end[first]), configuration[3]
         if checked > self.checked or self.blocked < 0:
             self.checked, self.blocked = checked, first
-            self._found_in = {state}
+            self._found_in, self._furthest = {state}, configuration
         elif checked == self.checked:
             self._found_in.add(state)
+            self._furthest = max(self._furthest, configuration, key=_placed_count)
 
-    def _reach(self, configuration: Configuration) -> None:
+    def _reach(self, configuration: Configuration, before: Configuration) -> None:
         if configuration not in self._known:
-            self._known.add(configuration)
+            self._known[configuration] = before
             self._stack.append(configuration)
 
     def _after(self, number: int, operation: Operation, state: int) -> int:
@@ -208,6 +222,16 @@ class LinearizationSearch:
             self._number_of[state] = len(self._states)
             self._states.append(state)
         return self._number_of[state]
+
+
+def _placed(configuration: Configuration) -> int:
+    """Return a bit for each completed operation that is placed."""
+    base, beyond, _, _ = configuration
+    return ((beyond + 1) << base) - 1
+
+
+def _placed_count(configuration: Configuration) -> int:
+    return configuration[0] + configuration[1].bit_count()
 
 
 def _is_done(operation: Operation) -> bool:

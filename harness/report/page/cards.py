@@ -1,27 +1,34 @@
-"""The cards of anomalies in static HTML: explanation, context, drawing and proof."""
+"""The cards of anomalies in static HTML: explanation, drawing, proof, what happened, logs."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly
+from splitbrain.core.verdict import Anomaly, LegalOrder
 from splitbrain.report.anomaly_card import (
     EXPLANATION_LIMIT,
     OPERATIONS_SHOWN,
     Scene,
     remarks,
 )
+from splitbrain.report.clues import clue_sections
 from splitbrain.report.glyphs import UNICODE
+from splitbrain.report.legal_order import NOT_POSSIBLE, beginning_text, marks_of
+from splitbrain.report.log_excerpt import LINE_LIMIT, log_excerpt
 from splitbrain.report.operation_text import operation_text, transaction_text
 from splitbrain.report.page.cycle_graph import cycle_graph
-from splitbrain.report.page.drawing import Drawing
+from splitbrain.report.page.drawing import WIDTH, Drawing
 from splitbrain.report.proof import ROWS_SHOWN, record_text
+from splitbrain.report.what_happened import what_happened
 
 TEXT_CELLS = 60
 TRANSACTION_CELLS = 160
+MARK_GAP = 1.5
+"""Between the marks of a legal order, as a percentage of the width."""
 
 Found = tuple[str, Anomaly]
 """An anomaly with the checker that found it."""
@@ -35,10 +42,11 @@ def alike(anomalies: Sequence[Found]) -> Sequence[Sequence[Found]]:
     return list(groups.values())
 
 
-def card(group: Sequence[Found], scene: Scene) -> Mapping[str, object]:
+def card(group: Sequence[Found], scene: Scene, *, has_logs: bool = True) -> Mapping[str, object]:
     """Return the card of anomalies that are alike: the first is drawn, and the others are listed.
 
     For the template; control characters are escaped, not HTML.
+    has_logs: whether it shows clues and logs, for which all logs are searched.
     """
     glyphs = scene.glyphs
     (checker, anomaly), *others = group
@@ -68,6 +76,9 @@ def card(group: Sequence[Found], scene: Scene) -> Mapping[str, object]:
         "remarks": list(remarks(anomaly, operations, scene)) if operations else [],
         "proof": proof,
         "more_proof": len(anomaly.evidence) - len(proof),
+        "order": anomaly.order and _order(anomaly.order, scene),
+        "clues": _clues(anomaly, scene) if has_logs else [],
+        "logs": _logs(anomaly, scene) if has_logs else [],
         "others": [_words(other, scene) for _, other in others],
     }
 
@@ -77,7 +88,46 @@ def _words(anomaly: Anomaly, scene: Scene) -> Mapping[str, object]:
         "explanation": scene.glyphs.text(anomaly.explanation, EXPLANATION_LIMIT),
         "context": scene.suspects(anomaly),
         "command": scene.look_inside(anomaly),
+        "steps": [
+            (
+                scene.account.moment(step.time_ns),
+                step.kind,
+                scene.glyphs.text(step.text, LINE_LIMIT),
+            )
+            for step in what_happened(scene.account, anomaly)
+        ],
     }
+
+
+def _clues(anomaly: Anomaly, scene: Scene) -> Sequence[tuple[str, Sequence[Sequence[str]]]]:
+    return [
+        (heading, [[scene.glyphs.text(cell, LINE_LIMIT) for cell in row] for row in rows])
+        for heading, rows in clue_sections(scene.clues(anomaly))
+    ]
+
+
+def _logs(anomaly: Anomaly, scene: Scene) -> Sequence[Sequence[str]]:
+    text = scene.glyphs.text
+    return [
+        (row.time, text(row.source, TEXT_CELLS), text(row.text, LINE_LIMIT), row.kind or "")
+        for row in log_excerpt(scene.account, anomaly)
+    ]
+
+
+def _order(order: LegalOrder, scene: Scene) -> Mapping[str, object]:
+    """Return the rows of a longest legal order: operation, bar, its mark, and state."""
+    operations = [*(step.operation for step in order.steps), order.blocked]
+    drawing = Drawing(operations, scene.evidence.origin_ns)
+    bars: list[Any] = [drawing.operation(item) for item in operations]
+    ends = [(bar["left"], WIDTH if bar["is_open"] else bar["left"] + bar["width"]) for bar in bars]
+    marks = [*marks_of(ends[:-1], gap=MARK_GAP), None]
+    states = [*(step.state for step in order.steps), NOT_POSSIBLE]
+    rows = [
+        {**_operation(item, scene), **bar, "mark": mark, "state": scene.glyphs.text(state)}
+        for item, bar, mark, state in zip(operations, bars, marks, states, strict=True)
+    ]
+    beginning = {"text": beginning_text(order), "state": scene.glyphs.text(order.state)}
+    return {"beginning": beginning, "rows": rows, "breaks": drawing.breaks}
 
 
 def _proof_text(item: Value) -> str:
@@ -101,9 +151,15 @@ def _operations(
 ) -> Iterator[Mapping[str, object]]:
     names = {index: f"T{index + 1} " for index, _ in anomaly.cycle}
     for index, item in enumerate(operations):
-        text = names.get(index) or operation_text(item, scene.glyphs, TEXT_CELLS)
-        node = "" if item.node is None else f" {scene.glyphs.text(item.node, 20)}"
-        kind = "read" if item.argument is None else "change"
-        kind = kind if item.outcome is Outcome.OK else item.outcome.value
-        place = drawing.operation(item)
-        yield {"text": text, "owner": f"p{item.process}{node}", "kind": kind, **place}
+        named = {"text": names[index]} if index in names else {}
+        yield {**_operation(item, scene), **named, **drawing.operation(item)}
+
+
+def _operation(item: Operation, scene: Scene) -> Mapping[str, object]:
+    node = "" if item.node is None else f" {scene.glyphs.text(item.node, 20)}"
+    kind = "read" if item.argument is None else "change"
+    return {
+        "text": operation_text(item, scene.glyphs, TEXT_CELLS),
+        "owner": f"p{item.process}{node}",
+        "kind": kind if item.outcome is Outcome.OK else item.outcome.value,
+    }

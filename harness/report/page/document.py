@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import found_anomalies
@@ -42,6 +41,7 @@ SCRIPTS = (
     "time_axis.js",
     "load_charts.js",
     "clocks.js",
+    "leaders.js",
     "fates.js",
     "messages.js",
     "proof_drawing.js",
@@ -67,9 +67,9 @@ def page(result: RunResult, *, is_running: bool = False) -> str:
 
     is_running: the run is in progress, and the page reloads its data from the server.
     """
-    evidence, glyphs, data = result.evidence, UNICODE, ScriptData(result)
+    evidence, glyphs = result.evidence, UNICODE
     account = Account.of(evidence)
-    faults = account.faults
+    faults, data = account.faults, ScriptData(result, account)
     scene = Scene(account, glyphs, width=100, run=result.path)
     groups = alike(found_anomalies(result.verdicts)[:CARDS_LIMIT])
     anomalies = [anomaly for group in groups for _, anomaly in group]
@@ -88,10 +88,10 @@ def page(result: RunResult, *, is_running: bool = False) -> str:
         unknown_reasons=unknown_reasons(result, glyphs) if result.status.value == "unknown" else (),
         about=about(result, glyphs),
         command=_command(result),
-        cards=[card(group, scene) for group in groups],
+        cards=[card(group, scene, has_logs=at < CARDS_OPEN) for at, group in enumerate(groups)],
         cards_open=CARDS_OPEN,
         cards_missing=total - len(anomalies),
-        faults=[_fault_row(fault, evidence) for fault in faults],
+        faults=[_fault_row(fault, account) for fault in faults],
         fault_reasons=[line.plain for line in fault_reasons(faults, glyphs)],
         checkers=[
             (glyphs.text(name, 40), status_text(verdict).plain.lower(), lines)
@@ -103,7 +103,7 @@ def page(result: RunResult, *, is_running: bool = False) -> str:
             for table in FIGURE_TABLES
             if (rows := table.rows(result.verdicts, glyphs))
         ],
-        data=data.text(drawn, faults, anomalies, _command(result)),
+        data=data.text(drawn, anomalies, _command(result)),
         is_drawn=drawn is not None,
         excerpt=which,
     )
@@ -115,10 +115,10 @@ def _command(result: RunResult) -> str:
     return command_to_repeat(Path(*result.path.parts[-2 if is_run else -1 :]), is_run=is_run)
 
 
-def _fault_row(fault: FaultLife, evidence: Evidence) -> Mapping[str, object]:
-    origin_ns = evidence.origin_ns or 0
+def _fault_row(fault: FaultLife, account: Account) -> Mapping[str, object]:
+    origin_ns = account.origin_ns
     return {
-        "cells": [*fault_cells(fault, evidence, UNICODE), fault_state(fault).plain],
+        "cells": [*fault_cells(fault, account, UNICODE), fault_state(fault).plain],
         "begin_s": None if fault.active_ns is None else (fault.active_ns - origin_ns) / 1e9,
         "end_s": None if fault.healed_ns is None else (fault.healed_ns - origin_ns) / 1e9,
     }

@@ -49,13 +49,18 @@ class Drawing:
         return _bar(left, right, is_open=operation.outcome is Outcome.INFO)
 
     def fault(self, fault: FaultLife) -> Place | None:
-        """Return the position of a fault; None if it was not active during these operations."""
-        if not self._operations or not touches(fault, self._operations) or fault.begun_ns is None:
+        """Return the position of a fault; None if it was not active during these operations.
+
+        "injecting" is the width of its beginning, in which it had not taken hold yet.
+        """
+        if not self._operations or not touches(fault, self._operations):
             return None
         end_ns, last_ns = fault.healed_ns, self._scale.times_ns[-1]
         is_over = end_ns is not None and end_ns <= last_ns
         right = self._scale.column_at(end_ns) if is_over and end_ns is not None else WIDTH
-        return _bar(self._scale.column_at(fault.begun_ns), right, is_open=False)
+        left = self._scale.column_at(fault.earliest_ns)
+        held = right if fault.at_ns > last_ns else min(self._scale.column_at(fault.at_ns), right)
+        return {**_bar(left, right, is_open=False), "injecting": held - left}
 
     @property
     def breaks(self) -> Sequence[int]:

@@ -1,22 +1,23 @@
-"""Events other than operations: phases, faults, notes, traces and logs of nodes."""
+"""Events other than operations: phases, faults, leaders, notes, traces and logs of nodes."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 
-from splitbrain.core.evidence import Evidence, Log, Trace
-from splitbrain.core.fault_history import FaultLife
-from splitbrain.core.node_time import NodeTime, dated_lines
+from splitbrain.core.evidence import Evidence, Trace
+from splitbrain.core.node_time import NodeTime
 from splitbrain.core.trace_events import event_counts, event_of, records_with
 from splitbrain.core.value import Value
+from splitbrain.report.account import Account
+from splitbrain.report.fault_effect import healing_text, hit_text
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.proof import record_text
 
 RARE = 5
 """Kinds of trace records are shown if they occur at most this often; others are routine."""
 LANDMARKS_LIMIT = 2_000
-TEXT_LIMIT = 300
+TEXT_LIMIT = 600
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,20 +27,25 @@ class Event:
     time_ns: int | None
     """None if unknown."""
     source: str
-    """A node, "fault" or "harness"."""
+    """A node, "fault", "leader" or "harness"."""
     text: str
     kind: str | None = None
     """For trace records, the kind of record; these are drawn at the node."""
 
 
-def events(evidence: Evidence, faults: Sequence[FaultLife]) -> list[Event]:
+def events(account: Account) -> list[Event]:
     """Return all events by time; those without a time come first."""
+    evidence = account.evidence
     time = NodeTime(evidence)
-    found = [*_of_harness(evidence), *_of_faults(faults)]
+    found = [*_of_harness(evidence), *_of_faults(account)]
+    found += [Event(time_ns=t.from_ns, source="leader", text=t.text) for t in account.terms]
     for node, trace in (evidence.traces or {}).items():
         found += _of_trace(node, trace, time)
-    for log in evidence.logs or ():
-        found += _of_log(log, time)
+    for source, lines in account.logs.items():
+        found += [
+            Event(time_ns=line.time_ns, source=source, text=UNICODE.text(line.text, TEXT_LIMIT))
+            for line in lines
+        ]
     return sorted(found, key=lambda event: -1 if event.time_ns is None else event.time_ns)
 
 
@@ -51,13 +57,13 @@ def _of_harness(evidence: Evidence) -> Iterator[Event]:
         yield Event(time_ns=note.time_ns, source=note.node or "harness", text=text)
 
 
-def _of_faults(faults: Sequence[FaultLife]) -> Iterator[Event]:
-    for fault in faults:
-        what = " ".join(filter(None, [fault.kind, fault.shape, "on", *fault.nodes]))
-        if fault.active_ns is not None:
-            yield Event(time_ns=fault.active_ns, source="fault", text=f"{what} begins")
-            if fault.healed_ns is not None:
-                yield Event(time_ns=fault.healed_ns, source="fault", text=f"{what} is healed")
+def _of_faults(account: Account) -> Iterator[Event]:
+    for fault in account.held:
+        text = hit_text(fault, account.leaders_at(fault.earliest_ns), ())
+        yield Event(time_ns=fault.at_ns, source="fault", text=UNICODE.text(text, TEXT_LIMIT))
+        if fault.healed_ns is not None:
+            text = UNICODE.text(healing_text(fault), TEXT_LIMIT)
+            yield Event(time_ns=fault.healed_ns, source="fault", text=text)
 
 
 def _of_trace(node: str, trace: Trace, time: NodeTime) -> Iterator[Event]:
@@ -72,9 +78,3 @@ def _of_trace(node: str, trace: Trace, time: NodeTime) -> Iterator[Event]:
                 name: value for name, value in record.items() if value not in (None, "", [], {})
             }
             yield Event(time_ns=time_ns, source=node, text=record_text(filled), kind=kind)
-
-
-def _of_log(log: Log, time: NodeTime) -> Iterator[Event]:
-    for time_ns, line in dated_lines(log, time):
-        if line.strip():
-            yield Event(time_ns=time_ns, source=log.node, text=UNICODE.text(line, TEXT_LIMIT))

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from splitbrain.core.columns import Integers
-from splitbrain.core.evidence import MACHINE, Evidence, Message
+from splitbrain.core.evidence import Evidence, Message
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.history import OPEN, History
 from splitbrain.core.node_time import NodeTime
@@ -19,7 +19,10 @@ from splitbrain.core.roles import recorded_roles
 from splitbrain.core.run import RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
+from splitbrain.report.account import Account
 from splitbrain.report.glyphs import UNICODE
+from splitbrain.report.headline import is_simulated
+from splitbrain.report.leaders import Term
 from splitbrain.report.page.events import Event, events
 from splitbrain.report.page.fates import fates_of
 from splitbrain.report.page.full_values import full_values
@@ -37,7 +40,8 @@ NAME_LIMIT = 60
 class ScriptData:
     """Collects and packs the data."""
 
-    def __init__(self, result: RunResult) -> None:
+    def __init__(self, result: RunResult, account: Account) -> None:
+        self._account = account
         self._result = result
         self._evidence = result.evidence
         self._origin_ns = result.evidence.origin_ns or 0
@@ -46,7 +50,6 @@ class ScriptData:
     def text(
         self,
         history: History | None,
-        faults: Sequence[FaultLife],
         anomalies: Sequence[Anomaly],
         command: str,
     ) -> str:
@@ -58,16 +61,15 @@ class ScriptData:
         plan = self._result.plan
         about: dict[str, Value] = {
             "clients": None if plan is None else plan.concurrency,
-            "faults": [self._fault(fault) for fault in faults if fault.took_hold],
-            "events": self._events(events(self._evidence, faults)),
+            "faults": [self._fault(fault) for fault in self._account.faults if fault.took_hold],
+            "leaders": [self._term(term) for term in self._account.terms],
+            "events": self._events(events(self._account)),
             "messages": self._messages(anomalies),
             "clocks": self._clocks(),
         }
         if roles := recorded_roles(self._evidence.facts):
             about["roles"] = [[node, name] for name, role in roles.items() for node in role.nodes]
-        # A report imports no cluster that a run names.
-        is_simulated = self._result.trace_hash is not None and MACHINE not in self._evidence.facts
-        if self._evidence.messages is None and is_simulated:
+        if self._evidence.messages is None and is_simulated(self._result):
             about["recordMessages"] = f"{command} --messages"
         if history is not None and len(history):
             about |= self._operations(history, anomalies)
@@ -124,12 +126,19 @@ class ScriptData:
         return {"rows": found, "records": records}
 
     def _fault(self, fault: FaultLife) -> Value:
-        assert fault.active_ns is not None
         return {
             "name": UNICODE.text(f"{fault.kind} {fault.shape}".strip(), NAME_LIMIT),
             "nodes": list(fault.nodes),
-            "from": self._us(fault.active_ns),
+            "from": self._us(fault.at_ns),
             "to": None if fault.healed_ns is None else self._us(fault.healed_ns),
+        }
+
+    def _term(self, term: Term) -> Value:
+        return {
+            "node": UNICODE.text(term.node, NAME_LIMIT),
+            "text": UNICODE.text(term.text),
+            "from": self._us(term.from_ns),
+            "to": None if term.until_ns is None else self._us(term.until_ns),
         }
 
     def _events(self, found: Sequence[Event]) -> Value:

@@ -22,6 +22,7 @@ from splitbrain.core.journal import ClockSample, Note
 from splitbrain.core.node_time import NodeTime
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Anomaly, Status, invalid, unknown
+from splitbrain.report.account import Account
 from splitbrain.report.page.document import page
 from splitbrain.report.page.events import events
 from splitbrain.report.page.packed import Packed
@@ -216,7 +217,7 @@ def test_log_lines_have_their_time(line):
     log = Log(node="n1", daemon="db", text=f"{line}\nits second line\n")
     begin = (0, Phase(name="up", time_ns=S))
     epoch_ns = 1_767_225_600 * S
-    found = events(Evidence(logs=(log,), phases=(begin,), epoch_ns=epoch_ns), ())
+    found = events(Account.of(Evidence(logs=(log,), phases=(begin,), epoch_ns=epoch_ns)))
     reported = [(event.time_ns, event.text) for event in found if event.source == "n1"]
     assert [time_ns for time_ns, _ in reported] == [7.25 * S] * 2
     assert reported[0][1].endswith("LOG: ready")
@@ -225,5 +226,7 @@ def test_log_lines_have_their_time(line):
 def test_only_rare_trace_records_are_events():
     record = {"node": "n1", "wall_ns": 1, "boot_ns": 1}
     records = (*({**record, "event": "append"} for _ in range(50)), {**record, "event": "lead"})
-    found = events(Evidence(traces={"n1": Trace(node="n1", records=records)}, epoch_ns=0), ())
+    found = events(
+        Account.of(Evidence(traces={"n1": Trace(node="n1", records=records)}, epoch_ns=0))
+    )
     assert [event.kind for event in found] == ["lead"]

@@ -9,7 +9,7 @@ class Page {
     this.hiddenKinds = new Set()
     this.overview = new Overview(this)
     this.readColours()
-    this.charts = [Ruler, FateChart, Latency, Rate, Clocks, LanesChart].map(Kind => new Kind(this))
+    this.charts = [Ruler, Leaders, FateChart, Latency, Rate, Clocks, LanesChart].map(Kind => new Kind(this))
     this.ruler = this.charts[0]
     this.details = new Details(this)
     this.pointer = new Pointer(this)

@@ -1,0 +1,74 @@
+"""The longest legal order of operations that have no linearization, with its states.
+
+If no rule names a violation, a reader has to work out why no order fits. The best help is the order
+that gets furthest, and the state in which it leaves the object for the operation that cannot come.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from splitbrain.checkers.registers.linearizability.linearization_search import (
+    LinearizationSearch,
+    Step,
+)
+from splitbrain.checkers.registers.models import KeyedStore, Model, State
+from splitbrain.core.operation import Operation
+from splitbrain.core.value import Value, canonical
+from splitbrain.core.verdict import LegalOrder, OrderStep
+
+STEPS_KEPT = 10
+STATE_LENGTH = 60
+_CONFIGURATIONS = 20_000
+
+
+def replayed(
+    order: Iterable[Operation],
+    blocked: Operation,
+    step: Step,
+    initial: State,
+    text_of: Callable[[State], str] = repr,
+) -> LegalOrder | None:
+    """Return the last steps of an order with their states; None if `blocked` can follow after all.
+
+    An operation that the model refuses is left out: its outcome is unknown, and it had no effect.
+    """
+    taken: list[Operation] = []
+    states = [initial]
+    for operation in order:
+        if (after := step(states[-1], operation)) is not None:
+            taken.append(operation)
+            states.append(after)
+    if blocked in taken or step(states[-1], blocked) is not None:
+        return None
+    earlier = max(0, len(taken) - STEPS_KEPT)
+    before, *texts = (_end_of(text_of(state)) for state in states[earlier:])
+    steps = tuple(map(OrderStep, taken[earlier:], texts))
+    return LegalOrder(earlier=earlier, state=before, steps=steps, blocked=blocked)
+
+
+def of_register(
+    order: Iterable[Operation], blocked: Operation, model: Model, initial: Value
+) -> LegalOrder | None:
+    """Return `replayed` for a register, whose states are shown as its values."""
+
+    def text_of(state: State) -> str:
+        if not isinstance(state, tuple):
+            return str(state)
+        is_text = isinstance(model, KeyedStore) and model.text
+        return canonical("".join(state)) if is_text else f"[{','.join(state)}]"
+
+    return replayed(order, blocked, model.step, model.state_of(initial), text_of)
+
+
+def searched(operations: Sequence[Operation], model: Model, initial: Value) -> LegalOrder | None:
+    """Return the longest legal order of a few operations; None if all of them have an order."""
+    search = LinearizationSearch(operations, model.step, model.state_of(initial))
+    if search.run(_CONFIGURATIONS) is not False:
+        return None
+    return of_register(search.longest_order(), search.must[search.blocked], model, initial)
+
+
+def _end_of(state: str) -> str:
+    """Shorten a state at its beginning, since lists and queues change at their end."""
+    return state if len(state) <= STATE_LENGTH else f"...{state[-STATE_LENGTH:]}"

@@ -1,0 +1,106 @@
+"""The end of the report of an invalid run, which is all that a small terminal still shows.
+
+It has the worst anomaly, what happened, and the commands to type next. The anomaly's diagram and
+the clues are part of it as far as they fit, and come just before it otherwise.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from splitbrain.core.run import RunResult
+from splitbrain.core.verdict import Anomaly, Status
+from splitbrain.report.anomaly_card import (
+    EXPLANATION_LIMIT,
+    Scene,
+    card_drawings,
+    card_head,
+    card_words,
+)
+from splitbrain.report.checker_table import STATUS_STYLES, anomaly_names
+from splitbrain.report.commands import command_line
+from splitbrain.report.glyphs import Glyphs
+from splitbrain.report.page import PAGE
+from splitbrain.report.story import clue_blocks, logs_block, steps_block
+from splitbrain.store.needs_file import NEEDS
+
+SCREEN_LINES = 23
+"""A terminal of 80 by 24 shows so many lines above its prompt."""
+EXPLANATION_LINES = 2
+"""An explanation that is too long for the screen is repeated with so many lines."""
+
+
+def ending(
+    found: tuple[str, Anomaly],
+    footer_lines: int,
+    scene: Scene,
+    height: Callable[[RenderableType], int],
+) -> Sequence[RenderableType]:
+    """Return the blocks that come just before the verdict and the commands.
+
+    found: a checker and its anomaly. footer_lines: how many lines those take.
+    height: returns the number of lines that a block takes.
+    """
+    checker, anomaly = found
+    head, words = card_head(anomaly, checker, scene), card_words(anomaly, scene)
+    drawings, clues = card_drawings(anomaly, scene), [*clue_blocks(anomaly, scene)]
+    steps = [*filter(None, [steps_block(anomaly, scene)])]
+    logs = [*filter(None, [logs_block(anomaly, scene)])] if scene.verbose else []
+    whole, short = Group(head, words, *drawings), Group(head, words)
+    proof = [Group(card_head(anomaly, "proof", scene), *drawings[1:])] if drawings else []
+
+    def fits(blocks: Sequence[RenderableType]) -> bool:
+        return sum(height(block) + 1 for block in blocks) + footer_lines <= SCREEN_LINES
+
+    for before, last in (
+        ([], [whole, *steps, *clues]),
+        (clues, [whole, *steps]),
+        (proof, [short, *steps, *clues]),
+        ([*proof, *clues], [short, *steps]),
+    ):
+        if fits(last):
+            return [*logs, *before, *last]
+    cells = min(EXPLANATION_LIMIT, EXPLANATION_LINES * scene.width * 7 // 8)  # wrapping loses some
+    brief = Group(head, card_words(anomaly, scene, brief_cells=cells))
+    return [*logs, whole, *clues, brief, *steps]
+
+
+def verdict_line(result: RunResult, glyphs: Glyphs) -> Text:
+    """Return the verdict of an invalid result with its anomalies, and known findings if any."""
+    line = Text(result.status.value.upper(), style=f"bold {STATUS_STYLES[result.status]}")
+    line.append(f"  {found_text(result, glyphs)}", "not bold default")
+    if result.known_findings:
+        names = ", ".join(glyphs.text(finding.name, 60) for finding in result.known_findings)
+        line.append(f"; known as {names}", "not bold default")
+    return line
+
+
+def found_text(result: RunResult, glyphs: Glyphs) -> str:
+    """Return the names of the anomalies of a result with their counts, the worst first."""
+    verdicts = (item for item in result.verdicts.values() if item.status is Status.INVALID)
+    return ", ".join(anomaly_names(verdict, glyphs) for verdict in verdicts if verdict.judges)
+
+
+def next_commands(result: RunResult, glyphs: Glyphs) -> Iterator[tuple[str, str]]:
+    """Yield a label and a command or path for each thing that can be done with an invalid result.
+
+    A run that was checked with other options has another verdict in its directory and on its page,
+    and `shrink` would go by that.
+    """
+    path, options = result.path, result.check_options
+    if result.plan is not None and not options:
+        if not (path / NEEDS).is_file():  # else it is the result of shrinking
+            yield "shrink", command_line("shrink", path, glyphs=glyphs)
+        yield "test", command_line("new", "test", path, glyphs=glyphs)
+        if (path / PAGE).is_file():
+            yield "page", glyphs.text(str(path / PAGE))
+        else:
+            yield "page", command_line("show", "--html", path, glyphs=glyphs)
+    elif path.exists():
+        if not result.minimal:
+            yield "shrink", command_line("check", path, *options, "--minimize", glyphs=glyphs)
+        if not options and path.is_file():
+            yield "page", command_line("show", "--html", path, glyphs=glyphs)
