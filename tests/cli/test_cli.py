@@ -437,9 +437,8 @@ def test_list_of_bugs_has_systems_and_checkers(
 ) -> None:
     assert main.run_command(["list", "bugs"]) == exit_code.VALID
     reported = " ".join(capsys.readouterr().out.split())
-    assert (
-        "stale-read a read returns the newest value, whichever node leads (raft; linear" in reported
-    )
+    assert "stale-read makes raft break the promise that a read returns the newest" in reported
+    assert "leads; found as stale-read by linearizable" in reported
 
 
 @pytest.mark.parametrize("what", ["systems", "workloads", "nemeses", "checkers", "clusters"])

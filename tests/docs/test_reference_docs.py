@@ -125,7 +125,7 @@ def test_the_listed_fields_are_those_of_the_output(
     optional |= {"gaps", "warnings", "notes", "repetitions", "known_findings"}
     assert first_cells(page, "JSON output") == {*found, *optional}
     assert first_cells(page, "Verdicts") == set(verdict)
-    assert first_cells(page, "Anomalies") == {*anomaly, "cycle"}
+    assert first_cells(page, "Anomalies") == {*anomaly, "cycle", "order"}
     assert first_cells(page, "Operations") == set(anomaly["operations"][0])
 
 
