@@ -5,30 +5,27 @@ from __future__ import annotations
 import json
 import platform
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-
-import msgspec
 
 from splitbrain import catalog
 from splitbrain.checking.check import show_path
-from splitbrain.claims.claim import Claim, examine
+from splitbrain.claims.claim import Claim
+from splitbrain.claims.excerpts import log_excerpts, transcript
 from splitbrain.claims.passwords import mask_passwords
-from splitbrain.core.evidence import MACHINE, VERSION, Evidence
-from splitbrain.core.fault_history import by_beginning, fault_lives
-from splitbrain.core.findings import Needs
+from splitbrain.core.evidence import MACHINE, VERSION
 from splitbrain.core.guarantee import CheckedLevel, level_name
-from splitbrain.core.node_time import NodeTime, dated_lines
-from splitbrain.core.operation import Operation
-from splitbrain.core.verdict import Failure
+from splitbrain.core.suspects import SUSPECTS
+from splitbrain.report.account import Account
+from splitbrain.report.ci_files import as_code
+from splitbrain.report.clues import clues_of, evidence_sections
+from splitbrain.report.headline import count_text
 from splitbrain.report.page import PAGE
 from splitbrain.report.safe_text import escape_markdown, safe
+from splitbrain.report.what_happened import step_lines, what_happened
 from splitbrain.store.run_directory import RunDirectory
 from splitbrain.version import __version__
 
-BEFORE_NS, AFTER_NS = 2 * 10**9, 10**9
-"""How much of the logs belongs to the moment of a failure."""
-LINES_LIMIT = 200
 _MODELS = "https://jepsen.io/consistency/models"
 _LINKS: Mapping[str, str] = {
     **{
@@ -68,80 +65,21 @@ _OF_EVERY_RUN = ("logs", "recovery")
 """Checkers whose guarantee is the same for every workload."""
 
 
-def document(
-    failure: Failure, runs: Sequence[Path], folder: Path, limit_s: float, needs: Needs | None = None
-) -> Path | None:
-    """Examine a failure, and write the folder about it; None if no run has it; see `examine`.
-
-    Raises: HarnessError when the folder cannot be written.
-    """
-    claim = examine(failure, runs, limit_s, needs)
-    if claim is None:
-        return None
-    write_claim(claim, folder)
-    return folder
-
-
 def write_claim(claim: Claim, folder: Path) -> None:
     """Write the folder, replacing an earlier one about the same failure."""
     shutil.rmtree(folder, ignore_errors=True)
     directory = RunDirectory(folder)
     shutil.copytree(claim.run.path, folder / "run")
-    evidence, operations = claim.run.evidence, claim.anomaly.operations
-    begin_ns = evidence.origin_ns or 0
-    directory.write("transcript.txt", _transcript(evidence, operations, begin_ns).encode())
-    for name, text in _logs(evidence, operations, begin_ns):
+    account = Account.of(claim.run.evidence)
+    directory.write("transcript.txt", transcript(account, claim.anomaly).encode())
+    for name, text in log_excerpts(account, claim.anomaly):
         directory.write(f"logs/{name}", text.encode(errors="surrogateescape"))
-    directory.write("README.md", _readme(claim).encode())
+    directory.write("README.md", _readme(claim, account).encode())
     if mask_passwords(folder, run := folder / "run"):
         from splitbrain.report.page.document import write_page  # noqa: PLC0415 - slow to import
 
         write_page(show_path(run), run / PAGE)  # its data are compressed
         directory.write("README.md", (folder / "README.md").read_bytes() + _MASKED)
-
-
-def _transcript(evidence: Evidence, operations: Sequence[Operation], begin_ns: int) -> str:
-    """Return requests, answers and faults in the order of their times, one a line."""
-
-    def at(time_ns: int) -> str:
-        return f"{(time_ns - begin_ns) / 1e9:9.3f} s"
-
-    lines: list[tuple[int, str]] = []
-    for one in operations:
-        who = f"client {one.process} -> {one.node}"
-        asked = {"key": one.key, "argument": one.argument}
-        asked = {name: value for name, value in asked.items() if value is not None}
-        lines.append((one.start_ns, f"{who}: {one.f} {json.dumps(asked)}"))
-        if one.end_ns is None:
-            continue
-        answer = json.dumps(one.result) if one.error is None else one.error
-        applied = "" if one.applied else ", not applied"
-        text = f"{who}: {one.f} {json.dumps(asked)}: {one.outcome.value}{applied}, {safe(answer)}"
-        lines.append((one.end_ns, text))
-    for life in by_beginning(fault_lives(evidence.faults)):
-        nodes = ", ".join(life.nodes)
-        if life.active_ns is not None:
-            lines.append((life.active_ns, f"FAULT {life.kind} on {nodes} begins"))
-        if life.healed_ns is not None:
-            lines.append((life.healed_ns, f"FAULT {life.kind} on {nodes} is healed"))
-    return "".join(f"{at(time_ns)}  {text}\n" for time_ns, text in sorted(lines))
-
-
-def _logs(
-    evidence: Evidence, operations: Sequence[Operation], begin_ns: int
-) -> Iterator[tuple[str, str]]:
-    """Yield the lines around the operations from each log, with the times of the transcript."""
-    times = [one.start_ns for one in operations] + [one.end_ns or 0 for one in operations]
-    first_ns = min(times, default=0) - BEFORE_NS
-    last_ns = max(times, default=1 << 62) + AFTER_NS
-    node_time = NodeTime(evidence)
-    for log in evidence.logs or ():
-        lines = [
-            f"{(time_ns - begin_ns) / 1e9:9.3f} s  {line}\n"
-            for time_ns, line in dated_lines(log, node_time)
-            if time_ns is not None and first_ns <= time_ns <= last_ns
-        ]
-        yield f"{log.node}-{log.daemon}.log", "".join(lines[-LINES_LIMIT:])
 
 
 def _promise(claim: Claim) -> str:
@@ -171,7 +109,37 @@ def _text(text: str) -> str:
     return escape_markdown(safe(text))
 
 
-def _readme(claim: Claim) -> str:
+def _observations(claim: Claim, account: Account) -> Iterator[str]:
+    """Yield what happened, and the clues. Indented lines are shown as they are."""
+    happened = step_lines(account, what_happened(account, claim.anomaly))
+    clues = clues_of(account.evidence, account.narrowed(claim.anomaly), claim.run.path)
+    for heading, lines in evidence_sections(happened, clues):
+        yield from (f"## {heading.capitalize()}", "", *(f"    {safe(line)}" for line in lines), "")
+
+
+def _faults(claim: Claim, account: Account) -> Iterator[str]:
+    """Yield the faults that took hold, whether a schedule or a hunt had planned them."""
+    runs = f"It runs the workload {as_code(safe(claim.plan.workload))}"
+    if not account.held:
+        yield from (f"{runs}. No fault took hold.", "")
+        return
+    yield from (f"{runs}, and {count_text(len(account.held), 'fault')} took hold:", "")
+    for fault in account.held:
+        end = "" if fault.healed_ns is None else f", healed at {account.moment(fault.healed_ns)}"
+        yield f"- {_text(f'{account.fault_text(fault)}{end} ({fault.kind})')}"
+    yield ""
+
+
+def _experiments(claim: Claim, account: Account) -> Iterator[str]:
+    if claim.needs is not None:
+        yield from (f"In experiments the failure {_text(str(claim.needs))}.", "")
+    elif suspects := account.suspects_text(claim.anomaly):
+        yield from (f"{SUSPECTS.capitalize()}: {_text(suspects)}.", "")
+    if claim.control is not None:
+        yield from (_text(claim.control), "")
+
+
+def _readme(claim: Claim, account: Account) -> str:
     plan, facts = claim.plan, claim.run.evidence.facts
     version = facts.get(VERSION) or f"{plan.system}, version unknown"
     rows = [
@@ -181,20 +149,14 @@ def _readme(claim: Claim) -> str:
         ("splitbrain", __version__),
         ("machine", f"{platform.system()} {platform.release()}, {platform.machine()}"),
     ]
-    results = [("first", claim.seed, str(claim.failure))]
-    results += [("again", one.seed, one.result) for one in claim.again]
-    if claim.control is not None:
-        results.append((f"control: {claim.difference}", claim.control.seed, claim.control.result))
-    if claim.needs is not None:
-        results.append(("experiments", claim.seed, str(claim.needs)))
     missing = [f"- {_text(text)}" for text in claim.missing]
-    faults = [f"- `{json.dumps(msgspec.to_builtins(fault))}`" for fault in plan.schedule or ()]
     return "\n".join(
         [
             f"# {_text(str(version))}: {_text(claim.failure.anomaly)}",
             "",
             _text(claim.anomaly.explanation),
             "",
+            *_observations(claim, account),
             "## What is promised",
             "",
             _promise(claim),
@@ -211,24 +173,18 @@ def _readme(claim: Claim) -> str:
             "In this directory, as root on Linux, with splitbrain installed:",
             "",
             "```",
-            "splitbrain run --replay ./run",
+            "splitbrain run --replay ./run" + " --trust" * bool(claim.own_files),
             "```",
             "",
             *(_EXACT if MACHINE in facts else ()),
-            f"It runs the workload `{plan.workload}` with "
-            + ("these faults:" if faults else "no faults."),
-            "",
-            *faults,
-            *[""] * bool(faults),
-            "| run | seed | result |",
-            "|---|---|---|",
-            *(f"| {_text(what)} | {seed} | {_text(result)} |" for what, seed, result in results),
-            "",
+            *_faults(claim, account),
+            *_experiments(claim, account),
             "## Evidence",
             "",
             "- [`transcript.txt`](transcript.txt): the requests and answers that show the failure,",
             "  and the faults, without any interpretation. Times count from the start of the load.",
-            "- `logs`: what the database logged from 2 s before until 1 s after, with these times.",
+            "- `logs`: what the database logged from 2 s before the suspected fault until 1 s",
+            "  after the failure, with these times.",
             "- `run`: everything that was recorded; `run/report.html` shows it.",
             "",
             "## What is missing",

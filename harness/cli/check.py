@@ -279,7 +279,8 @@ def show(
 ) -> int:
     """Show a stored run: the latest, or RUN, a path or a name below the store.
 
-    The history in a FILE is checked first, as by `splitbrain check`.
+    The history in a FILE is checked first, as by `splitbrain check`. The summary of a hunt is shown
+    with its tables.
     """
     from splitbrain.checking.check import check_path, show_path  # noqa: PLC0415
     from splitbrain.checking.options import CheckOptions  # noqa: PLC0415
@@ -295,13 +296,10 @@ def show(
     with readable(Path(run or "")):
         is_history = run is not None and Path(run).is_file()
         summaries = [path for path in (Path(run or ""), store / (run or "")) if path.is_file()]
-    if summaries and summaries[0].name.startswith("seeds-") and not (as_json or html or files):
-        from splitbrain.report.many_runs import show_many_runs  # noqa: PLC0415
-        from splitbrain.store.summary_file import read_summary  # noqa: PLC0415
-
-        with ignoring_closed_pipe():
-            show_many_runs(console(), read_summary(summaries[0])[1], shows_coverage=True)
-        return VALID
+    if summaries and summaries[0].match("seeds-*.json"):
+        if files:
+            raise UsageError("--diagram, --trace and --plot show one run", advice="name a run")
+        return _show_summary(summaries[0], html=html, as_json=as_json)
     if is_history:
         result = check_path(Path(str(run)), CheckOptions(limits=limits))
     else:
@@ -389,3 +387,21 @@ def _refused(path: Path, error: HarnessError, *, as_json: bool) -> RunResult:
         click.echo(json.dumps(value))
     say(str(error), code_of(result))
     return result
+
+
+def _show_summary(file: Path, *, html: bool, as_json: bool) -> int:
+    """Show the summary of a hunt or of `--test-count`."""
+    from splitbrain.report.many_runs import show_many_runs  # noqa: PLC0415
+    from splitbrain.store.summary_file import read_summary  # noqa: PLC0415
+    from splitbrain.web.summary_page import write_summary_page  # noqa: PLC0415
+
+    _, summary = read_summary(file)
+    path = file if len(file.parts) > 2 else file.absolute()  # its store is two folders up
+    with ignoring_closed_pipe():
+        if html:
+            click.echo(write_summary_page(path))
+        elif as_json:
+            click.echo(json.dumps(summary.to_value()))
+        else:
+            show_many_runs(console(), summary, path, shows_coverage=True)
+    return VALID

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 
 from splitbrain.cli.output import console, ignoring_closed_pipe, say
+from splitbrain.core.errors import HarnessError
+from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.runner import ExecutorRunner, PoolRunner, Runner
 from splitbrain.hunt.search import Search, search
 from splitbrain.report.many_runs import ProgressLine, show_many_runs
@@ -34,11 +37,22 @@ def show_search(
         if notice is not None:
             line.say(notice)
         search(found, runner, pressed=pressed, on_progress=lambda: line.update(found.progress))
+    if isinstance(found, Hunt) and found.summary_path is not None and len(pressed) <= 1:
+        _write_page(found.summary_path)
     if not quiet:
         with ignoring_closed_pipe():
             show_many_runs(
                 console(), found.summary(), found.summary_path, shows_coverage=shows_coverage
             )
+
+
+def _write_page(summary: Path) -> None:
+    from splitbrain.web.summary_page import write_summary_page  # noqa: PLC0415 - slow to import
+
+    try:
+        write_summary_page(summary)
+    except HarnessError as error:  # the findings must still be printed
+        say(f"warning: the hunt's page is missing: {error}", 0)
 
 
 def show_clusters(pool: Pool, line: ProgressLine, progress: Callable[[], str]) -> None:

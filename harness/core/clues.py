@@ -9,6 +9,9 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
+UNION_LIMIT = 100_000
+"""Logs that quote random text have new forms in every run. Beyond so many, the rarest go."""
+
 
 class Clue(msgspec.Struct, frozen=True, kw_only=True):
     """A line of a log, or a sentence about a file. Its text is the system's, and needs escaping."""
@@ -49,6 +52,8 @@ class LogForms(msgspec.Struct, frozen=True, kw_only=True):
             runs, restarts = runs + part.runs, restarts + part.restarts
             at_start |= part.at_start
             later.update({form: later.get(form, 0) + count for form, count in part.later.items()})
+        if len(later) > UNION_LIMIT:
+            later = dict(sorted(later.items(), key=lambda item: -item[1])[: UNION_LIMIT // 2])
         return cls(runs=runs, restarts=restarts, at_start=frozenset(at_start), later=later)
 
 

@@ -79,6 +79,10 @@ class Covered(msgspec.Struct, frozen=True):
             msgspec.structs.force_setattr(self, "group", group)
 
 
+REPORTED_LEADER, UNKNOWN_DESIGN = "as the system reports it", "not known"
+"""Values of `Tested.observed`."""
+
+
 class Tested(msgspec.Struct, frozen=True, kw_only=True):
     """What the hunts of a store have tested on real nodes."""
 

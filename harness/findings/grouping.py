@@ -12,9 +12,10 @@ import hashlib
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
+from splitbrain.core.clues import Clues, LogForms
 from splitbrain.core.findings import NeededFault, Symptom, Trigger
 from splitbrain.core.run import Plan
 from splitbrain.findings.incidents import Incident
@@ -39,6 +40,7 @@ class Occurrence:
     incident: Incident
     plan: Plan
     path: Path | None = None
+    log_forms: LogForms = field(default_factory=LogForms)
 
     @property
     def symptom(self) -> Symptom:
@@ -64,6 +66,9 @@ class Finding:
     """Whether an earlier hunt had stored it there."""
     claim: Path | None = None
     """The folder about it for the maintainers of the system."""
+    happened: Sequence[str] = ()
+    clues: Clues = field(default_factory=Clues)
+    """Both are about the quoted run, and are set at the end of the hunt."""
 
     @property
     def known_as(self) -> str | None:
@@ -164,6 +169,8 @@ class Finding:
             checker=worst.checker,
             anomaly=worst.anomaly,
             explanation=self.quoted.explanation,
+            happened=self.happened,
+            clues=self.clues,
             signatures=sorted(
                 {symptom.signature for symptom in self.symptoms if symptom.signature}
             ),

@@ -1,73 +1,57 @@
 """The hunt: executes varying plans until time is over, and turns their failures into findings.
 
-It has three phases. With `--known` it first looks whether the findings of earlier hunts are still
-there. Then it performs the runs that a `Chooser` plans, and groups what fails (`findings/`).
-Last, in time set aside for it, experiments show which faults each finding needs. Simulated runs
-disturb no others, so their findings are shrunk at once.
+It has four phases. With `--known` it first looks whether the findings of earlier hunts are still
+there (`rechecks.py`). Then it performs the runs that a `Chooser` plans, and groups what fails
+(`findings/`). In time set aside for it, experiments show which faults each finding needs
+(`experiments.py`). Last, each finding gets its evidence and its folder (`write_up.py`).
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from itertools import count
 from pathlib import Path
 from statistics import median
 from typing import Protocol
 
-from splitbrain import catalog
 from splitbrain.checking.check import show_path
-from splitbrain.claims.claim_page import document
 from splitbrain.core.bug import KnownFinding
-from splitbrain.core.errors import HarnessError
+from splitbrain.core.clues import LogForms
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.coverage import Coverage
 from splitbrain.coverage.summary import Tested
-from splitbrain.findings.earlier import EarlierFinding, file_of, remember
+from splitbrain.coverage.unusual_lines import log_forms
+from splitbrain.findings.earlier import EarlierFinding
 from splitbrain.findings.failures import NOT_RUN, UnknownReason, by_reason
 from splitbrain.findings.grouping import Finding, Findings, Occurrence
 from splitbrain.findings.incidents import Incident, incidents_of
-from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.hunt.doubts import OpenOutages, lack_of_verdicts
+from splitbrain.hunt.experiments import Experiments
+from splitbrain.hunt.rechecks import recheck_earlier
 from splitbrain.hunt.runner import PoolRunner, Runner
 from splitbrain.hunt.search import Search
-from splitbrain.hunt.trial import TrialResult, record, shrink_stored, try_plan
+from splitbrain.hunt.trial import TrialResult, try_plan
+from splitbrain.hunt.write_up import forget_absorbed, remember_finding, write_up
 from splitbrain.report.durations import clock_text
 from splitbrain.report.headline import count_text
 from splitbrain.report.situations import observed_text
-from splitbrain.runs.deadline import stopping_runs_when, time_is_up
-from splitbrain.shrinking.recheck import Presence, recheck
-from splitbrain.shrinking.stored_run import plan_to_repeat
+from splitbrain.runs.deadline import time_is_up
 from splitbrain.store.run_copy import keep_summary
 from splitbrain.store.summary_file import NO_FAULTS, HuntSummary, Rechecked
 from splitbrain.workers.pool import Pool
 
-SHRINK_S = 50.0
-"""Time limit for shrinking a failure in the simulator, in processor time."""
-SHRINK_REAL_S = 300.0
-"""The same on real nodes, where no other runs are executed meanwhile; see `Hunt.shrink_next_s`."""
-SHRINK_SHARE = 0.3
-"""The largest share of a hunt's time that is set aside for shrinking on real nodes."""
 LATE_SHARE = 1.04
 """After this share of a hunt's time, a run on real nodes is stopped; healing takes a while too."""
 PATIENCE_SHARE = 0.1
 """The share of a hunt's time for which one run waits for a system that does not settle."""
 FAILED_RUNS_LIMIT = 3
 """The hunt ends if the harness failed in all of its runs, and there were at least this many."""
-RECHECK_SHARE = 0.8
-"""The largest share of a hunt's time for `--known`, so that some is left for new runs."""
-LEAST_EXPERIMENTS_S = 45.0
-"""Less time for a finding would not do for one run with its faults and one without."""
-_STATUSES = {
-    Presence.STILL_THERE: Status.INVALID,
-    Presence.GONE: Status.VALID,
-    Presence.UNDECIDED: Status.UNKNOWN,
-}
 
 
 class Chooser(Protocol):
@@ -113,15 +97,21 @@ class Hunt(Search):
     rechecked: list[Rechecked] = field(default_factory=list)
     branched: int = 0
     """The number of runs that continued from a branch."""
-    _pool: Pool | None = None
     _open_outages: OpenOutages = field(default_factory=OpenOutages)
     _is_repetition_due: bool = False
     """Whether the run that was taken last left an outage open."""
+    pool: Pool | None = None
+    """The workers of its runs on real nodes, which its experiments use too."""
+    _passing_logs: LogForms = field(default_factory=LogForms)
     _wants_faults: bool = False
     _has_observed: bool = False
     _over: str | None = None
     _real_s: list[float] = field(default_factory=list)
     """How long runs on real nodes took."""
+
+    @cached_property
+    def experiments(self) -> Experiments:
+        return Experiments(self)
 
     @property
     def stored_as(self) -> Plan:
@@ -176,27 +166,6 @@ class Hunt(Search):
         return self._wants_faults and not self.faults.total() and not self.failures
 
     @property
-    def unshrunk(self) -> Sequence[Finding]:
-        """The findings on real nodes that are to be shrunk once the runs are over."""
-        waiting = (item for item in self.findings if not (item.kept or item.why_not_shrunk))
-        return [finding for finding in waiting if finding.example.path]
-
-    @property
-    def shrink_next_s(self) -> float:
-        """The time limit for the next failure on real nodes: its share of the time that is left."""
-        if self.limit_s is None:
-            return SHRINK_REAL_S
-        left_s = self.limit_s - self.elapsed_s
-        share_s = left_s / max(1, len(self.unshrunk))
-        return min(SHRINK_REAL_S, left_s, max(share_s, LEAST_EXPERIMENTS_S))
-
-    @property
-    def _set_aside_s(self) -> float:
-        """The time at the end in which no runs are started."""
-        limit_s = self.limit_s or 0.0
-        return min(SHRINK_REAL_S * len(self.unshrunk), SHRINK_SHARE * limit_s)
-
-    @property
     def patience_s(self) -> float | None:
         """For how long a run waits for a system that does not settle."""
         return self.limit_s and PATIENCE_SHARE * self.limit_s
@@ -207,7 +176,9 @@ class Hunt(Search):
 
     def left_s(self) -> float | None:
         """Return for how long runs may still go on; None without a limit."""
-        return None if self.limit_s is None else self.limit_s - self._set_aside_s - self.elapsed_s
+        if self.limit_s is None:
+            return None
+        return self.limit_s - self.experiments.set_aside_s - self.elapsed_s
 
     def is_time_up(self) -> bool:
         return self.limit_s is not None and self.elapsed_s > self.limit_s
@@ -222,46 +193,13 @@ class Hunt(Search):
         return self.is_late() or (self.fail_fast and bool(self.failures))
 
     def begin(self, runner: Runner) -> None:
-        self._pool = runner.pool if isinstance(runner, PoolRunner) else None
+        self.pool = runner.pool if isinstance(runner, PoolRunner) else None
         for number, known in enumerate(self.known):
             if self.interrupted or self.stops_runs():
                 return
-            self._recheck(known, waiting=len(self.known) - number)
+            self.rechecked.append(recheck_earlier(self, known, waiting=len(self.known) - number))
 
-    def _recheck(self, known: EarlierFinding, waiting: int) -> None:
-        """Check whether an earlier finding is still there. waiting: how many share the time."""
-        limit_s = None
-        if self.limit_s is not None and not catalog.cluster_kind(known.plan.cluster).reproducible:
-            share_s = (RECHECK_SHARE * self.limit_s - self.elapsed_s) / waiting
-            limit_s = max(share_s, known.plan.time_limit_s + LEAST_EXPERIMENTS_S)
-        measured = known.needs.with_faults if known.needs else None
-        result = recheck(
-            known.plan,
-            known.symptom,
-            measured,
-            store=self.store,
-            time_limit_s=limit_s,
-            pool=self._pool,
-            triggers=known.triggers,
-        )
-        self.say(f"{known.file.stem}: {result}")
-        self.interrupted |= result.interrupted
-        status, runs = _STATUSES[result.presence], result.tally.runs
-        self.rechecked.append(
-            Rechecked(file=str(known.file), status=status, runs=runs, text=str(result))
-        )
-        self.counts[Status.VALID] += max(0, runs - result.tally.failed - len(result.other_failures))
-        for path in filter(None, (result.path, *result.other_failures)):
-            for incident, finding in self._add_stored_run(path, known.plan):
-                if path == result.path and result.shown in incident.symptoms:
-                    finding.was_known, finding.file = True, known.file
-                    if known.needs is not None:
-                        finding.why_not_shrunk = None
-                        finding.kept = StoredFailure(
-                            plan=known.plan, path=path, needs=known.needs, incident=incident
-                        )
-
-    def _add_stored_run(
+    def add_stored_run(
         self, path: Path, plan: Plan | None = None
     ) -> Sequence[tuple[Incident, Finding]]:
         """Count a failing run of an experiment, and return the finding of each of its incidents."""
@@ -269,8 +207,9 @@ class Hunt(Search):
         run, added = show_path(path), []
         plan = plan or run.plan
         assert plan is not None
+        forms = log_forms(run.evidence)
         for incident in incidents_of(run, self.accepted):
-            finding = self.findings.add(Occurrence(incident, plan, path))
+            finding = self.findings.add(Occurrence(incident, plan, path, forms))
             if finding.kept is None:
                 finding.why_not_shrunk = finding.why_not_shrunk or self._why_not_to_shrink(finding)
             added.append((incident, finding))
@@ -305,6 +244,9 @@ class Hunt(Search):
             self.faults.update(result.faults)
         self.chooser.learn(result, len(self.coverage.add(result.plan.seed, result.coverage)))
         self.interrupted |= result.interrupted and not self.stops_runs()
+        self.experiments.learn(result)
+        if result.status is Status.VALID and result.log_forms.runs:
+            self._passing_logs = LogForms.union((self._passing_logs, result.log_forms))
         if result.real_s > 0:
             self._real_s.append(result.real_s)
         if result.unsettled is not None and not result.failures:
@@ -326,7 +268,7 @@ class Hunt(Search):
                 result = replace(result, failures=(), incidents=(), unknown_reason=reason)
         self.count(result)
         findings = [
-            self.findings.add(Occurrence(incident, result.plan, result.path))
+            self.findings.add(Occurrence(incident, result.plan, result.path, result.log_forms))
             for incident in result.incidents
         ]
         current = dict.fromkeys(map(self.findings.current, findings))
@@ -366,10 +308,9 @@ class Hunt(Search):
             line += f"; {'accepted' if new.is_accepted else 'known'}: {new.known_as}"
         self.say(line)
         new.why_not_shrunk = self._why_not_to_shrink(new)
-        self._remember(new)  # at once, in case this program is killed
+        remember_finding(new, self.store)  # at once, in case this program is killed
         if example.path is None and new.why_not_shrunk is None:
-            again = partial(record, example.plan, example.symptom, SHRINK_S)
-            runner.call(again, lambda job: self._keep(new, job.result))
+            self.experiments.start_simulated(new, runner)
 
     def _why_not_to_shrink(self, finding: Finding) -> str | None:
         if self.interrupted:
@@ -381,97 +322,16 @@ class Hunt(Search):
         return None if self.shrinks else "it was not asked for"
 
     def finish(self, pressed: Sequence[int]) -> None:
-        """Shrink the findings of real nodes, the worst first, and write a folder about each."""
-        while self.unshrunk and not (self.interrupted or self.error):
-            self._shrink_on_nodes(self.unshrunk[0])
+        """Shrink the findings of real nodes, the worst first, and write each finding up."""
+        while self.experiments.waiting and not (self.interrupted or self.error):
+            self.experiments.shrink_worst()
             self.interrupted |= bool(pressed)
         for finding in self.findings:
             if not (finding.kept or finding.why_not_shrunk):
                 finding.why_not_shrunk = "interrupted"
-        in_use = {finding.file for finding in self.findings}
-        for finding in self.findings.absorbed:
-            if finding.file is not None and finding.file not in in_use and not finding.was_known:
-                with suppress(OSError):
-                    finding.file.unlink()
-
-    def _shrink_on_nodes(self, finding: Finding) -> None:
-        example, limit_s = finding.example, self.shrink_next_s
-        assert example.path is not None
-        end_s = self.elapsed_s + limit_s
-        if limit_s > self._usual_run_s / 2:  # its runs are shorter than usual
-            self.say(
-                f"{finding.name}: finding out which faults it needs, for up to {limit_s:.0f} s"
-            )
-            shrink = partial(
-                shrink_stored, example.plan, example.symptom, limit_s, example.path, self._pool
-            )
-            self._keep(finding, shrink)
-        else:
-            finding.why_not_shrunk = "too little time was left: use `splitbrain shrink`"
-        finding = self.findings.current(finding)
-        if not (self.interrupted or finding.claim):
-            self._write_claim(finding, end_s)
-
-    def _write_claim(self, finding: Finding, end_s: float) -> None:
-        kept, example = finding.kept, finding.example
-        path = kept.path if kept else example.path
-        assert path is not None
-        folder = self.store / "claims" / self._file_of(finding).stem
-        failure, needs = finding.shrunk_symptom.failure, kept.needs if kept else None
-        left_s = end_s - self.elapsed_s - 2 * self._usual_run_s  # for the last, and the control
-        try:
-            with stopping_runs_when(lambda: self.elapsed_s + self._usual_run_s / 2 > end_s):
-                finding.claim = document(failure, [path], folder, left_s, needs)
-        except HarnessError as error:
-            self.say(f"{finding.name}: not described: {error}")
-        except KeyboardInterrupt:
-            self.interrupted = True
-
-    def _keep(self, finding: Finding, shrink: Callable[[], StoredFailure]) -> None:
-        """Store the shrunk run of a finding, and join the findings that it shows to be the same."""
-        example, finding = finding.example, self.findings.current(finding)
-        with _recording_errors(finding):
-            kept = shrink()
-            for copy in kept.copies:
-                kept = replace(kept, path=copy.write_to(self.store), copies=())
-            self.interrupted |= kept.interrupted and not self.is_late()
-            owner = self.findings.add_shrunk(finding, example, kept)
-            self.say(f"{owner.name}: {kept.needs or kept.why_not}")
-            self._remember(owner)
-            for path in kept.other_failures:
-                for _, other in self._add_stored_run(path):
-                    if other.example.path == path:
-                        self.say(f"{other.name}: found while shrinking {finding.name}")
-                        self._remember(other)
-
-    def _file_of(self, finding: Finding) -> Path:
-        example = finding.example
-        return finding.file or file_of(
-            self.store, example.symptom.failure, example.plan, finding.tag
-        )
-
-    def _remember(self, finding: Finding) -> None:
-        """Store the plan of a finding for `--known`. Only a shrunk one replaces an earlier file."""
-        kept, example, file = finding.kept, finding.example, self._file_of(finding)
-        needs = kept.needs if kept else None
-        if finding.is_of_harness or finding.is_accepted or (needs is None and file.exists()):
-            return
-        plan = kept.plan if kept and needs else example.plan
-        if needs is None and example.path is not None:
-            with suppress(HarnessError):  # the whole plan does too
-                plan = plan_to_repeat(example.path, example.symptom)
-        with _recording_errors(finding):
-            symptom, quoted = finding.shrunk_symptom, finding.quoted
-            earlier = EarlierFinding(
-                file=file,
-                symptom=symptom,
-                plan=plan,
-                triggers=quoted.triggers,
-                needs=needs,
-                consequences=tuple(other for other in quoted.symptoms if other != symptom),
-            )
-            remember(earlier)
-            finding.file = file
+            if len(pressed) <= 1:  # a second Ctrl-C ends the hunt at once
+                write_up(self, finding, self._passing_logs)
+        forget_absorbed(self.findings)
 
     def progress(self) -> str:
         limit = "" if self.limit_s is None else f" of {clock_text(self.limit_s)}"
@@ -511,12 +371,3 @@ class Hunt(Search):
             doubts=self.doubts,
             tested=self.chooser.tested(),
         )
-
-
-@contextmanager
-def _recording_errors(new: Finding) -> Iterator[None]:
-    """Record why a failure could not be kept, and continue the hunt."""
-    try:
-        yield
-    except HarnessError as error:
-        new.why_not_shrunk = str(error)

@@ -16,6 +16,7 @@ from splitbrain import catalog
 from splitbrain.checking.undecided import UndecidedOutage, undecided_outage
 from splitbrain.checking.warnings import settling_warning
 from splitbrain.core.bug import KnownFinding
+from splitbrain.core.clues import LogForms
 from splitbrain.core.controller_pause import starved_s
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, UsageError
@@ -31,6 +32,7 @@ from splitbrain.core.scenario import Played
 from splitbrain.core.verdict import Checker, Failure, Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import Goal, goals_in, reached
+from splitbrain.coverage.unusual_lines import log_forms
 from splitbrain.findings.failures import UnknownReason, failures_of, reasons_of, unknown_reason_of
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.matching import shows_again
@@ -73,6 +75,8 @@ class TrialResult:
     unsettled: str | None = None
     """Why the system settled late or not at all."""
     coverage: RunCoverage = field(default_factory=RunCoverage)
+    log_forms: LogForms = field(default_factory=LogForms)
+    """Empty in the simulator."""
     version: str | None = None
     """As the system reports it."""
     operations: int = 0
@@ -230,6 +234,7 @@ def _hunted(
         incidents=incidents_of(result, accepted),
         unsettled=settling_warning(result.evidence),
         coverage=replace(_coverage_of(result, goals), learned=goals_in(result.verdicts)),
+        log_forms=LogForms() if kind.is_simulated else log_forms(result.evidence),
         version=version or None,
         operations=len(result.evidence.history or ()),
         faults=faults,

@@ -21,6 +21,7 @@ from enum import StrEnum
 import msgspec
 
 from splitbrain.core.scenario import Service
+from splitbrain.coverage.summary import UNKNOWN_DESIGN
 
 VOTES = 3
 """So many surveys vote: two outweigh one that was spoiled."""
@@ -59,7 +60,7 @@ class Design(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return {
-            Leadership.UNKNOWN: "not known",
+            Leadership.UNKNOWN: UNKNOWN_DESIGN,
             Leadership.ELECTED: "an elected leader",
             Leadership.FIXED: f"the fixed primary {self.primary}",
             Leadership.SHARDS: "shards, or no spare replica",

@@ -9,7 +9,7 @@ from splitbrain import catalog
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.operation import CAS, WRITE
 from splitbrain.core.role_systems import reports_leader
-from splitbrain.coverage.summary import Tested
+from splitbrain.coverage.summary import REPORTED_LEADER, Tested
 from splitbrain.planner.design import Leadership, is_confirmed
 from splitbrain.planner.fault_kinds import FaultKind
 from splitbrain.planner.knowledge import Knowledge
@@ -83,7 +83,7 @@ def _observed(known: Knowledge, kinds: Sequence[FaultKind]) -> Iterator[tuple[st
         is_guess = design.leadership is not Leadership.UNKNOWN and not is_confirmed(surveys)
         yield f"design of {role}" if role else "design", _marked(str(design), is_guess=is_guess)
     if reports_leader(known.usual.system):
-        yield "leader", "as the system reports it"
+        yield "leader", REPORTED_LEADER
     elif _guesses_leader(known, kinds):
         way = "the node with most traffic" if observed.stood_out else "each node in turn"
         yield "leader", _marked(way, is_guess=True)

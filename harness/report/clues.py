@@ -8,17 +8,21 @@ from typing import NamedTuple
 
 from splitbrain.core.clues import Clue, Clues, OtherRuns
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.file_damage import file_damage
 from splitbrain.core.suspects import likeliest, nodes_of, period_of, suspects_of
 from splitbrain.core.verdict import Anomaly
 from splitbrain.coverage.unusual_lines import Window, unusual_lines
 from splitbrain.report.durations import moment_text
+from splitbrain.report.what_happened import HEADING
 from splitbrain.store.other_runs_file import read_other_runs
 
 NODES_SHOWN = 3
 FILE_SUSPECTS = 6
 """Damage by so many of the likeliest faults is shown. It may lie unnoticed until a restart."""
+
+Section = tuple[str, Sequence[str]]
+"""A heading and its lines."""
 
 
 class Row(NamedTuple):
@@ -39,17 +43,30 @@ def clues_of(evidence: Evidence, anomaly: Anomaly, run: Path | None = None) -> C
     """
     faults = fault_lives(evidence.faults)
     others = OtherRuns() if run is None else read_other_runs(run)
+    suspects = [suspect.fault for suspect in suspects_of(anomaly, faults)]
+    return Clues(
+        files=tuple(file_damage(evidence, suspects[:FILE_SUSPECTS])),
+        logs=tuple(unusual_lines(evidence, window_of(anomaly, faults), others)),
+        passing_runs=others.passing.runs,
+    )
+
+
+def window_of(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Window:
+    """Return the time from the earliest suspected fault to an anomaly."""
     from_ns, until_ns = period_of(anomaly)
     begins_ns = [fault.earliest_ns for fault in likeliest(anomaly, faults)]
     if anomaly.operations and from_ns == until_ns:  # an outage: its cause may be logged during it
         until_ns = float("inf")
-    window = Window(min(begins_ns, default=from_ns), until_ns, nodes_of(anomaly))
-    suspects = [suspect.fault for suspect in suspects_of(anomaly, faults)]
-    return Clues(
-        files=tuple(file_damage(evidence, suspects[:FILE_SUSPECTS])),
-        logs=tuple(unusual_lines(evidence, window, others)),
-        passing_runs=others.passing.runs,
-    )
+    return Window(min(begins_ns, default=from_ns), until_ns, nodes_of(anomaly))
+
+
+def evidence_sections(happened: Sequence[str], clues: Clues) -> Iterator[Section]:
+    """Yield what happened and the clues as lines of plain text, which need escaping."""
+    if happened:
+        yield HEADING, happened
+    for heading, rows in clue_sections(clues):
+        width = max(len(row.time) for row in rows)
+        yield heading, [f"{row.time:>{width}}  {row.nodes}: {row.text}" for row in rows]
 
 
 def clue_sections(clues: Clues) -> Iterator[tuple[str, Sequence[Row]]]:

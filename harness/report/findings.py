@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from rich.console import Console
+from rich.table import Table
 from rich.text import Text
 
 from splitbrain.core.findings import OUTAGES
 from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.verdict import Failure, Status
+from splitbrain.coverage.summary import REPORTED_LEADER, UNKNOWN_DESIGN
 from splitbrain.report.checker_table import STATUS_STYLES
+from splitbrain.report.clues import Section, evidence_sections
 from splitbrain.report.commands import command_line, command_to_repeat
 from splitbrain.report.coverage import pace_text
-from splitbrain.report.glyphs import glyphs_for
+from splitbrain.report.glyphs import Glyphs, glyphs_for
 from splitbrain.report.headline import count_text
-from splitbrain.report.indented import Indented
+from splitbrain.report.indented import INDENT, Indented, table_of
 from splitbrain.report.situations import situations_text
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
 LINE_LIMIT = 1000
 """Explanations quote what systems return, which can be of any length."""
+TO_REPORT = "to report it, send:"
+_TIMED = re.compile(r" *(-?\d[\w., ]*?(?:s|min))  (.*)", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +38,8 @@ class Entry:
     title: str
     lines: Sequence[str]
     command: str | None
+    sections: Sequence[Section] = ()
+    """Its evidence: what happened, files and log lines."""
 
 
 def entry_of(finding: HuntedFailure, runs: int) -> Entry:
@@ -43,7 +51,8 @@ def entry_of(finding: HuntedFailure, runs: int) -> Entry:
         return Entry(f"{title}, accepted", [finding.accepted], None)
     path = next(iter(finding.stored.values()), None)
     command = None if path is None else command_to_repeat(Path(path))
-    return Entry(title, [*_lines(finding)] if finding.checker else [], command)
+    sections = [*evidence_sections(finding.happened, finding.clues)]
+    return Entry(title, [*_lines(finding)] if finding.checker else [], command, sections)
 
 
 def _lines(finding: HuntedFailure) -> Iterator[str]:
@@ -84,6 +93,20 @@ def coverage_lines(summary: HuntSummary) -> Iterator[str]:
         yield f"not tested: {'; '.join(tested.untested)}"
 
 
+def design_lines(summary: HuntSummary) -> Iterator[str]:
+    """Yield the design by which the hunt chose its faults: a wrong one leaves much untested."""
+    if summary.tested is None or not summary.tested.situations:
+        return
+    observed = summary.tested.observed
+    designs = {name: text for name, text in observed.items() if name.startswith("design")}
+    if not designs:
+        is_reported = observed.get("leader") == REPORTED_LEADER
+        designs["design"] = f"a leader, {REPORTED_LEADER}" if is_reported else UNKNOWN_DESIGN
+    for name, text in designs.items():
+        planned = "; faults were planned as for an elected leader" * (text == UNKNOWN_DESIGN)
+        yield f"assumed {name}: {text}{planned}"
+
+
 def recheck_lines(summary: HuntSummary) -> Sequence[tuple[Status, str]]:
     """Return what `--known` found out. Earlier releases made one run, and stored only the file."""
     lines = [(item.status, f"{Path(item.file).stem}: {item.text}") for item in summary.rechecked]
@@ -113,21 +136,42 @@ def show_findings(console: Console, summary: HuntSummary, store: Path | None) ->
         console.print(Text(glyphs.text(entry.title, LINE_LIMIT), style))
         for line in entry.lines:
             console.print(Indented(Text(glyphs.text(line, LINE_LIMIT))))
+        for heading, lines in entry.sections:
+            console.print(Indented(Text(heading, "dim")))
+            console.print(Indented(_evidence_table(lines, glyphs), 2 * INDENT))
         if entry.command:  # without line breaks, so that it can be copied
             console.print(Text(f"  {glyphs.text(entry.command)}", "cyan"), soft_wrap=True)
-    if store is not None and (steps := [*_next_steps(summary, store)]):
-        console.print()
-        for step in steps:
-            console.print(Text(glyphs.text(step), "dim"), soft_wrap=True)
-
-
-def _next_steps(summary: HuntSummary, store: Path) -> Iterator[str]:
+    console.print()
+    for line in design_lines(summary):
+        console.print(Text(glyphs.text(line, LINE_LIMIT)))
     new = [finding for finding in summary.failures if finding.checker and finding.accepted is None]
-    if not new:
-        return
-    for path in new[0].stored.values():
-        yield f"to write a test: {command_line('new', 'test', Path(path))}"
+    steps = next_steps(new[0], store) if new and store is not None else {}
+    width = max(map(len, steps), default=0)
+    for purpose, step in steps.items():
+        console.print(Text(glyphs.text(f"{purpose:<{width}} {step}"), "dim"), soft_wrap=True)
+
+
+def _evidence_table(lines: Sequence[str], glyphs: Glyphs) -> Table:
+    """Return lines that begin with a time as a table, so that long ones wrap beside the times."""
+    table = table_of(glyphs, ["right", "wrapped"])
+    for line in lines:
+        timed = _TIMED.fullmatch(line)
+        cells = timed.groups() if timed else ("", line.lstrip())
+        table.add_row(*(Text(glyphs.text(cell, LINE_LIMIT)) for cell in cells))
+    return table
+
+
+def next_steps(finding: HuntedFailure, store: Path) -> dict[str, str]:
+    """Return what can be done with a finding that is not accepted, by the purpose of each step."""
+    steps = {}
     in_store = () if store == Path("store") else ("--store", store)
-    yield f"to accept one:   {command_line('accept', new[0].name, *in_store, '--reason', 'TEXT')}"
-    if any(finding.claim for finding in new):
-        yield f"to report one:   send its folder in {store / 'claims'}"
+    for path in map(Path, finding.stored.values()):
+        # A run may show several findings, and without a name these commands take the worst.
+        which = ("--anomaly", finding.anomaly) if finding.needs is None else ()
+        if finding.needs is None or not finding.needs.is_decided:
+            steps["to shrink it:"] = command_line("shrink", path, "--anomaly", finding.anomaly)
+        steps["to write a test:"] = command_line("new", "test", path, *which)
+    steps["to accept it:"] = command_line("accept", finding.name, *in_store, "--reason", "TEXT")
+    if finding.claim:
+        steps[TO_REPORT] = finding.claim
+    return steps

@@ -10,7 +10,13 @@ from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.verdict import Status
 from splitbrain.report.ci_files import SIGNS, TEXT_LIMIT, as_code
 from splitbrain.report.durations import clock_text
-from splitbrain.report.findings import coverage_lines, entry_of, findings_text, recheck_lines
+from splitbrain.report.findings import (
+    coverage_lines,
+    design_lines,
+    entry_of,
+    findings_text,
+    recheck_lines,
+)
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import count_text
 from splitbrain.report.output import write_text
@@ -41,7 +47,7 @@ def _about(summary: HuntSummary) -> Sequence[str]:
     lines += [f"{runs}, with {count_text(sum(summary.faults.values()), 'fault')}; {summary.ended}"]
     lines += [line for _, line in recheck_lines(summary)]
     lines += [f"unknown in {len(it.seeds):,}: {it.reason}" for it in summary.unknown_reasons[:3]]
-    return [*lines, *coverage_lines(summary)]
+    return [*lines, *design_lines(summary), *coverage_lines(summary)]
 
 
 def _paragraphs(summary: HuntSummary, system: str) -> Iterator[str]:
@@ -52,6 +58,9 @@ def _paragraphs(summary: HuntSummary, system: str) -> Iterator[str]:
         sign = f"{SIGNS[Status.INVALID]} " if finding.accepted is None else ""
         yield f"#### {sign}{_markdown(entry.title)}"
         yield "\n".join(f"- {_markdown(line)}" for line in entry.lines)
+        for title, lines in entry.sections:
+            yield f"{title.capitalize()}:"
+            yield "\n".join(f"    {_plain(line)}" for line in lines)
         if entry.command:
             yield as_code(entry.command)
     yield "#### Tested"
@@ -80,7 +89,8 @@ def _xml(summary: HuntSummary, system: str) -> str:
     for finding in summary.failures:
         entry = entry_of(finding, summary.runs)
         tag = "failure" if finding.checker else "error"
-        lines = [*entry.lines, entry.title, entry.command or ""]
+        evidence = (line for title, lines in entry.sections for line in (f"{title}:", *lines))
+        lines = [*entry.lines, *evidence, entry.title, entry.command or ""]
         add_case(finding.name, tag if finding.accepted is None else "skipped", lines)
     suite.set("tests", str(len(suite)))
     for attribute, tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):

@@ -14,6 +14,7 @@ from rich.text import Text
 
 from splitbrain.core.verdict import Status
 from splitbrain.report.checker_table import STATUS_STYLES
+from splitbrain.report.commands import command_line
 from splitbrain.report.coverage import coverage_report, goals_report
 from splitbrain.report.durations import clock_text
 from splitbrain.report.findings import coverage_lines, recheck_lines, show_findings
@@ -28,6 +29,7 @@ from splitbrain.store.summary_file import (
     HuntSummary,
     Summary,
     UnknownGroup,
+    page_of,
 )
 
 TERMINAL_S = 0.25
@@ -115,7 +117,10 @@ def show_many_runs(
         elif isinstance(summary, CampaignSummary):
             _show_campaign(console, summary)
         if path is not None:
-            console.print()
+            if not isinstance(summary, HuntSummary):
+                console.print()
+            if page_of(path).is_file():
+                console.print(Text(f"page in {page_of(path)}"), soft_wrap=True)
             console.print(Text(f"summary in {path}"), soft_wrap=True)
 
 
@@ -145,19 +150,18 @@ def _show_hunt(
     console: Console, summary: HuntSummary, path: Path | None, *, shows_coverage: bool
 ) -> None:
     """Print what was tested, and then the findings, so that these stay on the screen."""
-    glyphs, counts = glyphs_for(console), _counts_text(summary.counts)
-    runs = f"{count_text(summary.runs, 'run')} in {clock_text(summary.elapsed_s)}"
-    branched = f"{summary.branched} of them from branches; " * bool(summary.branched)
-    line = f"{runs}{': ' * bool(counts)}{counts}; {branched}{summary.ended}"
-    console.print(Text(glyphs.text(line, LINE_LIMIT)), soft_wrap=True)
+    glyphs = glyphs_for(console)
+    console.print(Text(glyphs.text(runs_text(summary), LINE_LIMIT)), soft_wrap=True)
     if summary.operations:
-        console.print(Indented(Text(glyphs.text(_tested(summary), TEXT_LIMIT))))
+        console.print(Indented(Text(glyphs.text(tested_text(summary), TEXT_LIMIT))))
     if shows_coverage:
         _show_coverage(console, summary)
     else:
         for line in coverage_lines(summary):
             console.print(Indented(Text(glyphs.text(line, TEXT_LIMIT))))
-        console.print(Indented(Text("tables and advice: --coverage, or `splitbrain serve`", "dim")))
+        if path is not None:
+            tables = f"tables and advice: {command_line('show', path, glyphs=glyphs)}"
+            console.print(Text(f"  {tables}", "dim"), soft_wrap=True)
     for group in summary.unknown_reasons[:UNKNOWN_SHOWN_HUNT]:
         _show_unknown(console, group)
     for group in summary.unsettled[:UNKNOWN_SHOWN_HUNT]:
@@ -183,7 +187,15 @@ def _show_coverage(console: Console, summary: HuntSummary) -> None:
         console.print(section)
 
 
-def _tested(summary: HuntSummary) -> str:
+def runs_text(summary: HuntSummary) -> str:
+    """Return how many runs a hunt had, with which verdicts, and why it ended."""
+    counts = _counts_text(summary.counts)
+    runs = f"{count_text(summary.runs, 'run')} in {clock_text(summary.elapsed_s)}"
+    branched = f"{summary.branched} of them from branches; " * bool(summary.branched)
+    return f"{runs}{': ' * bool(counts)}{counts}; {branched}{summary.ended}"
+
+
+def tested_text(summary: HuntSummary) -> str:
     """Return what the runs of a hunt that have a verdict tested."""
     version = f" of {summary.version}" * bool(summary.version)
     faults = ", ".join(f"{number:,} {kind}" for kind, number in summary.faults.items())

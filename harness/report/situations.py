@@ -72,7 +72,7 @@ def tested_report(tested: Tested, glyphs: Glyphs) -> Iterator[RenderableType]:
         by_state = grid_of([(one.state, one.node, one.count) for one in cells])
         yield section("the same by the node's state", "", shown(by_state))
     if points := points_grid(tested):
-        more = f"{POINTS_SHOWN} of {len(points) - 1}; `splitbrain serve` shows all"
+        more = f"{POINTS_SHOWN} of {len(points) - 1}; the hunt's page shows all"
         yield section(
             "crash points",
             more * (len(points) > POINTS_SHOWN + 1),

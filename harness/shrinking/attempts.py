@@ -12,6 +12,7 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checkers.every_run.stats import Stats
+from splitbrain.core.clues import LogForms
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.findings import (
@@ -27,6 +28,7 @@ from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Played, Scenario
 from splitbrain.core.suspects import described, earliest, suspects_of
 from splitbrain.core.verdict import Status, found_anomalies
+from splitbrain.coverage.unusual_lines import log_forms
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.matching import shows_again, similar_symptoms
 from splitbrain.report.account import Account
@@ -64,6 +66,7 @@ class Attempt:
     overhead_s: float = 0.0
     """How much longer it took than the time limit of its load."""
     interrupted: bool = False
+    log_forms: LogForms = field(default_factory=LogForms)
 
     def text(self, symptom: Symptom) -> str:
         """Return the outcome in a few words. symptom: the one that was looked for."""
@@ -105,6 +108,7 @@ def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = (
         others=unlike,
         why_not_counted=why_not_counted,
         overhead_s=max(0.0, (times_ns[-1] - times_ns[0]) / 1e9 - run.plan.time_limit_s),
+        log_forms=log_forms(run.evidence),
     )
 
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from splitbrain.checkers.shared.phrases import counted
 from splitbrain.checking.check import show_path
+from splitbrain.core.clues import LogForms, OtherRuns
 from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.run import Plan, RunResult, Shrunk
@@ -27,6 +28,7 @@ from splitbrain.shrinking.excerpts import excerpts_of
 from splitbrain.shrinking.fault_search import LEAST_TRIES, NO_FAULTS, FaultSearch
 from splitbrain.shrinking.other_failures import OtherFailures
 from splitbrain.store.needs_file import write_needs
+from splitbrain.store.other_runs_file import add_other_runs, read_other_runs
 from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.run_directory import require_store
 from splitbrain.workers.pool import Pool
@@ -95,6 +97,8 @@ def shrink_on_real_nodes(
         is_minimal=search.has_ruled_out_less(runs=1),
     )
     write_needs(result.path, shown, needs)
+    add_other_runs(result.path, _other_runs(search.ended))
+    add_other_runs(result.path, read_other_runs(stored.path))
     return Shrunk(
         result=result,
         checker=shown.checker,
@@ -108,6 +112,15 @@ def shrink_on_real_nodes(
         has_hosts=True,
         interrupted=attempts.interrupted,
         needs=needs,
+    )
+
+
+def _other_runs(attempts: Sequence[Attempt]) -> OtherRuns:
+    """Return what the runs of the experiment have logged, by their outcome."""
+    passed = (one for one in attempts if not (one.shown or one.others or one.why_not_counted))
+    return OtherRuns(
+        passing=LogForms.union(one.log_forms for one in passed),
+        failing=LogForms.union(one.log_forms for one in attempts if one.shown),
     )
 
 

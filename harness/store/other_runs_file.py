@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.core.clues import OtherRuns
+from splitbrain.core.clues import LogForms, OtherRuns
 from splitbrain.core.errors import UsageError
 from splitbrain.store.reading import read_json_file
 from splitbrain.store.run_directory import RunDirectory
@@ -14,9 +14,14 @@ from splitbrain.store.run_directory import RunDirectory
 OTHER_RUNS = "other-runs.json"
 
 
-def write_other_runs(run: Path, others: OtherRuns) -> None:
-    """Write the file into a run's directory. Raises: StoreError."""
-    RunDirectory(run).write(OTHER_RUNS, msgspec.json.encode(others))
+def add_other_runs(run: Path, more: OtherRuns) -> None:
+    """Add runs to the file in a run's directory. Raises: StoreError."""
+    known = read_other_runs(run)
+    passing = LogForms.union((known.passing, more.passing))
+    failing = LogForms.union((known.failing, more.failing))
+    if passing.runs or failing.runs:
+        data = msgspec.json.encode(OtherRuns(passing=passing, failing=failing))
+        RunDirectory(run).write(OTHER_RUNS, data)
 
 
 def read_other_runs(run: Path) -> OtherRuns:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import msgspec
 
+from splitbrain.core.clues import Clues
 from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.findings import NeededFault, Needs, Trigger
 from splitbrain.core.run import Plan
@@ -56,6 +57,8 @@ class HuntedFailure(FailureGroup, frozen=True, kw_only=True):
 
     name: str = ""
     explanation: str = ""
+    happened: Sequence[str] = ()
+    clues: Clues = Clues()
     signatures: Sequence[str] = ()
     runs: Mapping[int, str] = {}
     run_count: int = 0
@@ -134,6 +137,11 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     def all_doubts(self) -> Sequence[str]:
         """The doubts, also of releases that stored only `no_faults`."""
         return self.doubts or [NO_FAULTS] * self.no_faults
+
+
+def page_of(file: Path) -> Path:
+    """Return where the page of a summary is written."""
+    return file.with_suffix(".html")
 
 
 def read_summary(file: Path) -> tuple[Mapping[str, Value], Summary]:

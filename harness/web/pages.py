@@ -8,29 +8,15 @@ from pathlib import Path
 from splitbrain.checking.check import show_path, watch_path
 from splitbrain.core.history import OUTCOMES
 from splitbrain.core.run import RunResult
-from splitbrain.coverage.summary import Tested
 from splitbrain.report.checker_table import FIGURE_TABLES, FigureTable, checker_lines
-from splitbrain.report.commands import command_to_repeat
-from splitbrain.report.coverage import pace_text, reached_text
-from splitbrain.report.findings import entry_of, recheck_lines
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import verdict_reasons
 from splitbrain.report.html import asset, html
 from splitbrain.report.operation_text import OUTCOME_WORDS
 from splitbrain.report.page.document import page
-from splitbrain.report.situations import TEXT_LIMIT, full_grid, points_grid, situations_text
 from splitbrain.store.run_directory import plan_to_value
-from splitbrain.store.summary_file import (
-    CampaignSummary,
-    FailureGroup,
-    HuntedFailure,
-    HuntSummary,
-    Summary,
-    read_summary,
-)
 
 VALUE_LIMIT = 200
-REASON_LIMIT = 1000
 STYLE = asset("splitbrain.report.page", "style.css") + asset(__package__, "assets/store.css")
 
 
@@ -74,83 +60,6 @@ def comparison_page(left: Path, right: Path) -> str:
         heads=heads,
         sections=[(name, rows) for name, rows in sections if rows],
     )
-
-
-def campaign_page(file: Path) -> str:
-    """Return a campaign's failures with their seeds, its stored runs, and its goals."""
-    plan, summary = read_summary(file)
-    command = summary.command if isinstance(summary, CampaignSummary) else None
-    unknown = [
-        FailureGroup(checker=group.checker, anomaly=group.reason, seeds=group.seeds)
-        for group in summary.unknown_reasons
-    ]
-    shown = [
-        {**_group(group, command, file.parents[1]), "is_failure": group in summary.failures}
-        | (_finding(group, summary) if isinstance(group, HuntedFailure) else {})
-        for group in (*summary.failures, *unknown)
-    ]
-    label, coverage = f"{plan.get('system')} {plan.get('workload')}", summary.coverage
-    rechecked = recheck_lines(summary) if isinstance(summary, HuntSummary) else ()
-    tested = summary.tested if isinstance(summary, HuntSummary) else None
-    return html(
-        asset(__package__, "assets/campaign.html"),
-        style=STYLE,
-        label=UNICODE.text(label, VALUE_LIMIT),
-        groups=shown,
-        counts=summary.counts,
-        pace=pace_text(coverage) if coverage.behaviours and not tested else "",
-        doubts=summary.all_doubts if isinstance(summary, HuntSummary) else (),
-        rechecked=[(status, UNICODE.text(line, TEXT_LIMIT)) for status, line in rechecked],
-        tables=_tested_tables(tested) if tested else (),
-        goals=[
-            (UNICODE.text(goal.goal, VALUE_LIMIT), reached_text(goal)) for goal in coverage.goals
-        ],
-    )
-
-
-def _tested_tables(tested: Tested) -> list[tuple[str, list[list[str]]]]:
-    tables: dict[str, Sequence[Sequence[str]]] = {
-        "Not tested": [*tested.untested.items()],
-        "Observed": [*tested.observed.items()],
-        f"Situations: {situations_text(tested)}": full_grid(tested),
-        "Crash points": points_grid(tested),
-    }
-    return [
-        (name, [[UNICODE.text(cell, TEXT_LIMIT) for cell in row] for row in rows])
-        for name, rows in tables.items()
-        if rows
-    ]
-
-
-def _finding(finding: HuntedFailure, summary: Summary) -> dict[str, object]:
-    """Return what the page shows above the runs of a hunt's finding."""
-    entry = entry_of(finding, sum(summary.counts.values()))
-    return {
-        "name": UNICODE.text(entry.title, TEXT_LIMIT),
-        "is_failure": finding.accepted is None,
-        "lines": [UNICODE.text(line, REASON_LIMIT) for line in entry.lines],
-        "command": entry.command,
-    }
-
-
-def _group(group: FailureGroup, command: str | None, store: Path) -> Mapping[str, object]:
-    """Return a kind of failure with its seeds, for the page.
-
-    command: what repeats a run if its seed is added; hunts and earlier releases store none.
-    """
-    rows = []
-    stored = {**group.stored, **group.runs} if isinstance(group, HuntedFailure) else group.stored
-    for seed in group.seeds:
-        run = "/".join(Path(stored[seed]).parts[-2:]) if seed in stored else None
-        replay = command_to_repeat(store / run) if run else None
-        reason = UNICODE.text(group.reasons.get(seed, ""), REASON_LIMIT)
-        rows.append((seed, run, reason, f"{command} --seed {seed}" if command else replay))
-    return {
-        "name": UNICODE.text(str(group.failure), VALUE_LIMIT),
-        "seeds": rows,
-        "lines": (),
-        "command": None,
-    }
 
 
 def _rows(

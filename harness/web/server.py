@@ -32,7 +32,8 @@ from splitbrain.signals import end_with_parent, interrupts_blocked
 from splitbrain.store.reading import require_no_links
 from splitbrain.store.run_directory import is_under_way
 from splitbrain.web.listing import Listing
-from splitbrain.web.pages import campaign_page, comparison_page, run_page, store_page
+from splitbrain.web.pages import comparison_page, run_page, store_page
+from splitbrain.web.summary_page import campaign_page
 
 T = TypeVar("T")
 

@@ -9,10 +9,13 @@ import pytest
 
 from splitbrain import catalog
 from splitbrain.checking.check import CheckOptions, check_path
-from splitbrain.claims.claim import REPETITIONS, Claim, _control_of, examine
-from splitbrain.claims.claim_page import _promise, document, write_claim
+from splitbrain.claims.claim import Claim, control_of, with_default_options
+from splitbrain.claims.claim_page import _promise, write_claim
+from splitbrain.claims.excerpts import log_excerpts
+from splitbrain.core.evidence import Log
+from splitbrain.report.account import Account
 from splitbrain.core.run import Plan
-from splitbrain.core.verdict import Failure
+from splitbrain.core.verdict import Anomaly, Failure
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
@@ -26,42 +29,51 @@ def stale(tmp_path_factory):
     return run, Failure(bug.checker, bug.anomaly)
 
 
-@pytest.mark.thorough
-def test_claim_has_repetitions_and_a_valid_control(stale, tmp_path):
+def claim_of(run, failure, **given) -> Claim:
+    return Claim(checker=failure.checker, anomaly=failure.found(run.verdicts), run=run, **given)
+
+
+def test_claim_has_the_faults_that_took_hold_even_without_a_schedule(stale, tmp_path):
     run, failure = stale
-    claim = examine(failure, [run.path], 60.0)
-    assert claim is not None
-    assert len(claim.again) == REPETITIONS
-    assert claim.difference == "the same load without faults"
-    assert claim.control.is_valid, claim.control.result
-    write_claim(claim, tmp_path / "claim")
-    text = (tmp_path / "claim" / "README.md").read_text()
-    transcript = (tmp_path / "claim" / "transcript.txt").read_text()
-    assert "FAULT partition on" in transcript
+    planned = replace(run, plan=replace(run.plan, schedule=None))  # as the plans of hunts
+    write_claim(claim_of(planned, failure), tmp_path)
+    text, account = (tmp_path / "README.md").read_text(), Account.of(run.evidence)
+    transcript = (tmp_path / "transcript.txt").read_text()
+    assert transcript.count("FAULT partition on") == len(account.held) > 0
+    assert all(f"- {account.fault_text(fault)}" in text.replace("\\", "") for fault in account.held)
     assert "read {" in transcript
     assert failure.anomaly in text.splitlines()[0]
-    assert "splitbrain run --replay ./run" in text
-    assert (tmp_path / "claim" / "run" / "plan.json").exists()
+    assert "## What happened" in text
+    assert "splitbrain run --replay ./run\n" in text
+    assert (tmp_path / "run" / "plan.json").exists()
+    for missing in ("No experiment has shown", "names no documentation", "have not been searched"):
+        assert missing in text
 
 
 def test_claim_links_to_the_guarantees_of_a_database(stale, tmp_path):
     run, failure = stale
     of_etcd = replace(run, plan=replace(run.plan, system="etcd", options={}))
-    write_claim(Claim(failure=failure, run=of_etcd, seed=1), tmp_path)
+    write_claim(claim_of(of_etcd, failure), tmp_path)
     assert "Its documentation: <https://etcd.io/" in (tmp_path / "README.md").read_text()
 
 
-@pytest.mark.thorough
-def test_claim_says_what_the_evidence_does_not_show(stale, tmp_path):
+def test_logs_keep_the_undated_lines_that_may_belong_to_the_failure(stale):
     run, failure = stale
-    folder = document(failure, [run.path], tmp_path / "claim", 0.0)
-    assert folder is not None
-    text = (folder / "README.md").read_text()
-    assert "No time was left to repeat it with other seeds" in text
-    assert "--trust" not in text
-    assert "names no documentation" in text
-    assert "have not been searched" in text
-    assert document(Failure("linearizable", "thin-air-read"), [run.path], folder, 1.0) is None
+    anomaly = failure.found(run.verdicts)
+    at_s = anomaly.operations[-1].start_ns / 1e9
+    dated = f"{at_s:.6f} near\n  its stack\n9999.000000 late\n  another stack\n"
+    texts = {"dated": dated, "undated": "no time\n", "quiet": "9999.000000 late\n"}
+    logs = tuple(Log(node="n1", daemon=name, text=text) for name, text in texts.items())
+    found = dict(log_excerpts(Account.of(replace(run.evidence, logs=logs)), anomaly))
+    assert [line[13:] for line in found["n1-dated.log"].splitlines()] == ["near", "  its stack"]
+    assert found["n1-undated.log"].strip() == "no time"
+    assert found["n1-quiet.log"].startswith("[nothing was logged")
+
+
+@pytest.mark.thorough
+def test_the_control_runs_without_the_options(stale):
+    run, failure = stale
+    assert control_of(claim_of(run, failure)).endswith(": no stale-read.")
 
 
 @pytest.mark.parametrize(
@@ -71,7 +83,7 @@ def test_claim_says_what_the_evidence_does_not_show(stale, tmp_path):
 def test_claim_names_the_promise_of_its_own_checker(stale, checker, promise):
     run, _ = stale
     plan = replace(run.plan, system="rabbitmq", workload="queue", options={})
-    claim = Claim(failure=Failure(checker, "any"), run=replace(run, plan=plan), seed=1)
+    claim = Claim(checker=checker, anomaly=Anomaly(name="any", explanation=""), run=replace(run, plan=plan))
     assert promise in _promise(claim)
 
 
@@ -105,7 +117,7 @@ def test_claim_has_no_password_and_can_be_checked(talkative, password, tmp_path)
     run, folder = execute(plan, store=tmp_path, monitor=NullMonitor()), tmp_path / "claim"
     assert b"marlin" in (run.path / "journal").read_bytes()
     failure = Failure("linearizable", run.verdicts["linearizable"].anomalies[0].name)
-    write_claim(Claim(failure=failure, run=run, seed=1), folder)
+    write_claim(claim_of(run, failure), folder)
     assert not [p.name for p in folder.rglob("*") if p.is_file() and b"marlin" in p.read_bytes()]
     again = check_path(folder / "run", CheckOptions())
     assert {*str(again.plan.options["password"])} <= {"x", "9"}
@@ -116,13 +128,14 @@ def test_claim_has_no_password_and_can_be_checked(talkative, password, tmp_path)
 
 def test_the_control_keeps_the_options_that_the_system_needs(talkative):
     needed = {"size": 1, "login": "./node.py", "password": "p"}
-    assert _control_of(replace(talkative, options=needed)) is None
-    difference, control = _control_of(replace(talkative, options={**needed, "fast": True}))
-    assert (difference, control.options) == ("the same run with the default of fast", needed)
+    plan = replace(talkative, options={**needed, "fast": True})
+    assert with_default_options(plan).options == needed
 
 
-def test_claim_names_the_files_that_a_replay_needs(stale, talkative):
+def test_claim_names_the_files_that_a_replay_needs(stale, talkative, tmp_path):
     run, failure = stale
     plan = replace(run.plan, system=talkative.system, options={"size": 1}, nemeses=("kill?",))
-    missing = Claim(failure=failure, run=replace(run, plan=plan), seed=1).missing
-    assert any(f"lacks the code of {plan.system}." in one and "--trust" in one for one in missing)
+    claim = claim_of(replace(run, plan=plan), failure)
+    assert any(f"lacks the code of {plan.system}." in one for one in claim.missing)
+    write_claim(claim, tmp_path / "claim")
+    assert "--replay ./run --trust" in (tmp_path / "claim/README.md").read_text()

@@ -47,7 +47,7 @@ from splitbrain.planner.repeats import Repeats
 from splitbrain.report.hunt_ci_files import write_ci_files
 from splitbrain.report.many_runs import show_many_runs
 from splitbrain.store.summary_file import SummaryFile
-from splitbrain.web.pages import campaign_page
+from splitbrain.web.summary_page import campaign_page
 
 
 def test_each_cause_is_one_finding_in_any_order_of_the_runs():

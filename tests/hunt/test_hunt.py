@@ -24,7 +24,8 @@ from splitbrain.findings.failures import UnknownReason
 from splitbrain.findings.incidents import Incident
 from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.hunt import SHRINK_SHARE, Hunt
+from splitbrain.hunt.experiments import SHRINK_SHARE
+from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.runner import in_this_process
 from splitbrain.hunt.search import search
 from splitbrain.hunt.trial import TrialResult, died, shrink_stored
@@ -189,9 +190,40 @@ def test_ctrl_c_while_shrinking_ends_the_hunt(tmp_path, monkeypatch):
     assert (kept.interrupted, kept.why_not) == (True, "interrupted")
 
 
-def test_shrinking_on_real_nodes_is_limited_by_the_hunt(tmp_path):
-    assert begun(tmp_path, limit_s=20.0, clock=lambda: 0.0).shrink_next_s == 20.0
-    assert begun(tmp_path).shrink_next_s == begun(tmp_path, limit_s=3600.0).shrink_next_s
+def with_findings(tmp_path, limit_s, overhead_s) -> tuple[Hunt, list[float]]:
+    """Return a hunt with two findings on real nodes, and its clock."""
+    now_s = [0.0]
+    found = begun(tmp_path, limit_s=limit_s, clock=lambda: now_s[0])
+    for seed, failure in enumerate((LOST, DIVERGED)):
+        found.take(tried(seed, failure, path=tmp_path / "run", real_s=30 + overhead_s, load_s=30))
+    return found, now_s
+
+
+def test_the_worst_finding_gets_the_time_for_a_whole_experiment(tmp_path, monkeypatch):
+    found, now_s = with_findings(tmp_path, 240.0, overhead_s=5.0)
+    least_s, limits_s = found.experiments.least_s, []
+    assert SHRINK_SHARE * 240 < least_s < 240 - found.left_s()
+    now_s[0] = found.left_s()
+
+    def shrink(plan, symptom, limit_s, path, pool) -> StoredFailure:
+        limits_s.append(limit_s)
+        now_s[0] += limit_s
+        return StoredFailure(plan=plan, path=path, why_not="it is minimal")
+
+    monkeypatch.setattr("splitbrain.hunt.experiments.shrink_stored", shrink)
+    found.finish(())
+    assert len(limits_s) == 1
+    assert limits_s[0] > least_s
+    assert now_s[0] <= 240
+    assert found.failures[1].why_not_shrunk.startswith(f"an experiment takes about {least_s:.0f} s")
+
+
+def test_time_that_would_decide_nothing_goes_to_hunting(tmp_path):
+    found, _ = with_findings(tmp_path, 240.0, overhead_s=20.0)
+    assert found.left_s() == 240
+    found, now_s = with_findings(tmp_path, 240.0, overhead_s=5.0)
+    now_s[0] = 200.0  # as if they had been found only now
+    assert found.left_s() == 40
 
 
 @pytest.mark.thorough
@@ -262,7 +294,7 @@ def test_only_enough_passing_runs_make_a_known_finding_gone(
     remember(known_failure(tmp_path, "stale"))
     remember(known_failure(tmp_path, "other", replace(PLAN, system="store")))
     result = Recheck(presence=presence, tally=Tally(0, 4), required=9, why="time is up")
-    monkeypatch.setattr("splitbrain.hunt.hunt.recheck", lambda *_, **__: result)
+    monkeypatch.setattr("splitbrain.hunt.rechecks.recheck", lambda *_, **__: result)
     printed: list[str] = []
     found = begun(
         tmp_path, known=earlier_findings(tmp_path, "raft"), limit_s=0.0, say=printed.append
@@ -307,21 +339,15 @@ def shrunk_run(
     return StoredFailure(plan=plan, path=path, why_not="it is minimal")
 
 
-def described_run(_: Failure, runs: list[Path], folder: Path, *__: object) -> Path:
-    assert runs
-    return folder
-
-
 @pytest.mark.thorough
 def test_each_kind_of_failure_on_real_nodes_is_shrunk_once_after_the_runs(tmp_path, monkeypatch):
     monkeypatch.setattr("splitbrain.hunt.hunt.try_plan", failing_run)
-    monkeypatch.setattr("splitbrain.hunt.hunt.shrink_stored", shrunk_run)
-    monkeypatch.setattr("splitbrain.hunt.hunt.document", described_run)
+    monkeypatch.setattr("splitbrain.hunt.experiments.shrink_stored", shrunk_run)
     found = begun(tmp_path, limit_s=3.0)
     hunt(found)
     assert found.runs > len(found.failures) == 3
     assert sorted((tmp_path / "shrunk").read_text().splitlines()) == [str(STALE), str(DIVERGED)]
-    [known] = [item for item in found.to_value()["failures"] if not item["claim"]]
+    [known] = [item for item in found.to_value()["failures"] if item["finding"]]
     assert known["why_not_shrunk"] == "the finding a-finding explains it"
 
 
@@ -360,8 +386,7 @@ def test_the_summary_of_a_hunt_opens_without_the_fields_of_later_releases(tmp_pa
 
 def test_a_failure_that_no_stored_run_shows_gets_no_folder(tmp_path, monkeypatch):
     monkeypatch.setattr("splitbrain.hunt.hunt.try_plan", failing_run)
-    monkeypatch.setattr("splitbrain.hunt.hunt.shrink_stored", shrunk_run)
-    monkeypatch.setattr("splitbrain.hunt.hunt.document", lambda *_: None)
+    monkeypatch.setattr("splitbrain.hunt.experiments.shrink_stored", shrunk_run)
     found = begun(tmp_path, limit_s=0.2)
     hunt(found)
     assert [item.claim for item in found.failures] == [None] * 3

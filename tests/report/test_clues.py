@@ -8,7 +8,7 @@ from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.verdict import Anomaly
 from splitbrain.coverage.unusual_lines import SHOWN, log_forms
 from splitbrain.report.clues import clue_sections, clues_of
-from splitbrain.store.other_runs_file import OTHER_RUNS, write_other_runs
+from splitbrain.store.other_runs_file import OTHER_RUNS, add_other_runs
 
 S = 10**9
 BANNER = ("server 7.1 is starting", "WARNING: cannot raise the limit of open files", "ready")
@@ -56,7 +56,7 @@ def test_a_single_run_shows_what_is_new_since_the_fault_but_no_banner():
 
 def test_restarts_of_passing_runs_tell_a_banner_from_a_fresh_start(tmp_path):
     passing = run(at(1, *FIRST_START) + at(21, *BANNER, "replay failed, trying again"))
-    write_other_runs(tmp_path, OtherRuns(passing=LogForms.union([log_forms(passing)] * 3)))
+    add_other_runs(tmp_path, OtherRuns(passing=LogForms.union([log_forms(passing)] * 3)))
     log = at(1, *FIRST_START) + at(21, *BANNER, "replay failed, trying again", "joined the cluster")
     assert texts(run(log), tmp_path) == ["joined the cluster"]
     assert texts(run(log)) == ["replay failed, trying again"]
@@ -71,7 +71,7 @@ def test_lines_that_all_failing_runs_have_come_before_chance_ones(tmp_path):
     assert len(chance) == SHOWN
     assert "skipping the tail of the log" not in texts(failing)
     forms = LogForms.union(map(log_forms, (failing, again, again)))
-    write_other_runs(tmp_path, OtherRuns(passing=log_forms(run(at(1, *BANNER))), failing=forms))
+    add_other_runs(tmp_path, OtherRuns(passing=log_forms(run(at(1, *BANNER))), failing=forms))
     remarks = {clue.text: clue.remark for clue in clues_of(failing, OUTAGE, tmp_path).logs}
     assert remarks["skipping the tail of the log"] == "in 3 of 3 failing runs"
 

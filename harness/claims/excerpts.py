@@ -1,0 +1,74 @@
+"""The text files in a folder for maintainers: the transcript, and the logs around the failure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from math import inf
+
+from splitbrain.core.node_time import LogLine, NodeTime, log_lines
+from splitbrain.core.verdict import Anomaly
+from splitbrain.report.account import Account
+from splitbrain.report.clues import window_of
+from splitbrain.report.fault_effect import healing_text, hit_text
+from splitbrain.report.safe_text import safe
+
+BEFORE_NS, AFTER_NS = 2 * 10**9, 10**9
+"""How much of the logs before the suspected fault, and after the anomaly, is included."""
+LINES_LIMIT = 2_000
+_NO_TIME = " " * 11
+
+
+def transcript(account: Account, anomaly: Anomaly) -> str:
+    """Return requests, answers and faults in the order of their times, one a line."""
+    lines: list[tuple[int, str]] = []
+    operations = (*anomaly.operations, *account.narrowed(anomaly).operations)
+    for one in {operation.invoke_index: operation for operation in operations}.values():
+        asked = {"key": one.key, "argument": one.argument}
+        asked = {name: value for name, value in asked.items() if value is not None}
+        request = f"client {one.process} -> {one.node}: {one.f} {json.dumps(asked)}"
+        lines.append((one.start_ns, request))
+        if one.end_ns is not None:
+            answer = json.dumps(one.result) if one.error is None else one.error
+            applied = "" if one.applied else ", not applied"
+            lines.append((one.end_ns, f"{request}: {one.outcome.value}{applied}, {answer}"))
+    for fault in account.held:
+        hit = hit_text(fault, account.leaders_at(fault.earliest_ns), ())
+        lines.append((fault.at_ns, f"FAULT {fault.kind} on {', '.join(fault.nodes)}: {hit}"))
+        if fault.healed_ns is not None:
+            lines.append((fault.healed_ns, f"HEALED {fault.kind}: {healing_text(fault)}"))
+    return "".join(f"{_time(account, ns)}  {safe(text)}\n" for ns, text in sorted(lines))
+
+
+def log_excerpts(account: Account, anomaly: Anomaly) -> Iterator[tuple[str, str]]:
+    """Yield a name for each log, and its lines from the suspected fault to the anomaly."""
+    window = window_of(account.narrowed(anomaly), account.faults)
+    from_ns = window.from_ns - BEFORE_NS if window.from_ns < inf else -inf
+    node_time = NodeTime(account.evidence)
+    for log in account.evidence.logs or ():
+        near = _between([*log_lines(log, node_time)], from_ns, window.until_ns + AFTER_NS)
+        lines = [
+            f"{_time(account, line.time_ns if line.is_dated else None)}  {line.text}"
+            for line in near
+        ]
+        whole = "the whole log is in run/logs"
+        if len(lines) > LINES_LIMIT:
+            half = LINES_LIMIT // 2
+            lines[half:-half] = [f"[{len(lines) - LINES_LIMIT:,} lines are left out; {whole}]"]
+        text = "\n".join(lines or [f"[nothing was logged at that time; {whole}]"])
+        yield f"{log.node}-{log.daemon}.log", f"{text}\n"
+
+
+def _between(lines: Sequence[LogLine], from_ns: float, until_ns: float) -> Sequence[LogLine]:
+    """Return the lines of a period, with all undated ones that may belong to it."""
+    dated = [(at, line.time_ns or 0) for at, line in enumerate(lines) if line.is_dated]
+    inside = [at for at, time_ns in dated if from_ns <= time_ns <= until_ns]
+    # A clock that jumps can put lines of the period on both sides of others.
+    first, last = (inside[0], inside[-1]) if inside else (len(lines), -1)
+    begin = max((at + 1 for at, time_ns in dated if time_ns < from_ns and at < first), default=0)
+    later = (at for at, time_ns in dated if time_ns > until_ns and at > last and at >= begin)
+    return lines[begin : next(later, len(lines))]
+
+
+def _time(account: Account, time_ns: int | None) -> str:
+    return _NO_TIME if time_ns is None else f"{(time_ns - account.origin_ns) / 1e9:9.3f} s"

@@ -1,0 +1,124 @@
+"""The experiments of a hunt, which show what faults each finding needs, and the time for them.
+
+On real nodes an experiment takes about eight runs, in which nothing new is found. Fewer runs decide
+nothing, so the time is not spread over all findings. The worst one gets enough for a whole
+experiment, then the next one, and so on. If there is not enough for any, the hunt goes on to its
+end instead, and its report gives the command for the experiment.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from statistics import median
+
+from splitbrain.findings.grouping import Finding
+from splitbrain.findings.stored_failure import StoredFailure
+from splitbrain.hunt.runner import Runner
+from splitbrain.hunt.state import HuntState
+from splitbrain.hunt.trial import TrialResult, record, shrink_stored
+from splitbrain.hunt.write_up import recording_errors, remember_finding
+from splitbrain.shrinking.excerpts import LEAD_S, TAIL_S
+from splitbrain.shrinking.fault_search import DECIDING_RUNS
+
+SHRINK_S = 50.0
+"""Time limit for shrinking a failure in the simulator, in processor time."""
+SHRINK_REAL_S = 300.0
+"""The same on real nodes, unless their runs are too slow for an experiment in that time."""
+SHRINK_SHARE = 0.3
+"""The share of a hunt's time that is set aside for experiments on real nodes."""
+MOST_SHARE = 0.6
+"""Up to this share is set aside if one experiment takes that long."""
+SEARCHING_RUNS = 2
+"""Beside the deciding runs, an experiment needs a few that look for the right faults."""
+FAULT_S = 3.0
+"""For how long the load of an experiment usually goes on because of its faults."""
+MARGIN = 1.25
+"""The time that is set aside allows for the last run of the hunt to end late."""
+
+
+@dataclass
+class Experiments:
+    """Shrinks the findings of one hunt."""
+
+    hunt: HuntState
+    _runs_s: list[float] = field(default_factory=list)
+    """How long each run on real nodes would have taken with the short load of an experiment."""
+
+    def learn(self, result: TrialResult) -> None:
+        """Take note of how long a run took."""
+        if result.real_s > 0:
+            load_s = min(result.load_s, LEAD_S + FAULT_S + TAIL_S)
+            self._runs_s.append(result.real_s - result.load_s + load_s)
+
+    @property
+    def waiting(self) -> Sequence[Finding]:
+        """The findings on real nodes that are to be shrunk once the runs are over."""
+        waiting = (item for item in self.hunt.findings if not (item.kept or item.why_not_shrunk))
+        return [finding for finding in waiting if finding.example.path]
+
+    @property
+    def least_s(self) -> float:
+        """The time in which one experiment can decide."""
+        width = max(1, self.hunt.pool.width) if self.hunt.pool else 1
+        rounds = math.ceil(DECIDING_RUNS / width) + math.ceil(SEARCHING_RUNS / width)
+        return rounds * median(self._runs_s or [0.0])
+
+    @property
+    def set_aside_s(self) -> float:
+        """The time at the end of the hunt in which no runs are started."""
+        limit_s, count = self.hunt.limit_s, len(self.waiting)
+        if limit_s is None or not count or self.least_s > min(self._left_s, MOST_SHARE * limit_s):
+            return 0.0
+        return max(MARGIN * self.least_s, min(count * SHRINK_REAL_S, SHRINK_SHARE * limit_s))
+
+    @property
+    def next_limit_s(self) -> float:
+        """The time limit of the next experiment. What it does not use is left for the others."""
+        share_s = min(SHRINK_REAL_S, self._left_s / max(1, len(self.waiting)))
+        return min(self._left_s, max(share_s, 2 * self.least_s))
+
+    @property
+    def _left_s(self) -> float:
+        return math.inf if self.hunt.limit_s is None else self.hunt.limit_s - self.hunt.elapsed_s
+
+    def start_simulated(self, finding: Finding, runner: Runner) -> None:
+        """Shrink a finding of the simulator beside the other runs, which it does not disturb."""
+        again = partial(record, finding.example.plan, finding.example.symptom, SHRINK_S)
+        runner.call(again, lambda job: self._keep(finding, job.result))
+
+    def shrink_worst(self) -> None:
+        """Shrink the first of the `waiting` findings, or record that no time is left for that."""
+        finding, limit_s = self.waiting[0], self.next_limit_s
+        example = finding.example
+        assert example.path is not None
+        if limit_s <= self.least_s:
+            finding.why_not_shrunk = (
+                f"an experiment takes about {self.least_s:.0f} s, which the hunt did not have left"
+            )
+            return
+        self.hunt.say(
+            f"{finding.name}: finding out which faults it needs, for up to {limit_s:.0f} s"
+        )
+        arguments = (example.plan, example.symptom, limit_s, example.path, self.hunt.pool)
+        self._keep(finding, lambda: shrink_stored(*arguments))
+
+    def _keep(self, finding: Finding, shrink: Callable[[], StoredFailure]) -> None:
+        """Store the shrunk run of a finding, and join the findings that it shows to be the same."""
+        hunt = self.hunt
+        example, finding = finding.example, hunt.findings.current(finding)
+        with recording_errors(finding):
+            kept = shrink()
+            for copy in kept.copies:
+                kept = replace(kept, path=copy.write_to(hunt.store), copies=())
+            hunt.interrupted |= kept.interrupted and not hunt.is_late()
+            owner = hunt.findings.add_shrunk(finding, example, kept)
+            hunt.say(f"{owner.name}: {kept.needs or kept.why_not}")
+            remember_finding(owner, hunt.store)
+            for path in kept.other_failures:
+                for _, other in hunt.add_stored_run(path):
+                    if other.example.path == path:
+                        hunt.say(f"{other.name}: found while shrinking {finding.name}")
+                        remember_finding(other, hunt.store)

@@ -1,0 +1,35 @@
+"""What the phases of a hunt before and after its own runs need to know about it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Protocol
+
+from splitbrain.core.run import Plan
+from splitbrain.core.verdict import Status
+from splitbrain.findings.grouping import Finding, Findings
+from splitbrain.findings.incidents import Incident
+from splitbrain.workers.pool import Pool
+
+
+class HuntState(Protocol):
+    """A hunt under way. `Hunt` and `Search` explain the members."""
+
+    store: Path
+    findings: Findings
+    counts: Counter[Status]
+    limit_s: float | None
+    interrupted: bool
+    pool: Pool | None
+    say: Callable[[str], None]
+
+    @property
+    def elapsed_s(self) -> float: ...
+
+    def is_late(self) -> bool: ...
+
+    def add_stored_run(
+        self, path: Path, plan: Plan | None = None
+    ) -> Sequence[tuple[Incident, Finding]]: ...

@@ -1,0 +1,108 @@
+"""What a hunt writes about a finding: its plan for `--known`, its evidence, and its folder."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from itertools import chain, count
+from pathlib import Path
+
+from splitbrain import catalog
+from splitbrain.checking.check import show_path
+from splitbrain.claims.claim import Claim, control_of
+from splitbrain.claims.claim_page import write_claim
+from splitbrain.core.clues import LogForms, OtherRuns
+from splitbrain.core.errors import HarnessError
+from splitbrain.findings.earlier import EarlierFinding, file_of, remember
+from splitbrain.findings.grouping import Finding, Findings
+from splitbrain.findings.quoted import quoted_anomaly
+from splitbrain.hunt.state import HuntState
+from splitbrain.report.account import Account
+from splitbrain.report.clues import clues_of
+from splitbrain.report.what_happened import step_lines, what_happened
+from splitbrain.shrinking.stored_run import plan_to_repeat
+from splitbrain.store.other_runs_file import add_other_runs
+
+
+def remember_finding(finding: Finding, store: Path) -> None:
+    """Store the plan of a finding for `--known`. Only a shrunk one replaces an earlier file."""
+    kept, example = finding.kept, finding.example
+    file = finding.file or file_of(store, example.symptom.failure, example.plan, finding.tag)
+    needs = kept.needs if kept else None
+    if finding.is_of_harness or finding.is_accepted or (needs is None and file.exists()):
+        return
+    plan = kept.plan if kept and needs else example.plan
+    if needs is None and example.path is not None:
+        with suppress(HarnessError):  # the whole plan does too
+            plan = plan_to_repeat(example.path, example.symptom)
+    with recording_errors(finding):
+        symptom, quoted = finding.shrunk_symptom, finding.quoted
+        earlier = EarlierFinding(
+            file=file,
+            symptom=symptom,
+            plan=plan,
+            triggers=quoted.triggers,
+            needs=needs,
+            consequences=tuple(other for other in quoted.symptoms if other != symptom),
+        )
+        remember(earlier)
+        finding.file = file
+
+
+def forget_absorbed(findings: Findings) -> None:
+    """Delete the plans of findings that have turned out to be part of others."""
+    in_use = {finding.file for finding in findings}
+    for finding in findings.absorbed:
+        if finding.file is not None and finding.file not in in_use and not finding.was_known:
+            with suppress(OSError):
+                finding.file.unlink()
+
+
+def write_up(hunt: HuntState, finding: Finding, passing: LogForms) -> None:
+    """Give a finding the evidence of the run that it quotes, and a folder for maintainers.
+
+    passing: what the valid runs of the hunt have logged.
+    """
+    path = finding.kept.path if finding.kept else finding.example.path
+    if path is None or finding.is_of_harness or finding.is_accepted:
+        return
+    try:
+        _write_up(hunt, finding, path, passing)
+    except (HarnessError, OSError) as error:  # the finding itself must still be reported
+        hunt.say(f"{finding.name}: not described: {error}")
+    except KeyboardInterrupt:
+        hunt.interrupted = True
+
+
+def _write_up(hunt: HuntState, finding: Finding, path: Path, passing: LogForms) -> None:
+    run, symptom = show_path(path), finding.quoted.symptoms[0]
+    anomaly = quoted_anomaly(run, symptom.failure, finding.quoted.explanation)
+    if anomaly is None or run.plan is None:
+        return
+    failing = {occurrence.path: occurrence.log_forms for occurrence in finding.occurrences}
+    add_other_runs(path, OtherRuns(passing=passing, failing=LogForms.union(failing.values())))
+    account = Account.of(run.evidence)
+    finding.happened = step_lines(account, what_happened(account, anomaly))
+    finding.clues = clues_of(run.evidence, account.narrowed(anomaly), path)
+    if finding.known_as is not None or catalog.cluster_kind(run.plan.cluster).is_simulated:
+        return
+    needs = finding.kept.needs if finding.kept else None
+    claim = Claim(checker=symptom.checker, anomaly=anomaly, run=run, needs=needs)
+    if needs is not None and not needs.faults and not hunt.interrupted:
+        claim = replace(claim, control=control_of(claim))
+    stem = file_of(hunt.store, symptom.failure, run.plan, finding.tag).stem
+    names = chain([stem], (f"{stem}-{number}" for number in count(2)))
+    taken = {other.claim for other in hunt.findings}
+    folder = next(one for name in names if (one := hunt.store / "claims" / name) not in taken)
+    write_claim(claim, folder)
+    finding.claim = folder
+
+
+@contextmanager
+def recording_errors(finding: Finding) -> Iterator[None]:
+    """Record why a failure could not be kept, and continue the hunt."""
+    try:
+        yield
+    except HarnessError as error:
+        finding.why_not_shrunk = str(error)

@@ -1,0 +1,184 @@
+"""The page of a hunt or of `--test-count`. It is served, or is one file beside the summary."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import quote
+
+from splitbrain.checking.check import show_path
+from splitbrain.core.errors import HarnessError
+from splitbrain.coverage.summary import Tested
+from splitbrain.findings.quoted import quoted_anomaly
+from splitbrain.report.account import Account
+from splitbrain.report.anomaly_card import Scene
+from splitbrain.report.commands import command_to_repeat
+from splitbrain.report.coverage import pace_text, reached_text
+from splitbrain.report.findings import (
+    design_lines,
+    entry_of,
+    findings_text,
+    next_steps,
+    recheck_lines,
+)
+from splitbrain.report.glyphs import UNICODE
+from splitbrain.report.html import asset, html
+from splitbrain.report.many_runs import runs_text, tested_text
+from splitbrain.report.output import write_text
+from splitbrain.report.page import PAGE
+from splitbrain.report.page.cards import card
+from splitbrain.report.situations import TEXT_LIMIT, full_grid, points_grid, situations_text
+from splitbrain.store.summary_file import (
+    CampaignSummary,
+    FailureGroup,
+    HuntedFailure,
+    HuntSummary,
+    page_of,
+    read_summary,
+)
+
+NAME_LIMIT = 200
+REASON_LIMIT = 1000
+CARD_WIDTH = 100
+_RUN_PAGE = "splitbrain.report.page"
+
+
+def write_summary_page(file: Path) -> Path:
+    """Write the page beside a summary, and return it. Raises: UsageError, StoreError."""
+    write_text(page_of(file), campaign_page(file, is_served=False))
+    return page_of(file)
+
+
+def campaign_page(file: Path, *, is_served: bool = True) -> str:
+    """Return the page of a summary: findings with their evidence, and what was tested."""
+    plan, summary = read_summary(file)
+    store = _Store(Path(os.path.normpath(file / "../..")), is_served)
+    command = summary.command if isinstance(summary, CampaignSummary) else None
+    unknown = [
+        FailureGroup(checker=group.checker, anomaly=group.reason, seeds=group.seeds)
+        for group in summary.unknown_reasons
+    ]
+    runs = sum(summary.counts.values())
+    shown = [
+        {**_group(group, command, store), "is_failure": group in summary.failures}
+        | (_finding(group, runs, store) if isinstance(group, HuntedFailure) else {})
+        for group in (*summary.failures, *unknown)
+    ]
+    label, coverage = f"{plan.get('system')} {plan.get('workload')}", summary.coverage
+    hunt = summary if isinstance(summary, HuntSummary) else None
+    tested = hunt.tested if hunt else None
+    about = [runs_text(hunt), tested_text(hunt), *design_lines(hunt)] if hunt else []
+    return html(
+        asset(_RUN_PAGE, "card.html") + asset(__package__, "assets/campaign.html"),
+        style=asset(_RUN_PAGE, "style.css", "cards.css") + asset(__package__, "assets/store.css"),
+        is_served=is_served,
+        label=UNICODE.text(label, NAME_LIMIT),
+        headline=findings_text(hunt) if hunt else "",
+        about=[UNICODE.text(line, REASON_LIMIT) for line in about],
+        groups=shown,
+        counts={} if hunt else summary.counts,
+        pace=pace_text(coverage) if coverage.behaviours and not tested else "",
+        doubts=[UNICODE.text(doubt, REASON_LIMIT) for doubt in hunt.all_doubts] if hunt else (),
+        rechecked=[
+            (status, UNICODE.text(line, TEXT_LIMIT))
+            for status, line in (recheck_lines(hunt) if hunt else ())
+        ],
+        tables=_tested_tables(tested) if tested else (),
+        goals=[
+            (UNICODE.text(goal.goal, NAME_LIMIT), reached_text(goal)) for goal in coverage.goals
+        ],
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Store:
+    """The store of a summary, which may have been moved since that named its runs."""
+
+    path: Path
+    is_served: bool
+
+    def run(self, stored: str) -> Path | None:
+        """Return the directory of a run; None if its name or a link leads out of the store."""
+        path = self.path.joinpath(*Path(stored).parts[-2:])
+        is_inside = len(path.parts) == len(self.path.parts) + 2
+        return path if is_inside and path.resolve().parent.parent == self.path.resolve() else None
+
+    def address(self, run: Path) -> str | None:
+        """Return the link to the page of a run; None if a file has none to link to."""
+        name = quote(os.fsencode("/".join(run.parts[-2:])))
+        if self.is_served:
+            return f"/runs/{name}"
+        return f"../{name}/{PAGE}" if (run / PAGE).is_file() else None
+
+
+def _tested_tables(tested: Tested) -> list[tuple[str, list[list[str]]]]:
+    tables: dict[str, Sequence[Sequence[str]]] = {
+        "Not tested": [*tested.untested.items()],
+        "Observed": [*tested.observed.items()],
+        f"Situations: {situations_text(tested)}": full_grid(tested),
+        "Crash points": points_grid(tested),
+    }
+    return [
+        (name, [[UNICODE.text(cell, TEXT_LIMIT) for cell in row] for row in rows])
+        for name, rows in tables.items()
+        if rows
+    ]
+
+
+def _finding(finding: HuntedFailure, runs: int, store: _Store) -> dict[str, object]:
+    """Return what the page shows above the runs of a hunt's finding."""
+    entry = entry_of(finding, runs)
+    is_new = finding.accepted is None and bool(finding.checker)
+    run = next(map(store.run, finding.stored.values()), None)
+    drawn = _card(finding, run) if run and is_new else None
+    commands = {"to replay it:": entry.command} if entry.command else {}
+    commands |= next_steps(finding, store.path) if is_new else {}
+    address = run and store.address(run)
+    return {
+        "name": UNICODE.text(entry.title, TEXT_LIMIT),
+        "is_finding": True,
+        "is_failure": finding.accepted is None,
+        # A card has the explanation and the evidence itself.
+        "lines": [UNICODE.text(line, REASON_LIMIT) for line in entry.lines[bool(drawn) :]],
+        "card": drawn,
+        "sections": [
+            (heading, [UNICODE.text(line, REASON_LIMIT) for line in lines])
+            for heading, lines in (() if drawn else entry.sections)
+        ],
+        "commands": [(purpose, UNICODE.text(text)) for purpose, text in commands.items()],
+        "links": [("the page of this run, with all operations", address)] if address else (),
+    }
+
+
+def _card(finding: HuntedFailure, path: Path) -> Mapping[str, object] | None:
+    """Return the card of the anomaly that a finding quotes; None if its run is gone."""
+    try:
+        run = show_path(path)
+    except HarnessError:
+        return None
+    anomaly = quoted_anomaly(run, finding.failure, finding.explanation)
+    scene = Scene(Account.of(run.evidence), UNICODE, width=CARD_WIDTH, run=path)
+    return None if anomaly is None else card([(finding.checker, anomaly)], scene)
+
+
+def _group(group: FailureGroup, command: str | None, store: _Store) -> Mapping[str, object]:
+    """Return a kind of failure with its seeds, for the page.
+
+    command: what repeats a run if its seed is added; hunts and earlier releases store none.
+    """
+    rows = []
+    stored = {**group.stored, **group.runs} if isinstance(group, HuntedFailure) else group.stored
+    for seed in group.seeds:
+        run = store.run(stored[seed]) if seed in stored else None
+        replay = command_to_repeat(run) if run else None
+        reason = UNICODE.text(group.reasons.get(seed, ""), REASON_LIMIT)
+        again = f"{command} --seed {seed}" if command else replay
+        rows.append((seed, run and store.address(run), reason, again))
+    return {
+        "name": UNICODE.text(str(group.failure), NAME_LIMIT),
+        "seeds": rows,
+        "is_finding": False,
+        **dict.fromkeys(("lines", "card", "sections", "commands", "links"), ()),
+    }
