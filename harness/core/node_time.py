@@ -90,7 +90,8 @@ _UNIX_TIME = re.compile(
 _SECONDS = re.compile(r"(\d{1,9}\.\d{6})\s+")
 """The simulator's stamp, on the run's clock."""
 _STRUCTURED = re.compile(r'["={]')
-_AFTER_STAMP = re.compile(r"\]?[\s:,|]*(?:- +)?")
+_AFTER_STAMP = re.compile(r"\]?[\s:,|]*(?:[-*] +)?")
+_WORD = re.compile(r"[^\W\d]{3}")
 _GLOG_LEVELS = {"I": "", "W": "WARNING ", "E": "ERROR ", "F": "FATAL "}
 
 
@@ -102,6 +103,8 @@ class LogLine(NamedTuple):
     text: str
     is_dated: bool
     """False if it has no timestamp of its own: it may have been written much later."""
+    is_coarse: bool = False
+    """Whether its timestamp has only whole seconds."""
 
 
 def dated_lines(log: Log, time: NodeTime) -> Iterator[tuple[int | None, str]]:
@@ -121,13 +124,13 @@ def log_lines(log: Log, time: NodeTime) -> Iterator[LogLine]:
             local_ns = _local_ns(stamp, near_ns)
             if local_ns is not None:
                 near_ns, time_ns = local_ns, time.of(log.node, local_ns - zone_ns, time_ns)
-            yield LogLine(time_ns, _without(stamp, line), local_ns is not None)
+            yield LogLine(time_ns, _without(stamp, line), local_ns is not None, not stamp["part"])
         elif seconds := _SECONDS.match(line):
             time_ns = int(float(seconds[1]) * 1e9)
             yield LogLine(time_ns, line[seconds.end() :], is_dated=True)
         elif unix := _UNIX_TIME.search(line, 0, 2 * STAMP_WITHIN):
             time_ns = time.of(log.node, int(unix["seconds"]) * 10**9 + _part_ns(unix), time_ns)
-            yield LogLine(time_ns, _without(unix, line), is_dated=True)
+            yield LogLine(time_ns, _without(unix, line), is_dated=True, is_coarse=not unix["part"])
         else:
             yield LogLine(time_ns, line, is_dated=False)
 
@@ -137,6 +140,7 @@ def _without(stamp: re.Match[str], line: str) -> str:
     before = line[: stamp.start()].removesuffix("[")
     if _STRUCTURED.search(line, 0, stamp.end()):
         return line
+    before = before if _WORD.search(before) else ""  # such as the number of a process
     after = _AFTER_STAMP.match(line, stamp.end())
     assert after is not None
     level = _GLOG_LEVELS.get(stamp.groupdict().get("level") or "", "")

@@ -24,14 +24,14 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.node_time import LogLine, NodeTime, log_lines
-from splitbrain.coverage.behaviour import masked
+from splitbrain.coverage.behaviour import READ_LIMIT, masked
 
 SHOWN = 5
 FORMS_LIMIT = 5_000
 """Of one run. Lines that quote random text have a new form each."""
 TEXT_LIMIT = 300
-SLACK_NS = 10**9
-"""Many logs have only whole seconds."""
+SLACK_NS, COARSE_SLACK_NS = 10**8, 10**9
+"""How far the time of a line may be off: usually, and if its log has only whole seconds."""
 SIMILAR_SHARE = 0.6
 """A line that shares so many of its words with a better one adds nothing."""
 
@@ -51,6 +51,7 @@ _UNREACHABLE = re.compile(
 _WORD = re.compile(r"[^\W\d_]{3,}")
 _FRAME = re.compile(r'\s+(?:File "(?:.*/)?(.+)", line (\d+), in (\S+)|at (\S+))')
 _PART_OF_STACK = re.compile(r"\s|Traceback \(|goroutine \d|created by |[\w./*()\[\]-]+\(.*\)$")
+_LONG_ID = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{24,}\b")
 _DIGITS = str.maketrans("", "", "0123456789")
 
 
@@ -75,6 +76,7 @@ class _Line:
     earliest_ns: float
     latest_ns: float
     """An undated line was written between the dated ones around it."""
+    slack_ns: int
 
 
 @dataclass(slots=True, eq=False)
@@ -96,7 +98,7 @@ def unusual_lines(evidence: Evidence, window: Window, others: OtherRuns) -> Sequ
     """Return the most telling of the unusual lines, in order of time."""
     lines = [*_lines(evidence)]
     has_passing = others.passing.runs > 0
-    usual = others.passing if has_passing else _forms(evidence, lines, window.from_ns - SLACK_NS)
+    usual = others.passing if has_passing else _forms(evidence, lines, window.from_ns)
     origin_ns = evidence.origin_ns or 0
     candidates: dict[int, _Candidate] = {}
     for line in lines:
@@ -122,7 +124,9 @@ def _forms(evidence: Evidence, lines: Sequence[_Line], before_ns: float) -> LogF
     """Return the forms of the lines that were certainly written before a time."""
     origin_ns = evidence.origin_ns or 0
     at_start = {line.form: 1 for line in lines if line.latest_ns < origin_ns}
-    later = {line.form: 1 for line in lines if origin_ns <= line.latest_ns <= before_ns}
+    later = {
+        line.form: 1 for line in lines if origin_ns <= line.latest_ns <= before_ns - line.slack_ns
+    }
     has_restart = any(
         life.hit(Effect.ENDS_PROCESS) and (life.healed_ns or inf) < before_ns
         for life in fault_lives(evidence.faults)
@@ -151,7 +155,9 @@ def _lines_of(log: Log, time: NodeTime) -> Sequence[_Line]:
         if key not in forms:
             forms[key] = zlib.crc32(f"{log.daemon} {masked(line.text)}".encode(errors="replace"))
         earliest_ns = -inf if line.time_ns is None else line.time_ns
-        found.append(_Line(log.node, forms[key], line.text, own_ns, earliest_ns, latest_ns))
+        slack_ns = COARSE_SLACK_NS if line.is_coarse else SLACK_NS
+        form = forms[key]
+        found.append(_Line(log.node, form, line.text, own_ns, earliest_ns, latest_ns, slack_ns))
     return found[::-1]
 
 
@@ -200,8 +206,8 @@ def _alarm(text: str) -> float:
 
 
 def _is_within(line: _Line, window: Window) -> bool:
-    is_too_early = line.latest_ns < window.from_ns - SLACK_NS
-    return not is_too_early and line.earliest_ns <= window.until_ns + SLACK_NS
+    is_too_early = line.latest_ns < window.from_ns - line.slack_ns
+    return not is_too_early and line.earliest_ns <= window.until_ns + line.slack_ns
 
 
 def _example(candidate: _Candidate, window: Window) -> _Line:
@@ -227,6 +233,8 @@ def _clue(candidate: _Candidate, window: Window, failing: LogForms, origin_ns: i
     return Clue(
         time_ns=None if line.time_ns is None else line.time_ns - origin_ns,
         nodes=(line.node, *others),
-        text=line.text[:TEXT_LIMIT].encode(errors="backslashreplace").decode(),
+        text=_LONG_ID.sub(r"\1...", line.text[:READ_LIMIT])[:TEXT_LIMIT]
+        .encode(errors="backslashreplace")
+        .decode(),
         remark="; ".join(remarks),
     )

@@ -13,9 +13,9 @@ from splitbrain.claims.claim import Claim, control_of, with_default_options
 from splitbrain.claims.claim_page import _promise, write_claim
 from splitbrain.claims.excerpts import log_excerpts
 from splitbrain.core.evidence import Log
-from splitbrain.report.account import Account
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Anomaly, Failure
+from splitbrain.report.account import Account
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
@@ -83,7 +83,9 @@ def test_the_control_runs_without_the_options(stale):
 def test_claim_names_the_promise_of_its_own_checker(stale, checker, promise):
     run, _ = stale
     plan = replace(run.plan, system="rabbitmq", workload="queue", options={})
-    claim = Claim(checker=checker, anomaly=Anomaly(name="any", explanation=""), run=replace(run, plan=plan))
+    claim = Claim(
+        checker=checker, anomaly=Anomaly(name="any", explanation=""), run=replace(run, plan=plan)
+    )
     assert promise in _promise(claim)
 
 
