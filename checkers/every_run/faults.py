@@ -36,12 +36,17 @@ class Faults(DataclassChecker):
     needs = frozenset({Need.FAULTS})
 
     def check(self, evidence: Evidence) -> Verdict:
-        """Return unknown if most faults or a whole kind were missed, or one was not healed."""
+        """Return unknown if most faults or a kind were missed, or one was bypassed or unhealed."""
         everything = fault_lives(evidence.faults)
         lives = [life for life in everything if life.state != FaultState.EXPIRED]
         has_enough = self.enough is not None and self.enough <= sum(one.took_hold for one in lives)
         problems = [] if has_enough else [*_mostly_missed(evidence, lives)]
         problems += [*self._never(lives), *_unhealed(lives)]
+        problems += [
+            f"{life.id} did not hit the system: {life.unproved}"
+            for life in lives
+            if life.is_bypassed
+        ]
         problems += [
             f"{life.id}: the lease ran out and the node healed itself: when its faults were active "
             "is unknown"
@@ -56,7 +61,7 @@ class Faults(DataclassChecker):
         unproved = [
             f"{life.id} took hold, unproved: {life.unproved}"
             for life in lives
-            if life.unproved is not None
+            if life.unproved is not None and not life.is_bypassed
         ]
         return Verdict(
             status=Status.UNKNOWN if problems else Status.VALID,

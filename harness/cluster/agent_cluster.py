@@ -74,7 +74,7 @@ class AgentCluster(Cluster, Generic[H]):
         return not self.is_attached
 
     def _make_network(self, addresses: Mapping[str, str]) -> AgentNetwork:
-        return AgentNetwork(self.host, addresses)
+        return AgentNetwork(self.host, addresses, watches=True)
 
     @property
     def topology(self) -> Topology:  # type: ignore[override]

@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 import contextlib
-import ipaddress
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from msgspec.structs import asdict
 
 from splitbrain.cluster.agent_client import AgentChannel, ask
 from splitbrain.cluster.host_facets import HostFacet
+from splitbrain.cluster.leaks import LeakWatch
+from splitbrain.cluster.node_addresses import ASK_S, NodeAddresses
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.facets import CLIENTS, Grudge, PacketFault, PacketFaults
 from splitbrain.core.value import Value
-
-_ASK_S = 2.0
 
 T = TypeVar("T")
 
@@ -26,35 +24,45 @@ T = TypeVar("T")
 class AgentNetwork:
     """The `network` facet: partitions by nftables, packet faults by a proxy.
 
-    Rules and routes match the addresses of nodes, so the controller is never cut off.
+    Rules and routes match all addresses of nodes and no others, so the controller is never cut off.
 
-    others: the nodes' further addresses, by default those of IPv6.
     is_up: returns whether a node has a network; if not, its packet faults begin once it is back.
     clients: the address of all clients, if `host` returns an agent in their network for `CLIENTS`.
+    watches: whether partitions are watched for leaks; for nodes whose network lasts until a reboot.
     """
 
     def __init__(
         self,
         host: Callable[[str], AgentChannel],
         addresses: Mapping[str, str],
-        others: Ipv6Addresses | None = None,
+        *,
         is_up: Callable[[str], bool] = lambda _node: True,
         clients: str | None = None,
+        watches: bool = False,
     ) -> None:
         self.hits_clients = clients is not None
         everyone = addresses if clients is None else {**addresses, CLIENTS: clients}
-        ipv6 = others or Ipv6Addresses(host)
-        self._cuts = _Cuts(host, everyone, ipv6)
-        self._packets = _Packets(host, everyone, ipv6)
+        self._known = known = NodeAddresses(host, everyone)
+        self._cuts = _Cuts(host, known)
+        self._cuts.watch = LeakWatch(host, known) if watches else None
+        self._packets = _Packets(host, known)
         self._packets.nodes = tuple(addresses)
         self._packets.is_up = is_up
         self.shape, self.cannot_shape = self._packets.shape, self._packets.cannot_shape
-        self._holds = _Holds(host, everyone, ipv6)
+        self._holds = _Holds(host, known)
         self._holds.is_up, self._holds.attempts = is_up, Counter()
         self.hold = self._holds.hold
 
+    def spare(self, addresses: Iterable[str]) -> None:
+        """Name addresses from which nodes see the controller come; none of them is cut."""
+        self._known.controller.update(filter(None, addresses))
+
     def cut(self, layer: str, grudge: Grudge) -> Value:
         return self._cuts.cut(layer, grudge)
+
+    def leak(self, layer: str) -> str | None:
+        """Return how packets got around a partition that is healed; None if none were seen to."""
+        return None if self._cuts.watch is None else self._cuts.watch.leaks.get(layer)
 
     def heal(self, layer: str) -> None:
         self._cuts.heal(layer)
@@ -67,19 +75,18 @@ class AgentNetwork:
 
 
 class _PeerFacet(HostFacet[T]):
-    """A facet that acts on what nodes send to each other, for IPv4 and IPv6."""
+    """A facet that acts on what nodes send to each other, by any of their addresses."""
 
-    def __init__(
-        self, host: Callable[[str], AgentChannel], addresses: Mapping[str, str], ipv6: Ipv6Addresses
-    ) -> None:
-        super().__init__(host, addresses)
-        self._ipv6 = ipv6
+    def __init__(self, host: Callable[[str], AgentChannel], known: NodeAddresses) -> None:
+        super().__init__(host, known.main)
+        self._known = known
 
 
 class _Cuts(_PeerFacet[frozenset[str]]):
     """Which nodes drop whose packets."""
 
     kind = "partition"
+    watch: LeakWatch | None = None
 
     def cut(self, layer: str, grudge: Grudge) -> Value:
         """Make each victim drop every packet from its peers; return the rules read back.
@@ -93,22 +100,29 @@ class _Cuts(_PeerFacet[frozenset[str]]):
         wanted = {victim: peers - {victim} for victim, peers in grudge.items()}
         wanted = {victim: peers for victim, peers in wanted.items() if peers}
         with self._lock:
-            self._ipv6.learn(wanted, is_whole=not list(self._layers))
+            self._known.learn(wanted, is_whole=not list(self._layers))
             proof = self.apply_layer(layer, wanted)
         self._probe(wanted)
 
         def dropped(node: str) -> dict[str, Any]:
-            used = (way for peer in wanted[node] for way in self._ipv6.reachable(peer, node))
+            used = (way for peer in wanted[node] for way in self._known.reachable(peer, node))
             is_dual = any(":" in address for address in used)
             return ask(self._host(node), "cut-felt", {"layer": layer, "ipv6": is_dual})
 
         seen = on_nodes(wanted, dropped)
+        if self.watch is not None:
+            self.watch.begin(layer, wanted)
         return {node: {**rule, **seen[node]} for node, rule in proof.items()}
+
+    def heal(self, layer: str) -> None:
+        super().heal(layer)
+        if self.watch is not None:
+            self.watch.end(layer)
 
     def _apply(self, node: str, layer: str) -> Value:
         peers = sorted(self._layers.on(node)[layer])
         addresses: list[Value] = [self._addresses[peer] for peer in peers]
-        addresses += self._ipv6.of_peers(node, peers)
+        addresses += self._known.of_peers(node, peers)
         own = {"to": self._addresses[node]} if node == CLIENTS else {}
         answer = ask(self._host(node), "cut", {"layer": layer, "addresses": addresses, **own})
         installed = answer["drops_from"]
@@ -121,12 +135,12 @@ class _Cuts(_PeerFacet[frozenset[str]]):
         victims: dict[str, list[Value]] = {}
         for victim, peers in grudge.items():
             for peer in peers:
-                known = (self._addresses[victim], *self._ipv6.reachable(peer, victim))
+                known = (self._addresses[victim], *self._known.reachable(peer, victim))
                 victims.setdefault(peer, []).extend(known)
 
         def act(peer: str) -> None:
             with contextlib.suppress(RemoteError):
-                ask(self._host(peer), "probe", {"addresses": victims[peer]}, timeout_s=_ASK_S)
+                ask(self._host(peer), "probe", {"addresses": victims[peer]}, timeout_s=ASK_S)
 
         on_nodes(victims, act)
 
@@ -141,7 +155,7 @@ class _ProxyFacet(_PeerFacet[T]):
         return {
             address: peer
             for peer in peers
-            for address in (self._addresses[peer], *self._ipv6.reachable(node, peer))
+            for address in (self._addresses[peer], *self._known.reachable(node, peer))
         }
 
     def _heal(self, node: str, layer: str) -> None:
@@ -159,7 +173,7 @@ class _Holds(_ProxyFacet[Sequence[str]]):
         """Try one sender with each call, so that two connections are never held at once."""
         self._require_known(peer for peers in ways.values() for peer in peers)
         sender = list(ways)[self.attempts[layer] % len(ways)]
-        self._ipv6.learn({peer: [sender] for peer in ways[sender]}, is_whole=False)
+        self._known.learn({peer: [sender] for peer in ways[sender]}, is_whole=False)
         proof = self.apply_layer(layer, {sender: ways[sender]})
         if proof[sender] is None:
             self.attempts[layer] += 1
@@ -198,7 +212,7 @@ class _Packets(_ProxyFacet[Mapping[str, PacketFault]]):
         for sender, peers in wanted.items():
             for peer in peers:
                 receivers.setdefault(peer, []).append(sender)
-        self._ipv6.learn(receivers, is_whole=False)
+        self._known.learn(receivers, is_whole=False)
         return self.apply_layer(layer, {sender: peers for sender, peers in wanted.items() if peers})
 
     def _apply(self, node: str, layer: str) -> Value:
@@ -215,67 +229,3 @@ class _Packets(_ProxyFacet[Mapping[str, PacketFault]]):
         if not set(addresses) <= set(devices):
             raise RemoteError(node, ("shape",), reason=f"its packets take {devices} instead")
         return {peer: devices[address] for address, peer in sorted(addresses.items())}
-
-
-@dataclass(slots=True)
-class Ipv6Addresses:
-    """The nodes' IPv6 addresses: all of them, and those that were seen to work."""
-
-    _host: Callable[[str], AgentChannel]
-    _addresses: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    _reached: dict[tuple[str, str], tuple[str, ...]] = field(default_factory=dict)
-    """By sender and receiver, the receiver's addresses that answered."""
-
-    def learn(self, grudge: Mapping[str, Iterable[str]], *, is_whole: bool) -> None:
-        """Ask the nodes of a partition for their addresses, and probe those that are new.
-
-        is_whole: no partition is active, so an address that does not answer need not be probed
-            again.
-        """
-        pairs = {(peer, victim) for victim, peers in grudge.items() for peer in peers}
-        seen = on_nodes(sorted({node for pair in pairs for node in pair}), self._query_addresses)
-        for node, addresses in seen.items():
-            if addresses is not None and addresses != self._addresses.get(node):
-                self._addresses[node] = addresses
-                self._reached = {p: ways for p, ways in self._reached.items() if node not in p}
-        new: dict[str, dict[str, str]] = {}
-        for peer, victim in sorted(pairs):
-            listed = self.of_peers(peer, [victim])
-            if (peer, victim) not in self._reached and self._addresses.get(peer):
-                found = map(ipaddress.ip_address, map(str, listed))
-                routed = {str(item): victim for item in found if not item.is_link_local}
-                new.setdefault(peer, {}).update(routed)
-        probing = [peer for peer in new if new[peer]]
-        answered = on_nodes(probing, lambda peer: self._probe_new(peer, new))
-        for peer, reached in answered.items():
-            for victim in set(new[peer].values()):
-                ways = tuple(item for item in reached if new[peer].get(item) == victim)
-                if ways or is_whole:
-                    self._reached[peer, victim] = ways
-
-    def of_peers(self, node: str, peers: Iterable[str]) -> list[Value]:
-        """Return the addresses of peers that the node does not have itself; none if it has no IPv6.
-
-        Container bridges have the same address on many machines.
-        """
-        own = self._addresses.get(node, ())
-        if not own:
-            return []
-        others = {address for peer in peers for address in self._addresses.get(peer, ())}
-        return [*sorted(others - set(own))]
-
-    def reachable(self, sender: str, receiver: str) -> tuple[str, ...]:
-        """Return the receiver's addresses that have answered the sender."""
-        return self._reached.get((sender, receiver), ())
-
-    def _query_addresses(self, node: str) -> tuple[str, ...] | None:
-        """Return the addresses of a node; None if it is down, when its known ones still hold."""
-        with contextlib.suppress(RemoteError):
-            return tuple(ask(self._host(node), "ipv6-addresses", {}, timeout_s=_ASK_S)["addresses"])
-        return None
-
-    def _probe_new(self, peer: str, new: Mapping[str, Mapping[str, str]]) -> list[str]:
-        with contextlib.suppress(RemoteError):
-            request: dict[str, Value] = {"addresses": [*new[peer]]}
-            return list(ask(self._host(peer), "reach", request, timeout_s=_ASK_S)["reached"])
-        return []

@@ -376,6 +376,16 @@ def unproved(proof: Value) -> str | None:
     return next((f"{name}: {reason}" for name, reason in reasons if reason is not None), None)
 
 
+def is_bypassed(proof: Value) -> bool:
+    """Return whether a proof is not only missing, but shows that the system escaped the fault.
+
+    It then holds "bypassed" beside "unproved", and the run cannot be valid.
+    """
+    if not isinstance(proof, dict):
+        return False
+    return proof.get("bypassed") is True or any(map(is_bypassed, proof.values()))
+
+
 @runtime_checkable
 class SimpleNemesis(Protocol):
     """The methods that a minimal nemesis must have; `nemeses.adapter` adds the others."""

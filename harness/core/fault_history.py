@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from splitbrain.core.effects import OF_OLDER_RUNS, Effect
-from splitbrain.core.fault import unproved
+from splitbrain.core.fault import is_bypassed, unproved
 from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.value import Value
 
@@ -50,6 +50,8 @@ class FaultLife:
     reason: str | None = None
     """Why it was missed, or what went wrong in healing."""
     unproved: str | None = None
+    is_bypassed: bool = False
+    """Whether the system was seen to escape it; `unproved` says how."""
     proof: Value = field(default=None, hash=False)
     """The evidence that it was active."""
     recorded: Mapping[str, Sequence[str]] | None = field(default=None, hash=False)
@@ -138,6 +140,8 @@ def _advanced(life: FaultLife, index: int, event: FaultEvent) -> FaultLife:
         life = replace(life, is_healed=False)
         if life.begun_ns is None:
             life = replace(life, begun_ns=at_ns, begun_index=index)
+    if is_bypassed(event.proof):  # a partition's leak is known only when it is healed
+        life = replace(life, is_bypassed=True, unproved=unproved(event.proof))
     if state == FaultState.ACTIVE:
         why = unproved(event.proof)
         felt_ns = max(life.begun_ns or at_ns, at_ns - _away_ns(event.proof))

@@ -510,11 +510,16 @@ class ActiveSchedule:
             else:
                 entry.state = FaultState.HEALED
                 entry.healed_s = entry.healed_s or self.elapsed_s()
-                self._write(entry, FaultState.HEALED)
+                self._write(entry, FaultState.HEALED, proof=self._leak(entry))
                 return None
         entry.heal_at_s = None
         self._write(entry, FaultState.HEALING, error=error)
         return error
+
+    def _leak(self, entry: ScheduledFault) -> Value:
+        """Return what takes back the proof of a healed partition, if packets got around it."""
+        why = getattr(self.testbed.network, "leak", lambda _: None)(entry.fault.id)
+        return {"unproved": why, "bypassed": True} if why else None
 
     def _write(
         self,

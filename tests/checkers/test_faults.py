@@ -89,6 +89,16 @@ def test_unproved_fault_is_reported_without_changing_the_result():
     assert verdict.stats["faults"][0]["unproved"] == "its inject gave no proof"
 
 
+@pytest.mark.parametrize("state", ["active", "healed"])
+def test_a_fault_that_the_system_got_around_makes_the_run_unknown(state):
+    events, proof = life("p-1", "partition", *FINE), {"n1": {"unproved": "why", "bypassed": True}}
+    events[FINE.index(state)] = msgspec.structs.replace(events[FINE.index(state)], proof=proof)
+    verdict = check(events)
+    assert verdict.status == Status.UNKNOWN
+    assert verdict.reasons == ("p-1 did not hit the system: n1: why",)
+    assert verdict.stats["faults"][0]["unproved"] == "n1: why"
+
+
 def test_single_missed_fault_is_reported_without_changing_the_result():
     missed = life("k-2", "kill", "planned", "injecting", "healing", "healed", "missed", error="no")
     verdict = check(life("k-1", "kill", *FINE), missed)

@@ -172,9 +172,9 @@ def test_intent_is_recorded_while_a_fault_is_active(five):
     assert intents() == b""
     five.network.cut("a", {"n5": frozenset({"n1"})})
     five.network.cut("b", {"n5": frozenset({"n2"})})
-    assert intents() == b"partition\n"
+    assert intents() == b"partition\npartition_watch\n"
     five.network.heal("a")
-    assert intents() == b"partition\n"
+    assert intents() == b"partition\npartition_watch\n"
     five.network.heal("b")
     assert intents() == b""
     assert ask(five.host("n5"), "heal", {}) == {"undone": []}

@@ -1,4 +1,4 @@
-"""How this node and others reach each other: probes, single datagrams, and IPv6 addresses."""
+"""How this node and others reach each other: probes, single datagrams, and addresses."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import contextlib
 import re
 import select
 import socket
+import sys
 import time
 from collections.abc import Iterable
 from pathlib import Path
@@ -25,9 +26,9 @@ def probe(request: dict[str, Any]) -> dict[str, Any]:
     return {}
 
 
-def probe_all(addresses: Iterable[str]) -> None:
+def probe_all(targets: Iterable[str]) -> None:
     """Send a datagram to each, ignoring errors such as a refused port or a missing route."""
-    for address in addresses:
+    for address in targets:
         with contextlib.suppress(OSError), _socket_to(address) as sender:
             sender.send(b"splitbrain")
 
@@ -35,14 +36,16 @@ def probe_all(addresses: Iterable[str]) -> None:
 def reach(request: dict[str, Any]) -> dict[str, Any]:
     """Return which of "addresses" answer that the port is closed: {"reached": [...]}.
 
-    Behind a firewall that drops packets silently, an address counts as not reached.
+    Behind a firewall that drops packets silently, an address counts as not reached. IPv4 addresses
+    are not probed, since a private one may be a stranger's beyond the default gateway: they count
+    as reached if another route leads there.
     """
     waiting: dict[int, tuple[str, socket.socket]] = {}
-    reached: list[str] = []
+    reached = [item for item in request["addresses"] if ":" not in item and _has_own_route(item)]
     deadline = time.monotonic() + _REACH_LIMIT_S
     with contextlib.ExitStack() as stack:
         answers = select.poll()
-        for address in request["addresses"]:
+        for address in (item for item in request["addresses"] if ":" in item):
             with contextlib.suppress(OSError):
                 sender = stack.enter_context(_socket_to(address))
                 sender.send(b"splitbrain")
@@ -57,9 +60,17 @@ def reach(request: dict[str, Any]) -> dict[str, Any]:
     return {"reached": reached}
 
 
-def ipv6_addresses(_request: dict[str, Any]) -> dict[str, Any]:
-    """Return {"addresses": [...]}, including link-local ones; none where IPv6 is off."""
-    found = []
+def _has_own_route(address: str) -> bool:
+    """Return whether a route other than the default one leads to an IPv4 address."""
+    number = int.from_bytes(socket.inet_aton(address), sys.byteorder)
+    rows = map(str.split, paths.read_text("/proc/net/route").splitlines()[1:])
+    routes = ((int(row[1], 16), int(row[7], 16)) for row in rows if row[0] != "*")
+    return any(mask and number & mask == network for network, mask in routes)
+
+
+def addresses(_request: dict[str, Any]) -> dict[str, Any]:
+    """Return {"addresses": [...]}: all of this node but those of loopback, also link-local ones."""
+    found = [*ipv4_addresses()]
     for line in paths.read_text(Path("/proc/net/if_inet6")).splitlines():
         number, _, _, scope, flags, _ = line.split()
         if int(scope, 16) != _LOOPBACK and not int(flags, 16) & _UNUSABLE:

@@ -106,7 +106,8 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
 # Frequent commands that leave no process behind, trace none, and change nothing in their own.
 _QUERIES = frozenset({"running", "expired", "unskewed-time", "wall-clock-now", "resume-use"})
 _SIMPLE_FAULT_COMMANDS = frozenset(
-    {"kill", "terminate", "pause", "resume", "cut", "cut-felt", "ipv6-addresses"}
+    {"kill", "terminate", "pause", "resume", "cut", "cut-felt", "addresses"}
+    | {"cut-watch", "cut-watch-end"}
     | {"disk-reason", "dns-reason", "reset-reason", "shape-reason", "shape-counts"}
 )
 

@@ -37,7 +37,7 @@ from splitbrain.cluster.containers.preflight import find_engine, require_nft
 from splitbrain.cluster.containers.readiness import await_service, require_sound
 from splitbrain.cluster.containers.run_folder import RunFolder, sweep
 from splitbrain.cluster.lease import LEASE_S
-from splitbrain.cluster.network import AgentNetwork, Ipv6Addresses
+from splitbrain.cluster.network import AgentNetwork
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.programs import run_tool
 from splitbrain.core.errors import SetupError, UsageError
@@ -88,8 +88,7 @@ class Compose(AgentCluster[ContainerHost]):
         """Create every facet anew, for an engine."""
         self._engine, addresses = engine, self._addresses
         self._create_facets(Topology(addresses=addresses), real_clock=False)
-        further = ContainerAddresses(self.host)
-        self.network = AgentNetwork(self.host, addresses, further, lambda n: self.host(n).is_up())
+        self.network = AgentNetwork(self.host, addresses, is_up=lambda n: self.host(n).is_up())
         self.clocks = ContainerClocks(self.host, addresses)
         self.daemons = ContainerDaemons(self.host, addresses, engine, self._start_container)
 
@@ -321,19 +320,6 @@ class Compose(AgentCluster[ContainerHost]):
             self.clocks_reason = str(error)
         self.clocks = None
         return {}
-
-
-class ContainerAddresses(Ipv6Addresses):
-    """The nodes' further addresses: those of IPv6, and those in further networks."""
-
-    def _query_addresses(self, node: str) -> tuple[str, ...] | None:
-        found = super()._query_addresses(node)
-        host = self._host(node)
-        if found is None or not isinstance(host, ContainerHost):
-            return found
-        return tuple(
-            sorted({*found, *(item.ipv4 for item in host.container.networks.values())} - {""})
-        )
 
 
 class ContainerClocks(PreloadClocks):

@@ -454,7 +454,9 @@ class Embedded(SshCluster[_Running]):
                 return
 
     def _make_network(self, addresses: Mapping[str, str]) -> AgentNetwork:
-        return AgentNetwork(self._agent_of, addresses, clients=ADDRESS)
+        network = AgentNetwork(self._agent_of, addresses, clients=ADDRESS, watches=True)
+        network.spare([CONTROL])
+        return network
 
     def _agent_of(self, node: str) -> AgentChannel:
         """Return the agent of a node, or that in the clients' network."""

@@ -17,7 +17,7 @@ import secrets
 import socket
 import sys
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from importlib import resources
 from pathlib import Path
@@ -42,6 +42,7 @@ from splitbrain.cluster.inventory.preflight import (
 )
 from splitbrain.cluster.lasting_cluster import LastingCluster, LastingHost
 from splitbrain.cluster.lease import LEASE_S
+from splitbrain.cluster.network import AgentNetwork
 from splitbrain.cluster.packages import install_on, missing_on
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import SshHost
@@ -101,6 +102,9 @@ class Inventory(LastingCluster[InventoryRunning]):
 
     _packages_advice = "or set `install_packages = true` in the inventory"
 
+    _came_from: Sequence[str] = ()
+    """The controller's addresses, as the hosts see them."""
+
     def __init__(self, source: str | HostList = "", node_count: int | None = None) -> None:
         if isinstance(source, str) and not KIND.matches(source):
             message = "hosts of your own are listed in a file"
@@ -135,6 +139,11 @@ class Inventory(LastingCluster[InventoryRunning]):
         }
         topology = Topology(addresses=known, pace=self._list.pace)
         self._create_facets(topology, real_clock=self._real_clock)
+
+    def _make_network(self, addresses: Mapping[str, str]) -> AgentNetwork:
+        network = super()._make_network(addresses)
+        network.spare(self._came_from)
+        return network
 
     def precheck(self) -> None:
         """Check the hosts' settings without connecting.
@@ -191,6 +200,7 @@ class Inventory(LastingCluster[InventoryRunning]):
         if helpful:
             logger.warning("%s", summary(helpful))
         self._spare_shared_kernels(conditions)
+        self._came_from = [item.came_from for item in conditions.values()]
         self._set_addresses({node: item.address for node, item in conditions.items()})
         self._drop_unsupported_facets(conditions)
         hosts = {node: self._open(node) for node in self._entries}

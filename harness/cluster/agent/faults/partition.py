@@ -3,6 +3,9 @@
 A packet is dropped if any chain drops it, so layers add up, and each can be added and removed
 independently, in one transaction. Only incoming packets from a listed address are dropped, for IPv4
 and IPv6, except for IPv6 neighbour discovery: like ARP, it is needed for sending.
+
+Packets are dropped before they are routed, since those for a forwarded port, such as that of a
+container, never pass the rules for input.
 """
 
 from __future__ import annotations
@@ -29,12 +32,15 @@ def cut(request: dict[str, Any]) -> dict[str, Any]:
     paths.intend(INTENT)
     chain = short_name(request["layer"])
     rule = f"add rule {TABLE} {chain}"
-    hook = "{ type filter hook input priority -150; policy accept; }"
+    # The clients' network has the bridge, whose packets between nodes may pass `prerouting`.
+    where = "input" if request.get("to") else "prerouting"
+    hook = f"{{ type filter hook {where} priority -150; policy accept; }}"
     nft(
         f"add table {TABLE}",
         f"add chain {TABLE} {chain} {hook}",
         f"flush chain {TABLE} {chain}",
         *expiry.guard(TABLE, chain),
+        f"{rule} iif lo accept",  # a peer's floating address may move to this node
         *(f"{rule} {words}" for words in _rules(request["addresses"], request.get("to"))),
     )
     return _installed(chain)
@@ -78,7 +84,7 @@ COMMANDS = {
     "cut-felt": felt,
     "probe": probe.probe,
     "reach": probe.reach,
-    "ipv6-addresses": probe.ipv6_addresses,
+    "addresses": probe.addresses,
 }
 
 

@@ -40,7 +40,7 @@ def apply(request: dict[str, Any]) -> dict[str, Any]:
         *_REMOVE,
         f"add table {TABLE}",
         f"add chain {TABLE} out {{ type filter hook output priority -160; }}",
-        f"add chain {TABLE} in {{ type filter hook input priority -160; }}",
+        f"add chain {TABLE} in {{ type filter hook prerouting priority -160; }}",
         *expiry.guard(TABLE, "out"),
         *expiry.guard(TABLE, "in"),
         f"add rule {TABLE} out ip dscp set {request['tag']}",

@@ -1,4 +1,4 @@
-"""The IPv6 addresses by which nodes reach each other."""
+"""The further addresses by which nodes reach each other."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import json
 import time
 from typing import Any
 
-from splitbrain.cluster.network import Ipv6Addresses
+from splitbrain.cluster.node_addresses import NodeAddresses
 
 NODES = [f"n{number}" for number in range(1, 6)]
 
@@ -33,7 +33,7 @@ class Host:
 
     def converse(self, _argv: object, line: bytes, *, timeout_s: float) -> bytes:
         message = json.loads(line)
-        if message["command"] == "ipv6-addresses":
+        if message["command"] == "addresses":
             return json.dumps({"answer": {"addresses": [self.hosts.address(self.node)]}}).encode()
         return json.dumps({"answer": {"reached": message["request"]["addresses"]}}).encode()
 
@@ -48,10 +48,17 @@ class SlowDict(dict[Any, Any]):
 
 def test_changed_addresses_are_probed_again() -> None:
     hosts = Hosts()
-    routes = Ipv6Addresses(hosts.host, _reached=SlowDict())  # type: ignore[arg-type]
+    routes = NodeAddresses(hosts.host, dict.fromkeys(NODES, "127.0.0.1"), _reached=SlowDict())  # type: ignore[arg-type]
     grudge = {node: [other for other in NODES if other != node] for node in NODES}
     for _ in range(2):
         hosts.renumber()
         routes.learn(grudge, is_whole=True)
         for victim, peers in grudge.items():
             assert {routes.reachable(peer, victim) for peer in peers} == {(hosts.address(victim),)}
+
+
+def test_neither_an_address_of_the_node_itself_nor_of_the_controller_is_cut() -> None:
+    main = {"n1": "192.0.2.1", "n2": "192.0.2.2"}
+    further = {"n1": ("10.0.2.15",), "n2": ("10.0.2.15", "192.0.2.50", "192.0.2.99", "fd00::2")}
+    known = NodeAddresses(Hosts().host, main, {"192.0.2.99"}, further)  # type: ignore[arg-type]
+    assert known.of_peers("n1", ["n2"]) == ["192.0.2.50"]

@@ -1,0 +1,89 @@
+"""Samples the packets that pass during a partition, so that a way around it shows.
+
+The kernel collects what this node sends to, and accepts from, addresses that no rule accounts for.
+Usually there is nothing. The controller compares the samples of both sides: see `leaks.py` there.
+No packet is changed or dropped.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from typing import Any
+
+from ..layers import Layers, short_name
+from ..tool import RefusedError, nft, run_tool
+
+INTENT = "partition_watch"
+_MOST_SAMPLES = 1024
+_SAMPLES = {"ways": "ip saddr . ip daddr", "segments": "tcp sequence . tcp ackseq"}
+_CHAINS = {
+    # After the rules of partitions, and after the source address has been rewritten.
+    "accepted": ("prerouting priority -140", "iif lo", "ip saddr"),
+    "sent": ("postrouting priority 300", "oif lo", "ip daddr"),
+}
+
+
+def begin(request: dict[str, Any]) -> dict[str, Any]:
+    """Begin to sample for a "layer". "accepted", "sent": the IPv4 addresses to leave out."""
+    table = _table(request["layer"])
+    lines = [f"add table {table}", f"delete table {table}", f"add table {table}"]
+    for chain, (hook, local, other_end) in _CHAINS.items():
+        rule = f"add rule {table} {chain}"
+        lines.append(f"add chain {table} {chain} {{ type filter hook {hook}; }}")
+        lines.append(f"{rule} {local} accept")
+        if request[chain]:
+            lines.append(f"{rule} {other_end} {{ {', '.join(request[chain])} }} accept")
+        for kind, key in _SAMPLES.items():
+            declaration = f"typeof {key}; flags dynamic; size {_MOST_SAMPLES};"
+            lines.append(f"add set {table} {chain}_{kind} {{ {declaration} }}")
+            lines.append(f"{rule} add @{chain}_{kind} {{ {key} }}")
+    _LAYERS.add(request["layer"], True)
+    try:
+        nft(*lines)
+    except RefusedError:
+        heal(request["layer"])
+        raise
+    return {}
+
+
+def end(request: dict[str, Any]) -> dict[str, Any]:
+    """End the sampling for a "layer"; return the samples, as "sent_ways" and so on.
+
+    "flushed" says that another program has removed the rules. After a reboot there is nothing.
+    """
+    layer = request["layer"]
+    if layer not in _LAYERS.all():
+        return {}
+    found: dict[str, Any] = {}
+    try:
+        listed = run_tool("nft", "-j", "list", "table", *_table(layer).split())
+    except RefusedError as error:
+        found["flushed"] = "No such file" in str(error)
+    else:
+        for item in (item["set"] for item in json.loads(listed)["nftables"] if "set" in item):
+            found[item["name"]] = [element["concat"] for element in item.get("elem", ())]
+    heal(layer)
+    return found
+
+
+COMMANDS = {"cut-watch": begin, "cut-watch-end": end}
+
+
+def _apply(layers: dict[str, Any]) -> None:
+    for layer in _LAYERS.all().keys() - layers.keys():
+        with contextlib.suppress(RefusedError):  # it is gone, or adding it has failed
+            nft(f"delete table {_table(layer)}")
+
+
+_LAYERS = Layers(INTENT, _apply)
+
+
+def heal(layer: str | None) -> list[str]:
+    """Remove the rules of a layer, or of all; that undoes no fault."""
+    _LAYERS.heal(layer)
+    return []
+
+
+def _table(layer: str) -> str:
+    return f"inet splitbrain_watch_{short_name(layer)}"

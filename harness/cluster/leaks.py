@@ -1,0 +1,101 @@
+"""Finds out whether the system's own packets got around a partition.
+
+Rules match the addresses that nodes had when the partition began, and our probes use those. The
+system may use another: one that was added since, that of a container, or that of a NAT gateway.
+
+So both sides sample the packets that no rule accounts for. A packet got through if the peer sent it
+and the victim accepted it. It is recognised by its two addresses or, since NAT changes those, by
+its TCP sequence numbers. A program that relays messages sends packets of its own, and is no leak.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Any
+
+from splitbrain.cluster.agent_client import AgentChannel, ask
+from splitbrain.cluster.node_addresses import NodeAddresses
+from splitbrain.cluster.parallel import on_nodes
+from splitbrain.core.errors import RemoteError
+from splitbrain.core.facets import CLIENTS, Grudge
+from splitbrain.core.value import Value
+
+logger = logging.getLogger(__name__)
+
+Samples = Mapping[str, Any]
+"""The answer of a node's `partition_watch`."""
+
+_ASK_S = 5.0
+
+
+class LeakWatch:
+    """Watches each partition from its beginning to its healing."""
+
+    def __init__(self, host: Callable[[str], AgentChannel], addresses: NodeAddresses) -> None:
+        self._host, self._addresses = host, addresses
+        self._grudges: dict[str, Grudge] = {}
+        self.leaks: dict[str, str] = {}
+        """By healed layer, what got through."""
+
+    def begin(self, layer: str, grudge: Grudge) -> None:
+        """Let both sides of a partition sample packets; a node that is down has none."""
+        grudge = {
+            victim: peers - {CLIENTS} for victim, peers in grudge.items() if victim != CLIENTS
+        }
+        self._grudges[layer] = grudge
+        self.leaks.pop(layer, None)
+
+        def act(node: str) -> None:
+            victims = [victim for victim, peers in grudge.items() if node in peers]
+            request: dict[str, Value] = {
+                "layer": layer,
+                "accepted": [*self._addresses.known_ipv4()],
+                "sent": [*self._addresses.known_ipv4(without=victims)],
+            }
+            try:
+                ask(self._host(node), "cut-watch", request, timeout_s=_ASK_S)
+            except RemoteError as error:
+                logger.info("%s is not watched for leaks: %s", layer, error)
+
+        on_nodes(_sides(grudge), act)
+
+    def end(self, layer: str) -> None:
+        """Collect the samples of a layer, and note a leak in `leaks`; idempotent."""
+        grudge = self._grudges.pop(layer, {})
+
+        def collect(node: str) -> Samples:
+            with contextlib.suppress(RemoteError):
+                return ask(self._host(node), "cut-watch-end", {"layer": layer}, timeout_s=_ASK_S)
+            return {}
+
+        samples = on_nodes(_sides(grudge), collect)
+        if leak := next(leaks_in(grudge, samples, self._addresses.of), None):
+            self.leaks[layer] = leak
+
+
+def leaks_in(
+    grudge: Grudge, samples: Mapping[str, Samples], addresses: Callable[[str], Collection[str]]
+) -> Iterator[str]:
+    """Describe each way in which packets got through. addresses: returns those of a node."""
+    for victim, peers in grudge.items():
+        if peers and samples[victim].get("flushed"):
+            yield f"a program on {victim} removed its firewall rules, as `nft flush ruleset` does"
+        for peer in sorted(peers):
+            got_through = f"packets of {peer} got through to {victim}"
+            for source, target in sorted(_common("ways", samples[peer], samples[victim])):
+                # Networks inside nodes, such as Docker's, have the same addresses on many.
+                if target in addresses(victim) and target not in addresses(peer):
+                    yield f"{got_through} from {source}, which {peer} did not have when it began"
+            if _common("segments", samples[peer], samples[victim]):
+                yield f"{got_through} from an unknown address: a new one, or that of a NAT gateway"
+
+
+def _common(kind: str, peer: Samples, victim: Samples) -> set[tuple[Any, ...]]:
+    sent, accepted = peer.get(f"sent_{kind}", ()), victim.get(f"accepted_{kind}", ())
+    return {*map(tuple, sent)} & {*map(tuple, accepted)}
+
+
+def _sides(grudge: Grudge) -> list[str]:
+    return sorted({node for victim, peers in grudge.items() for p in peers for node in (victim, p)})
