@@ -12,9 +12,9 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from splitbrain.checkers.every_run.crash_reports import Crash, read_crash
+from splitbrain.checkers.every_run.crash_reports import FATAL_SIGNAL, Crash, read_crash
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, without_prefix
-from splitbrain.checkers.every_run.stack_frames import is_part_of_stack
+from splitbrain.checkers.every_run.stack_frames import is_part_of_stack, logged_stack
 from splitbrain.core.evidence import Log
 
 LAST_MESSAGES = 5
@@ -23,6 +23,8 @@ _KEPT_LINES = 50_000
 """Enough for the stacks of some thousand goroutines."""
 _REPORT_LINES = 200
 """Enough to reach the innermost frames."""
+_HANDLER_LINES = 2_000
+"""A handler of signals may print so many lines of diagnostics after its stack."""
 _SHELL_SIGNALS = 128
 """Shells and container engines report a signal as this number plus its own."""
 _SIGNALS = {4: "SIGILL", 6: "SIGABRT", 7: "SIGBUS", 8: "SIGFPE", 11: "SIGSEGV", 13: "SIGPIPE"}
@@ -128,10 +130,25 @@ def _last_words(output: Sequence[str], messages: Sequence[int], status: int | No
         signal = _SIGNALS.get(-status if status < 0 else status - _SHELL_SIGNALS)
     if messages:
         start = (fatal or telling or messages)[0]
-        crash = read_crash(output[start : start + _REPORT_LINES])
+        # Only a stack that the program wrote itself shows that a message is about the crash.
+        report = output[start : start + _REPORT_LINES]
+        crash = read_crash([report[0], *(line for line in report[1:] if not logged_stack(line))])
         explains_abort = signal == "SIGABRT" and _ERROR.search(crash.message)
         if signal is None or fatal or crash.frames or explains_abort:
-            return crash
-    if signal is not None:  # whatever it had logged before is unrelated
-        return Crash(f"killed by {signal}")
+            return crash.or_frames(_frames_at_signal(output) if signal else ())
+    if signal is not None:  # its last messages are unrelated
+        return Crash(f"killed by {signal}").or_frames(_frames_at_signal(output))
     return Crash("exit without output" if status is None else f"exit with status {status}")
+
+
+def _frames_at_signal(output: Sequence[str]) -> tuple[str, ...]:
+    """Return the stack that splitbrain logged at the end, or else that of the program's handler."""
+    for line in reversed(output[-_REPORT_LINES:]):
+        if frames := logged_stack(line):
+            return frames
+    for index in reversed(range(max(0, len(output) - _HANDLER_LINES), len(output))):
+        if FATAL_SIGNAL.search(output[index][:LINE_LIMIT]) and (
+            frames := read_crash(output[index : index + _REPORT_LINES]).frames
+        ):
+            return frames
+    return ()

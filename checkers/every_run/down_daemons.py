@@ -12,6 +12,7 @@ from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives, nodes_hit
+from splitbrain.core.findings import FORMER_SIGNATURE
 from splitbrain.core.gaps import Gap, GapKind, recorded_gaps
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.value import Value
@@ -57,6 +58,8 @@ def _anomaly(name: str, gap: Gap, evidence: Evidence) -> Anomaly:
             crash = Logs().final_crash(log, evidence) or ending.last_words
             when = crash_time_text(evidence, log, ending.line, ending)
             explanation = f"{what}{when}: {crash.description}"
+    if crash.former_signature is not None:
+        where[FORMER_SIGNATURE] = crash.former_signature
     return Anomaly(
         name=name,
         explanation=explanation,

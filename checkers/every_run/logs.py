@@ -22,6 +22,7 @@ from splitbrain.checkers.every_run.crash_reports import Crash, read_crash
 from splitbrain.checkers.every_run.crash_times import crash_time_text, exit_time_ns
 from splitbrain.checkers.every_run.daemon_exits import Exit, find_exits
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, report_lines
+from splitbrain.checkers.every_run.stack_frames import logged_stack
 from splitbrain.checkers.every_run.stack_traces import (
     DAMAGE_ERRORS,
     DISK_ERRORS,
@@ -32,6 +33,7 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Log, Need
 from splitbrain.core.fault_history import fault_lives, nodes_hit
+from splitbrain.core.findings import FORMER_SIGNATURE
 from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import FAIL_CODE, OK_CODE
 from splitbrain.core.value import Value
@@ -280,7 +282,8 @@ class Logs:
                 disk_error = number
                 explained.append(text)
                 continue
-            lines, crash = report_lines(logged), read_crash(logged)
+            # A shell or a parent process reports a signal after the stack was logged.
+            lines, crash = report_lines(logged), read_crash(logged).or_frames(logged_stack(before))
             last_line = number + crash.length - 1
             next_exit = next((ending for ending in exits() if ending.line >= number), None)
             has_ended = next_exit is not None and _leads_to(next_exit, lines, number, last_line)
@@ -513,6 +516,8 @@ def _anomaly(match: _Match, count: int, evidence: Evidence) -> Anomaly:
         line["time_ns"] = time_ns
     if match.is_final:
         line["stays_down"] = True
+    if match.crash.former_signature is not None:
+        line[FORMER_SIGNATURE] = match.crash.former_signature
     return Anomaly(
         name="crash-in-log",
         explanation=(

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import groupby
 
@@ -23,7 +23,13 @@ _DEBUGGER = re.compile(  # also of sanitizers and glog
 _GLIBC = re.compile(
     r"\s*(?P<file>[^\s(]+(?: [^\s(]+)?)\((?P<name>[^+)]*)(?:\+\w+)?\) ?\[0x[0-9a-f]+\]$"
 )
-_JVM_NATIVE = re.compile(r"# [CV] +\[(?P<file>[^\]+]*)[^\]]*\] +(?P<name>[\w:]+)")
+_JVM_NATIVE = re.compile(r"# [CV] +\[(?P<file>[^\]+]*)[^\]]*\] *(?P<name>[\w:]*)")
+_ADDRESS = re.compile(r"(?P<file>[\w.+-]{1,100}?)(?: \S{1,50})?\(?\+(?P<offset>0x[0-9a-f]+)[)\]]")
+_LOGGED_STACK = "splitbrain: stack at the crash: "
+"""Begins the line that `harness/cluster/crash_stack.c` writes for a program that does not."""
+_RUST_SYMBOL = re.compile(r"^_R\w*?Cs[^_]*_")
+"""Begins a symbol in the newer mangling of Rust. After the crate's hash it reads as one of C++."""
+_LOGGED_FRAME = re.compile(r"(?P<file>[^(]+)\((?P<name>[^)]*)\+(?P<offset>0x[0-9a-f]+)\)")
 
 _NATIVE_RUNTIME = re.compile(
     r"[<&]*(?:std|core|alloc|backtrace|tokio|futures\w*|google|absl)::|<\w as core::|__|rust_"
@@ -38,6 +44,7 @@ _RUNTIME_NAMES = {
     _RUST: _NATIVE_RUNTIME,
     _DEBUGGER: _NATIVE_RUNTIME,
     _GLIBC: _NATIVE_RUNTIME,
+    _JVM_NATIVE: re.compile("$"),
 }
 _RUNTIME_FILE = re.compile(
     r"/lib(?:64)?/python[\d.]+/(?!(?:site|dist)-packages)|^<frozen |^node:|sanitizer"
@@ -47,16 +54,22 @@ _RAISES = re.compile(
     r"panic$|(?:core|std)::panicking::(?:panic_fmt|begin_panic|\w*with_hook)|.*rust_begin_unwind"
     r"|(?:__GI_)?(?:abort|raise)$|__restore_rt|<signal"
 )
+_HANDLES_SIGNAL = re.compile(
+    r"(?i)(?:__sigaction|killpg|funlockfile|__kernel_rt_sigreturn)$"
+    r"|.*(?:(?:signal|sigsegv|segv|crash)_?(?:handler|cb)|handle_?fatal_?signal)$"
+)
+"""Usual names of signal handlers, and what unwinders call the frame that a handler returns to."""
 _HANDLER_FRAMES = 4
 """A signal handler and what it calls to print the stack are at most so many frames."""
 _BUILD_DETAIL = re.compile(
     r"\[[0-9a-f]{8,}\]|::h[0-9a-f]{16}$|::<.*>$|::\{\{?closure[^}]*\}+|\[\.\.\.\]|\+0x[0-9a-f]+"
+    r"|\+\d+$"
 )
 _BETWEEN_FRAMES = re.compile(
     r"\s|$|#|goroutine \d+ |created by |\[signal |PC=0x|signal arrived |runtime stack:|Caused by"
     r"|\.\.\.|note: |={5}|-{5}|[a-z]\w{1,6} +0x[0-9a-f]+$|(?:Current t|T)hread 0x"
     r"|(?i:(?:stack )?(?:back|stack ?)trace:?\s*$|(?:previous )?(?:read|write) (?:of size|at) )"
-    r"|==\d+==(?!ERROR|WARNING)"
+    rf"|==\d+==(?!ERROR|WARNING)|{_LOGGED_STACK}"
 )
 
 
@@ -68,6 +81,8 @@ class Frame:
     is_own: bool
     """False for the language's runtime, its standard library, and loggers."""
     file: str = ""
+    address: str = ""
+    """The program's file and the offset in it, as server+0x1139, if the function has no name."""
 
 
 @lru_cache(1024)  # a log may repeat one stack trace for every request
@@ -87,8 +102,26 @@ def parse_frame(line: str) -> Frame | None:
             name = ".".join(name.split(".")[-2:])
         elif form is _GO:
             name = name.rpartition("/")[2]
-        return Frame(name, not (is_runtime or _RUNTIME_FILE.search(file)), file)
+        if _RUNTIME_FILE.search(file):
+            return Frame(name, False, file)
+        address = None if name else _ADDRESS.search(line)
+        return Frame(name, not is_runtime, file, "+".join(address.groups()) if address else "")
     return None
+
+
+def logged_stack(line: str) -> tuple[str, ...]:
+    """Return the program's frames in the line that splitbrain logs at a crash; none for others."""
+    stack = []
+    for text in line.partition(_LOGGED_STACK)[2].split(" < "):
+        if frame := _LOGGED_FRAME.match(text):
+            # Compilers name their copies of a function as in commit.part.0 or commit.cold.
+            symbol = _RUST_SYMBOL.sub("_ZN", frame["name"].partition(".")[0])
+            name = _BUILD_DETAIL.sub("", _demangled(symbol))
+            is_runtime = _RUNTIME_FILE.search(frame["file"]) or (
+                name and _NATIVE_RUNTIME.match(name)
+            )
+            stack.append(Frame(name or f"{frame['file']}+{frame['offset']}", not is_runtime))
+    return own_functions(stack) or tuple(frame.name for frame in stack[:1])
 
 
 def is_part_of_stack(line: str) -> bool:
@@ -107,6 +140,17 @@ def own_functions(stack: Sequence[Frame]) -> tuple[str, ...]:
         if is_signal or _RAISES.match(frame.name):
             names = [outer.name for outer in stack[depth + 1 :] if outer.is_own] or names
     return tuple(name for name, _ in groupby(names))  # the depth of a recursion varies
+
+
+def crash_site(stack: Sequence[Frame]) -> tuple[str, ...]:
+    """Return `own_functions` without a handler that only its name gives away, or else addresses."""
+    handlers = [depth for depth, frame in enumerate(stack) if _HANDLES_SIGNAL.match(frame.name)]
+    outside = stack[handlers[-1] + 1 :] if handlers else stack
+    if names := own_functions(outside):
+        return names
+    return own_functions(
+        [replace(it, name=it.address, is_own=True) if it.address else it for it in outside]
+    )
 
 
 def _demangled(symbol: str) -> str:

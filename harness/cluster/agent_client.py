@@ -15,6 +15,7 @@ from importlib.util import MAGIC_NUMBER, source_hash
 from typing import Any, Protocol
 
 from splitbrain.cluster.agent.program import python_arguments
+from splitbrain.cluster.clock_libraries import crash_library
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.host import Host
 from splitbrain.core.value import Value
@@ -37,10 +38,10 @@ def agent_files() -> Mapping[str, bytes]:
 
 
 def put_agent(host: Host, libraries: Mapping[str, bytes]) -> None:
-    """Install the agent, and the clock libraries if there are any, on a node in one step."""
+    """Install the agent, and the preloaded libraries that there are, on a node in one step."""
     script = 'mkdir -p "$1" && exec tar -x -C "$1" -f -'
     with _PACKING:  # or the thread of each node would compile it
-        packed = archive((*libraries.items(), *_compiled().items()))
+        packed = archive((*libraries.items(), *crash_library().items(), *_compiled().items()))
     host.run(("sh", "-c", script, "install", FOLDER), stdin=packed)
 
 

@@ -1,7 +1,8 @@
-"""Compiles the libraries that change how programs see clocks, once, into the user's cache."""
+"""Compiles the libraries for skewed clocks and for stacks of crashes, once, into the cache."""
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import platform
 import shutil
@@ -18,7 +19,13 @@ from splitbrain.cluster.agent.vdso import MACHINE
 from splitbrain.cluster.programs import first_error, run_tool
 from splitbrain.core.errors import SetupError
 
-_SOURCES = ("skewed_clock.h", "clock_preload.c", "vdso_clock.c", "emulator_clock.c")
+_SOURCES = (
+    "skewed_clock.h",
+    "clock_preload.c",
+    "vdso_clock.c",
+    "emulator_clock.c",
+    "crash_stack.c",
+)
 _SHARED = ("-O2", "-shared", "-fPIC", "-fvisibility=hidden", "-Wl,-z,defs")
 _ALONE = ("-ffreestanding", "-fno-stack-protector", "-mgeneral-regs-only", "-nostdlib")
 _FOR_HOSTS = {
@@ -28,7 +35,12 @@ _FOR_HOSTS = {
     ),
 }
 _FOR_EMULATOR = "emulator_clock"
-_MADE = {**_FOR_HOSTS, _FOR_EMULATOR: (*_SHARED, "emulator_clock.c")}
+_FOR_CRASHES = "crash_stack"
+_MADE = {
+    **_FOR_HOSTS,
+    _FOR_EMULATOR: (*_SHARED, "emulator_clock.c"),
+    _FOR_CRASHES: (*_SHARED, "-U_FORTIFY_SOURCE", "crash_stack.c", "-ldl"),
+}
 _LIMIT_S = 60.0
 ADVICE = "apt-get install gcc libc6-dev"
 
@@ -41,6 +53,18 @@ def compiler() -> str | None:
 def clock_libraries() -> Mapping[str, bytes]:
     """Return the hosts' libraries by file name; errors are those of `compiled_libraries`."""
     return {name: path.read_bytes() for name, path in compiled_libraries().items()}
+
+
+@functools.cache
+def crash_library() -> Mapping[str, bytes]:
+    """Return the library that logs the stack of a crash, by file name; nothing if there is none."""
+    if platform.system() != "Linux":
+        return {}
+    try:
+        compiled = compiled_libraries((_FOR_CRASHES,))
+    except SetupError:  # runs work without it, and reports say when a crash has no frames
+        return {}
+    return {name: path.read_bytes() for name, path in compiled.items()}
 
 
 def emulator_clock() -> Path:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from splitbrain.core.verdict import Verdict
+from splitbrain.core.findings import FORMER_SIGNATURE, former_signature
+from splitbrain.core.verdict import Anomaly, Verdict
 
 
 def with_logged_signatures(verdicts: Mapping[str, Verdict]) -> Mapping[str, Verdict]:
@@ -13,19 +14,23 @@ def with_logged_signatures(verdicts: Mapping[str, Verdict]) -> Mapping[str, Verd
 
     Only the checker of logs knows which lines a system declares as alarming or ordinary.
     """
-    signatures: dict[tuple[str, str], str | None] = {}
+    crashes: dict[tuple[str, str], Anomaly] = {}
     for crash in verdicts["logs"].anomalies if "logs" in verdicts else ():
         match crash.evidence:
             case [{"node": str(node), "daemon": str(log), "stays_down": True}]:
-                signatures.setdefault((node, log), crash.signature)
-                signatures.setdefault((node, log.rpartition(".")[0]), crash.signature)
-    if not signatures or "recovery" not in verdicts:
+                crashes.setdefault((node, log), crash)
+                crashes.setdefault((node, log.rpartition(".")[0]), crash)
+    if not crashes or "recovery" not in verdicts:
         return verdicts
     anomalies = []
     for anomaly in verdicts["recovery"].anomalies:
         match anomaly.evidence:
-            case [{"node": str(node), "daemon": str(daemon)}] if (node, daemon) in signatures:
-                anomalies.append(replace(anomaly, signature=signatures[node, daemon]))
+            case [{"node": str(node), "daemon": str(daemon)} as where] if (node, daemon) in crashes:
+                crash = crashes[node, daemon]
+                where = {key: value for key, value in where.items() if key != FORMER_SIGNATURE}
+                if former := former_signature(crash):
+                    where[FORMER_SIGNATURE] = former
+                anomalies.append(replace(anomaly, signature=crash.signature, evidence=(where,)))
             case _:
                 anomalies.append(anomaly)
     return {**verdicts, "recovery": replace(verdicts["recovery"], anomalies=tuple(anomalies))}

@@ -11,7 +11,9 @@ import pytest
 from splitbrain.checkers.every_run.down_daemons import with_down_daemons
 from splitbrain.checkers.every_run.log_messages import normalised
 from splitbrain.checkers.every_run.logs import ANOMALY_LIMIT, Logs
+from splitbrain.checkers.every_run.stack_frames import logged_stack
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, Log
+from splitbrain.core.findings import former_signature
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
@@ -195,3 +197,125 @@ def test_the_usage_after_an_error_is_not_the_cause():
     evidence = run_with(f"Error: cannot load segment 7\n{usage}{exited(1)}")
     [signature] = signatures(recovery(evidence))
     assert signature.endswith("cannot load segment N")
+
+
+REGISTERS = "".join(f"  r{number:<8}0x7ffd{number:04x}  140{number}\n" for number in range(27))
+OWN_HANDLER = f"""Segmentation fault
+  code: SEGV_MAPERR
+{REGISTERS}Current time: 1798626000
+Please file a bug at https://example.org/issues
+Attempting backtrace... Note: since the server has already crashed,
+this may fail as well
+#1  0x64b8d1 in crash_collect+256
+#2  0x64c2a0 in crash_signal_cb+100
+#3  0x7f51 in __sigaction+80
+#4  0x4f00a1 in SITE+33
+#5  0x4f1000 in apply_row+412
+"""
+DIAGNOSTICS = (
+    """7:M 02 Jan 2026 10:11:12.345 # kv 8.1 crashed by signal: 11, si_code: 1
+7:M 02 Jan 2026 10:11:12.345 # Accessing address: (nil)
+7:M 02 Jan 2026 10:11:12.345 # Crashed running the instruction at: 0x55d0
+
+------ STACK TRACE ------
+EIP:
+kv-server *:6379(SITE+0x21)[0x55d0]
+
+"""
+    + "used_memory:1024\n" * 400
+)
+STRIPPED = """Segmentation fault
+./kv(+0x1241)[0x558a3e23a241]
+/lib/x86_64-linux-gnu/libc.so.6(+0x3c050)[0x7f455da5a050]
+./kv(+0xSITE)[0x558a3e23a322]
+"""
+LONG_MESSAGE = (
+    'Exception in thread "main" java.lang.IllegalStateException: bad state\n'
+    + "one more line about it\n" * 6
+    + "\tat org.kv.Log.SITE(Log.java:7)\n"
+)
+LONG_CAUSE = (
+    'Exception in thread "main" java.lang.RuntimeException: no start\n'
+    "\tat org.kv.Main.main(Main.java:3)\nCaused by: java.io.IOException: bad state\n"
+    + "one more line about it\n" * 6
+    + "\tat org.kv.Log.SITE(Log.java:7)\n"
+)
+RAISED_AGAIN = (
+    trace("python")
+    .replace("in load", "in SITE")
+    .replace(
+        "The above exception was the direct cause of the following exception",
+        "During handling of the above exception, another exception occurred",
+    )
+)
+LOGGED = "splitbrain: stack at the crash: libc.so.6(+0x1a2b) < kv(SITE+0x1139) < kv(+0x11a0)\n"
+THROWN = "terminate called after throwing an instance of 'std::runtime_error': bad term N"
+
+
+@pytest.mark.parametrize(
+    ("text", "status", "frames", "former"),
+    [
+        (OWN_HANDLER, -6, "SITE < apply_row", "Segmentation fault"),
+        (DIAGNOSTICS, -11, "SITE", "killed by SIGSEGV"),
+        (STRIPPED, -11, "kv+0xSITE", "Segmentation fault"),
+        (LONG_MESSAGE, 1, "Log.SITE", "java.lang.IllegalStateException: bad state"),
+        (LONG_CAUSE, 1, "Log.SITE", "java.io.IOException: bad state, in Main.main"),
+        (
+            RAISED_AGAIN,
+            1,
+            "kv.SITE < kv.start",
+            "RuntimeError: cannot start, in kv.start < kv.module",
+        ),
+        (LOGGED, -11, "SITE < kv+0x11a0", "killed by SIGSEGV"),
+        (f"{LOGGED}Segmentation fault\n", 139, "SITE < kv+0x11a0", "Segmentation fault"),
+        (trace("c-throw") + LOGGED, -6, "SITE < kv+0x11a0", THROWN),
+        (
+            trace("rust-backtrace").replace("Disk::load", "SITE"),
+            101,
+            "kv::SITE < kv::start < kv::main",
+            SIGNATURES["rust-plain"],
+        ),
+    ],
+    ids=[
+        "registers",
+        "diagnostics",
+        "stripped",
+        "message",
+        "cause",
+        "raised again",
+        "silent",
+        "shell",
+        "thrown",
+        "rust",
+    ],
+)
+def test_crashes_with_one_message_differ_by_their_frames(text, status, frames, former):
+    for site in ("abc", "fed"):
+        evidence = run_with(text.replace("SITE", site) + exited(status))
+        verdicts = {"logs": Logs().check(evidence), "recovery": recovery(evidence)}
+        for verdict in (*verdicts.values(), with_logged_signatures(verdicts)["recovery"]):
+            [anomaly] = verdict.anomalies
+            assert anomaly.signature.endswith(f", in {frames.replace('SITE', site)}")
+            assert former_signature(anomaly) == former
+
+
+def test_a_crash_does_not_take_the_frames_of_a_later_one():
+    later = (
+        "".join(["serving\n"] * 9) + "java.io.IOException: late\n\tat org.kv.Net.read(Net.java:1)\n"
+    )
+    [thrown] = Logs().check(run_with(trace("c-throw") + exited(-6) + LOGGED)).anomalies
+    assert thrown.signature == THROWN
+    [unrelated] = Logs().check(run_with(f"child: Segmentation fault\n{later}")).anomalies
+    assert ", in " not in unrelated.signature
+
+
+@pytest.mark.parametrize(
+    ("symbol", "frames"),
+    [
+        ("_ZN2kv6commitEc.cold", ("kv::commit", "kv+0x11a0")),
+        ("_RNvNtCsjrHSEGnQ3l9_2kv3log6commit", ("kv::log::commit", "kv+0x11a0")),
+        ("_RNvNtCsjrHSEGnQ3l9_3std2rt10lang_start", ("kv+0x11a0",)),
+    ],
+)
+def test_a_logged_stack_has_the_names_of_the_source(symbol, frames):
+    assert logged_stack(LOGGED.replace("SITE", symbol)) == frames

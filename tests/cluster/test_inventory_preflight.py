@@ -213,7 +213,7 @@ def test_no_clock_faults_with_musl(foreign):
         assert cluster.clocks_reason == "n1: daemons use musl, and the clock library needs glibc"
         cluster.start({"n1": [DaemonSpec(name="d", argv=("/bin/sleep", "1000"))], "n2": []})
         environ = cluster.host("n1").run(["sh", "-c", "cat /proc/$(pgrep -x sleep)/environ"]).stdout
-        assert b"LD_PRELOAD" not in environ
+        assert b"clock_preload" not in environ
         assert b"MINE=kept" in environ
         cluster.stop()
     finally:

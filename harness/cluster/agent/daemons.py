@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from . import creation_watch, keeper, listener, ownership, paths, processes, servers
+from .crash_stacks import with_stacks
 from .daemon_records import down, identity, inferred, is_alive, mark_of, obstacle, pids, record
 from .fatal_lines import READ_BYTES, fatal_lines
 from .faults import clock, disk
@@ -126,6 +127,7 @@ def _launch(spec: dict[str, Any]) -> int:
         disk.make_folder(Path(folder))
     base = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8"}
     environment = {**base, **spec["env"], processes.MARK: f"{mark_of(name)}"}
+    environment = with_stacks(environment, log_path(name))
     with log_path(name).open("ab") as log:
         offset = log.tell()
     try:
