@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import replace
 from itertools import islice
-from math import inf
 
 from splitbrain.checkers.every_run.daemon_exits import Exit, log_lines
 from splitbrain.core.evidence import Evidence, Log
@@ -54,11 +53,7 @@ def _offset_ns(evidence: Evidence, node: str, lives: list[FaultLife]) -> int:
 
 
 def _active(lives: list[FaultLife], time_ns: int) -> list[FaultLife]:
-    return [
-        life
-        for life in lives
-        if life.took_hold and (life.begun_ns or 0) <= time_ns <= (life.healed_ns or inf)
-    ]
+    return [life for life in lives if life.overlaps(time_ns, time_ns)]
 
 
 def _faults_text(lives: list[FaultLife], time_ns: int) -> str:

@@ -159,8 +159,7 @@ def _advanced(life: FaultLife, index: int, event: FaultEvent) -> FaultLife:
 
 def _away_ns(proof: Value) -> int:
     """Return how long machines were down before the proof, which may report it as "away_s"."""
-    by_node = _object(proof)
-    nodes = _object(by_node.get("power", by_node)).values()  # a trap has that of its power cut
+    nodes = _object(_object(proof).get("power", proof)).values()  # a trap has that of its power cut
     known = [node.get("away_s") for node in nodes if isinstance(node, dict)]
     return round(max((s for s in known if isinstance(s, (int, float))), default=0) * 1e9)
 

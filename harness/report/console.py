@@ -164,7 +164,7 @@ class _Report:
         """Return the last lines: the verdict again, with commands. anomaly: the worst, if any."""
         result = self._result
         if anomaly is not None:
-            lines = [verdict_line(result, self._glyphs)]
+            lines = [verdict_line(result, self._glyphs, self._scene.width)]
             commands = [*next_commands(result, self._glyphs)] if self._advises else []
             if inside := self._scene.look_inside(anomaly):
                 commands.insert(0, ("inside", inside))

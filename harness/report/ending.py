@@ -29,6 +29,7 @@ from splitbrain.store.needs_file import NEEDS
 
 SCREEN_LINES = 23
 """A terminal of 80 by 24 shows so many lines above its prompt."""
+LEAST_CELLS = 40
 EXPLANATION_LINES = 2
 """An explanation that is too long for the screen is repeated with so many lines."""
 
@@ -55,12 +56,13 @@ def ending(
     def fits(blocks: Sequence[RenderableType]) -> bool:
         return sum(height(block) + 1 for block in blocks) + footer_lines <= SCREEN_LINES
 
-    for before, last in (
+    layouts: Sequence[tuple[Sequence[RenderableType], Sequence[RenderableType]]] = (
         ([], [whole, *steps, *clues]),
         (clues, [whole, *steps]),
         (proof, [short, *steps, *clues]),
         ([*proof, *clues], [short, *steps]),
-    ):
+    )
+    for before, last in layouts:
         if fits(last):
             return [*logs, *before, *last]
     cells = min(EXPLANATION_LIMIT, EXPLANATION_LINES * scene.width * 7 // 8)  # wrapping loses some
@@ -68,10 +70,11 @@ def ending(
     return [*logs, whole, *clues, brief, *steps]
 
 
-def verdict_line(result: RunResult, glyphs: Glyphs) -> Text:
+def verdict_line(result: RunResult, glyphs: Glyphs, width: int) -> Text:
     """Return the verdict of an invalid result with its anomalies, and known findings if any."""
     line = Text(result.status.value.upper(), style=f"bold {STATUS_STYLES[result.status]}")
-    line.append(f"  {found_text(result, glyphs)}", "not bold default")
+    found = glyphs.text(found_text(result, glyphs), max(LEAST_CELLS, width - line.cell_len - 2))
+    line.append(f"  {found}", "not bold default")
     if result.known_findings:
         names = ", ".join(glyphs.text(finding.name, 60) for finding in result.known_findings)
         line.append(f"; known as {names}", "not bold default")

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from splitbrain.core.columns import Integers
 from splitbrain.core.findings import OUTAGES
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.operation import Operation, Outcome
@@ -17,7 +18,7 @@ from splitbrain.report.glyphs import UNICODE
 TRANSACTION = "txn"
 CHANGES_WITHOUT_ARGUMENT = frozenset({"delete"})
 CHANGES_COMPARED = 10
-TRANSACTIONS_SHOWN = 4
+MOST_TOLD = 4
 VALUE_LIMIT = 24
 ERROR_LIMIT = 60
 
@@ -26,7 +27,7 @@ Told = tuple[Operation, str]
 
 
 def told_operations(account: Account, anomaly: Anomaly) -> Sequence[Told]:
-    """Return at most four operations that show an anomaly; not all need be part of its proof."""
+    """Return a few operations that show an anomaly; not all need be part of its proof."""
     operations, history = anomaly.operations, account.evidence.history
     if loss := account.loss(anomaly):
         told = [(loss.write, _did(loss.write))]
@@ -34,12 +35,9 @@ def told_operations(account: Account, anomaly: Anomaly) -> Sequence[Told]:
             told.append((loss.last_seen, "returned that value for the last time"))
         return [*told, (loss.first_missed, f"answered {_name(loss.first_missed, 'a')} without it")]
     if anomaly.name in OUTAGES and operations:
-        first = min(operations, key=lambda item: item.invoke_index)
-        last = None if history is None else _last_success(history, anomaly, first)
-        before = [] if last is None else [(last, f"last completed {_name(last, 'a')}")]
-        return [*before, (first, _did(first))]
+        return _of_outage(history, anomaly)
     if anomaly.cycle:
-        indexes = [index for index, _ in anomaly.cycle[:TRANSACTIONS_SHOWN]]
+        indexes = [index for index, _ in anomaly.cycle[:MOST_TOLD]]
         return [(operations[at], _did(operations[at], f"T{at + 1}")) for at in indexes]
     return [(item, _did(item)) for item in _decisive(operations)]
 
@@ -50,32 +48,43 @@ def is_change(operation: Operation) -> bool:
     return has_argument or operation.f in CHANGES_WITHOUT_ARGUMENT
 
 
-def _last_success(history: History, outage: Anomaly, first: Operation) -> Operation | None:
-    """Return the last operation before an outage that is like its first one, but succeeded."""
-    rows = np.flatnonzero(
-        history.is_f(first.f)
-        & (history.outcome == OK_CODE)
-        & (history.invoke_index < first.invoke_index)
-    )
-    own_row = int(np.searchsorted(history.invoke_index, first.invoke_index))
-    if own_row == len(history):
-        return None
-    is_of_one_node = len({item.node for item in outage.operations}) == 1
+def _of_outage(history: History | None, outage: Anomaly) -> Sequence[Told]:
+    """Return the last success before an outage, the first failure, and the first of its proof.
+
+    The proof of an outage often begins only when the system has had its time to recover.
+    """
+    proof = min(outage.operations, key=lambda item: item.invoke_index)
+    told: list[Told] = []
+    if history is not None:
+        rows = _earlier_alike(history, outage, proof)
+        successes = np.flatnonzero(history.outcome[rows] == OK_CODE)
+        for at in successes[-1:].tolist():
+            last = history[int(rows[at])]
+            told.append((last, f"last completed {_name(last, 'a')}"))
+            told += [(history[row], _did(history[row])) for row in rows[at + 1 :][:1].tolist()]
+    return [*told, (proof, _did(proof))]
+
+
+def _earlier_alike(history: History, outage: Anomaly, operation: Operation) -> Integers:
+    """Return the rows before an operation with its function, and the key or node that is out."""
+    own_row = int(np.searchsorted(history.invoke_index, operation.invoke_index))
+    rows = np.flatnonzero(history.is_f(operation.f)[:own_row])
+    nodes = {item.node for item in outage.operations}
     for column, is_shared in (
         (history.key, outage.name == "unavailable-key"),
-        (history.node, is_of_one_node),
+        (history.node, len(nodes) == 1),
     ):
-        if is_shared:
+        if is_shared and own_row < len(history):
             codes = column.codes().items
             rows = rows[codes[rows] == codes[own_row]]
-    return history[int(rows[-1])] if len(rows) else None
+    return rows
 
 
 def _decisive(operations: Sequence[Operation]) -> Sequence[Operation]:
     """Return the last acknowledged change that a read should have seen, and the first such read.
 
-    If there are none, return the first two if they conflict as those of locks do, and else the
-    first and the last one.
+    If there are none, return the first two if they conflict as those of locks do, all if they are
+    few, and else the first and the last one.
     """
     if len(operations) <= 2:
         return operations
@@ -92,7 +101,9 @@ def _decisive(operations: Sequence[Operation]) -> Sequence[Operation]:
         if missing:
             return change, min(missing, key=lambda item: item.invoke_index)
     is_conflict = all(item.argument is None and item.f != "read" for item in operations)
-    return operations[:2] if is_conflict else (operations[0], operations[-1])
+    if is_conflict:
+        return operations[:2]
+    return operations if len(operations) <= MOST_TOLD else (operations[0], operations[-1])
 
 
 def _has_seen(read: Operation, change: Operation) -> bool:
@@ -134,7 +145,7 @@ def _name(operation: Operation, article: str = "the") -> str:
     argument = UNICODE.value(operation.argument, VALUE_LIMIT + 1)
     if operation.argument is not None and len(argument) <= VALUE_LIMIT:
         words.append(f"of {argument}")
-        preposition = "to" if operation.f in ("write", "add", "append", "send") else "on"
+        preposition = "to" if operation.f in ("write", "add", "append", "send", "enqueue") else "on"
     if operation.key is not None:
         words.append(f"{preposition} key {UNICODE.key(operation.key, VALUE_LIMIT)}")
     return " ".join(words)

@@ -192,9 +192,8 @@ class _Context:
         from_ns = fault.earliest_ns
         text = hit_text(fault, self._leaders_hit_by(fault), self._nodes)
         is_overtaken = any(from_ns < step.time_ns < fault.at_ns for step in self._proof)
-        if (
-            is_overtaken or fault.at_ns - from_ns >= SLOW_INJECTION_NS
-        ) and from_ns == fault.begun_ns:
+        is_slow = is_overtaken or fault.at_ns - from_ns >= SLOW_INJECTION_NS
+        if is_slow and from_ns == fault.begun_ns:  # else it is a trap that had waited
             text += f" (injection began at {account.moment(from_ns)})"
         if fault.unproved is not None:
             text += " (unproved)"

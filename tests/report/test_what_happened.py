@@ -212,15 +212,18 @@ def test_a_trap_does_nothing_until_it_fires():
 
 
 def test_an_outage_has_its_last_success_and_its_first_failure():
-    refused = operation(3, "n1", 600, 602, outcome=Outcome.FAIL, error="no leader")
-    history = History.of([operation(4, "n2", 100, 110), WRITTEN, refused])
+    failure = {"outcome": Outcome.FAIL, "error": "no leader"}
+    refused = operation(3, "n1", 600, 602, **failure)
+    elsewhere, late = operation(4, "n2", 450, 460), operation(5, "n1", 9000, 9001, **failure)
+    history = History.of([WRITTEN, elsewhere, refused, late])
     evidence = replace(evidence_with([]), history=history)
     killed = fault("f", "kill", NODES, (500, 500, 550))
-    assert told(evidence, [killed], refused, name="no-recovery") == [
+    assert told(evidence, [killed], late, name="no-recovery") == [
         "410 ms  n1 last completed a write of 1 to key 3",
         "500 ms  n1, n2 and n3 were killed",
         "550 ms  n1, n2 and n3 were up again",
         "602 ms  n1 was asked for the write of 3, which failed: no leader",
+        "9.001 s  n1 was asked for the write of 5, which failed: no leader",
     ]
 
 
