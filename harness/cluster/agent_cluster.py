@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import logging
 from collections import ChainMap
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Generic, TypeVar
 
@@ -115,6 +115,13 @@ class AgentCluster(Cluster, Generic[H]):
         """Return the report of a node's observer; see `agent/observer.py`."""
         self._observing[node] = request
         return ask(self.host(node), "observe", request)
+
+    def follow_logs(self, node: str, patterns: Sequence[str]) -> None:
+        """Have a node copy what is written to log files; see `agent/log_follower.py`."""
+        ask(self.host(node), "follow-logs", {"patterns": [*patterns]})
+
+    def followed_logs(self, node: str) -> Mapping[str, Value]:
+        return ask(self.host(node), "followed-logs", {})
 
     def _inject_again(self, node: str) -> None:
         """Restore the observer and the faults of a node that has booted."""

@@ -87,11 +87,13 @@ class Log:
     node: str
     daemon: str
     text: str
-    """The content of the log, unchanged; of a log over 16 MiB only a part."""
+    """The content of the log; of one over 16 MiB only a part. What is not UTF-8 is Latin-1."""
     truncated: bool = False
     """Whether `text` is only a part of the log."""
     whole: Iterable[str] | None = None
     """The whole of a long log, in pieces that are read on each use; then `text` is its end."""
+    original: bytes | None = field(default=None, compare=False, repr=False)
+    """The bytes of `text` if they are not UTF-8, so that the log is stored as it was written."""
 
     @property
     def is_cut(self) -> bool:
@@ -339,6 +341,8 @@ def missing_evidence(evidence: Evidence) -> tuple[MissingEvidence, ...]:
     if lost := [*recorded_gaps(evidence.notes, GapKind.LOST_OBSERVATION)]:
         text = lost[0].text + f" (and {len(lost) - 1} more)" * (len(lost) > 1)
         changed += (MissingEvidence(text, Need.OBSERVATIONS, GapKind.LOST_OBSERVATION),)
+    lost_logs = recorded_gaps(evidence.notes, GapKind.LOST_LOG)
+    changed += tuple(MissingEvidence(gap.text, Need.LOGS, gap.kind) for gap in lost_logs)
     expected = evidence.expected
     return changed if expected is None else (*_missing(evidence, expected), *changed)
 

@@ -19,6 +19,7 @@ class GapKind(StrEnum):
 
     MISSING_EVIDENCE = "missing-evidence"
     LOST_OBSERVATION = "lost-observation"
+    LOST_LOG = "lost-log"
     SKIPPED_COMMAND = "skipped-command"
     NO_GOAL_REACHED = "no-goal-reached"
     FAILING_OPERATION = "failing-operation"

@@ -16,10 +16,14 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, ExpectedLog, Log, Trace
 from splitbrain.core.fault import Schedule
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.log_encodings import without_utf_16
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
+from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.fetcher import Fetcher
-from splitbrain.store.log_file import TEXT_LIMIT_BYTES
+from splitbrain.runtime.own_logs import OwnLogs
+from splitbrain.store.log_file import TEXT_LIMIT_BYTES, log_of
 from splitbrain.store.run_directory import TRACE_LIMIT_BYTES
 
 
@@ -69,6 +73,8 @@ class Collector:
     check_daemons: Callable[[], None]
     stop: Callable[[], None]
     fetcher: Fetcher
+    own_logs: OwnLogs
+    record_gap: Callable[[Gap], None]
     read_replicas: Callable[[], Mapping[str, Value]]
     keep_trace: Callable[[str, Iterable[Mapping[str, Value] | str]], Trace]
     """Stores the trace of a node as it comes, and returns it."""
@@ -133,17 +139,38 @@ class Collector:
                     yield self._log(node, name, path)
                 except HarnessError as error:
                     self.warn(f"log not collected: {error}", node)
-                    if path in spec.logs and self._is_absent(node, path):
+                    is_plain = not self.own_logs.is_followed(node, path) and "*" not in path
+                    if path in spec.logs and is_plain and self._is_absent(node, path):
                         yield Log(node=node, daemon=name, text="")  # nothing was written to it
 
     def _log(self, node: str, name: str, path: str) -> Log:
         """Return a log. A short one is not stored yet, so that it is judged even on a full disk."""
-        pieces, data = self.fetcher.pieces(node, path), b""
+        pieces, data = self._pieces(node, name, path), b""
         for piece in pieces:
             data += piece
             if len(data) > TEXT_LIMIT_BYTES:
                 return self.keep_log(node, name, chain([data], pieces))
-        return Log(node=node, daemon=name, text=data.decode(errors="surrogateescape"))
+        return log_of(node, name, data)
+
+    def _pieces(self, node: str, name: str, path: str) -> Iterator[bytes]:
+        """Yield what the run wrote to a log, and record what was lost of it."""
+        copy = self.own_logs.copy_of(node, path)
+        if copy is None:
+            yield from without_utf_16(self.fetcher.pieces(node, path))
+            return
+        if copy.lost:
+            text = one_line(f"a part of the log {path} on {node} is missing: {copy.lost[0]}")
+            self.record_gap(Gap(GapKind.LOST_LOG, text, node, name))
+        elif not copy.has_files:
+            self.warn(f"log not collected: there is no such file: {path}", node)
+        last = b"\n"
+        for part, offset in copy.parts:
+            if not last.endswith(b"\n"):
+                yield (last := b"\n")
+            for piece in without_utf_16(self.fetcher.pieces(node, part, offset)):
+                # Whoever writes on at its old offset in a file that was emptied leaves zeros.
+                if written := piece.lstrip(b"\0") if last.endswith(b"\n") else piece:
+                    yield (last := written)
 
     def _is_absent(self, node: str, path: str) -> bool:
         try:

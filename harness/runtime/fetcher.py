@@ -61,9 +61,11 @@ class Fetcher:
             except (HarnessError, OSError) as error:  # it is tried again, at the latest at the end
                 logger.info("%s of %s is not fetched yet: %s", path, node, error)
 
-    def pieces(self, node: str, path: str) -> Iterator[bytes]:
-        """Yield a whole file of a node. Raises: HarnessError."""
-        offset = 0
+    def pieces(self, node: str, path: str, offset: int = 0) -> Iterator[bytes]:
+        """Yield a file of a node; from an offset only if it is not fetched early.
+
+        Raises: HarnessError.
+        """
         if (node, path) in self._files:
             with self._files.pop((node, path)) as file:
                 file.seek(0)

@@ -64,6 +64,7 @@ from splitbrain.runtime.hosts import CleanEnd, FreshHosts, RunHosts, Specs
 from splitbrain.runtime.interpreter import RealTimeInterpreter
 from splitbrain.runtime.leader_watch import LeaderWatch
 from splitbrain.runtime.observer import Observer
+from splitbrain.runtime.own_logs import OwnLogs
 from splitbrain.runtime.pacer import Pacer
 from splitbrain.runtime.progress import ProgressReporter
 from splitbrain.runtime.replica_reader import ReplicaReader
@@ -131,6 +132,7 @@ class Lifecycle:
         self._observer = Observer(experiment.plan, experiment.cluster)
         self._leaders: LeaderWatch | None = None
         self._fetcher = Fetcher(experiment.cluster, experiment.system, run.path)
+        self._own_logs = OwnLogs(experiment.cluster)
         self._specs: Specs = {}
         self._failure: HarnessError | None = None
         self._nemeses: Mapping[str, Nemesis] = {}
@@ -273,6 +275,7 @@ class Lifecycle:
 
         Raises: UsageError for one that was requested by name and cannot work.
         """
+        self._own_logs.begin(specs)
         self._observer.prepare()
         testbed, nemeses = self._testbed(), self._experiment.nemeses
         reasons = left_out(nemeses, self._experiment.optional, testbed, self._cluster)
@@ -566,6 +569,8 @@ class Lifecycle:
             check_daemons=self._check_daemons,
             stop=partial(self._hosts.stop, self._cluster, self._specs),
             fetcher=self._fetcher,
+            own_logs=self._own_logs,
+            record_gap=self._records.gap,
             read_replicas=self._read_replicas,
             keep_trace=self._run.keep_trace,
             keep_log=self._run.keep_log,

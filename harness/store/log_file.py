@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.core.evidence import Log
+from splitbrain.core.log_encodings import AS_LATIN_1, log_text
 from splitbrain.store.reading import open_regular, readable
 
 TEXT_LIMIT_BYTES = 16 * 1024 * 1024
@@ -27,7 +28,7 @@ class StoredText:
     def __iter__(self) -> Iterator[str]:
         with (
             open_regular(self.path) as file,
-            io.TextIOWrapper(file, "utf-8", "surrogateescape", newline="\n") as text,
+            io.TextIOWrapper(file, "utf-8", AS_LATIN_1, newline="\n") as text,
         ):
             while piece := text.read(PIECE_BYTES):
                 yield piece + text.readline(PIECE_BYTES)
@@ -36,14 +37,20 @@ class StoredText:
         return tuple, (tuple(self),)  # another machine does not have the file
 
 
+def log_of(node: str, daemon: str, data: bytes, *, is_cut: bool = False) -> Log:
+    """Return a log that is in memory."""
+    text = log_text(data)
+    original = None if text.encode() == data else data
+    return Log(node=node, daemon=daemon, text=text, truncated=is_cut, original=original)
+
+
 def read_log(path: Path, node: str, daemon: str) -> Log:
     """Read the log of a daemon. Raises: UsageError naming the file."""
     is_cut = path.suffix == ".cut"
     with readable(path), open_regular(path) as file:
         if is_cut or os.fstat(file.fileno()).st_size <= TEXT_LIMIT_BYTES:
-            text = file.read(TEXT_LIMIT_BYTES).decode(errors="surrogateescape")
-            return Log(node=node, daemon=daemon, text=text, truncated=is_cut)
+            return log_of(node, daemon, file.read(TEXT_LIMIT_BYTES), is_cut=is_cut)
         file.seek(-PIECE_BYTES, os.SEEK_END)
         end = file.read(PIECE_BYTES)
-    text = (end.partition(b"\n")[2] or end).decode(errors="surrogateescape")
+    text = log_text(end.partition(b"\n")[2] or end)
     return Log(node=node, daemon=daemon, text=text, truncated=True, whole=StoredText(path))

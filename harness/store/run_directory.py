@@ -46,7 +46,7 @@ from splitbrain.store.journal_file import (
     read_evidence,
     read_journal,
 )
-from splitbrain.store.log_file import TEXT_LIMIT_BYTES, StoredText, read_log
+from splitbrain.store.log_file import TEXT_LIMIT_BYTES, StoredText, log_of, read_log
 from splitbrain.store.reading import (
     decode_json,
     is_cut,
@@ -177,7 +177,8 @@ class RunDirectory:
         name = f"{_log_name(log.node, log.daemon)}.{'cut' if log.is_cut else 'log'}"
         if log.whole != StoredText(self.path / name):
             with self.writing(name) as file:
-                file.writelines(piece.encode(errors="surrogateescape") for piece in log.pieces())
+                encoded = (piece.encode(errors="surrogateescape") for piece in log.pieces())
+                file.writelines([log.original] if log.original else encoded)
 
     def reserve(self) -> None:
         """Reserve space for `write_reserved`. Raises: StoreError when the disk is full."""
@@ -269,8 +270,8 @@ class MemoryRun:
             data += piece
             if len(data) > TEXT_LIMIT_BYTES:
                 break
-        text = data[:TEXT_LIMIT_BYTES].decode(errors="surrogateescape")
-        return Log(node=node, daemon=daemon, text=text, truncated=len(data) > TEXT_LIMIT_BYTES)
+        is_cut = len(data) > TEXT_LIMIT_BYTES
+        return log_of(node, daemon, bytes(data[:TEXT_LIMIT_BYTES]), is_cut=is_cut)
 
     def keep_trace(self, node: str, parts: Iterable[Mapping[str, Value] | str]) -> Trace:
         """Return a trace in memory, as `RunDirectory.keep_trace` does on disk."""

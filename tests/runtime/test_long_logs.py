@@ -42,6 +42,7 @@ def test_pieces_give_the_verdict_of_the_whole_text(run, monkeypatch):
     for seed in range(scaled(200)):
         text = "\n".join(random.Random(seed).choices(LINES, k=100))
         stored = run.keep_log("n1", "db", [text.encode(errors="surrogateescape")])
+        text = text.replace("\udcff", "\xff")  # a byte that is not UTF-8 counts as Latin-1
         assert "".join(stored.pieces()) == text
         assert text.endswith(stored.text)
         assert stored.truncated

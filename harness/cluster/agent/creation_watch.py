@@ -26,6 +26,7 @@ from pathlib import Path
 
 from . import background, birth, creations, keeper, ownership, paths, seccomp
 from .file_calls import MACHINES
+from .log_copy import is_log
 
 _CALLS = (
     # What it does; the argument that is its path; whether a folder's descriptor comes before each
@@ -213,7 +214,7 @@ class _Watcher:
         about = os.lstat(path)
         if not (stat.S_ISREG(about.st_mode) and about.st_size):
             return False
-        if path in self._logs or _NO_STATE.match(path):
+        if is_log(path, self._logs) or _NO_STATE.match(path):
             return False
         times_ns = (about.st_mtime_ns, birth.birth_ns(path) or about.st_ctime_ns)
         return all(ownership.is_before_run(time_ns, self._run_began_ns) for time_ns in times_ns)

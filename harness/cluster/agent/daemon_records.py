@@ -13,6 +13,7 @@ from typing import Any
 from . import keeper, ownership, paths, processes, servers
 from .creations import Creations
 from .data_names import alike, is_data, pattern_of
+from .log_copy import is_log
 
 
 def known() -> list[str]:
@@ -48,7 +49,7 @@ def created_data(name: str) -> list[Path]:
     created, logs = _creations(), record(name).get("logs", ())
     created.refresh()
     files = [path for path, daemon in created.daemon_of.items() if daemon == name]
-    own = [Path(path) for path in files if path not in logs and created.has(path)]
+    own = [Path(path) for path in files if not is_log(path, logs) and created.has(path)]
     return [file for file in own if not file.is_symlink() and is_data(file, is_synced=False)]
 
 

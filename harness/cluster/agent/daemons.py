@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from . import creation_watch, keeper, listener, ownership, paths, processes, servers
+from . import creation_watch, keeper, listener, log_follower, ownership, paths, processes, servers
 from .crash_stacks import with_stacks
 from .daemon_records import down, identity, inferred, is_alive, mark_of, obstacle, pids, record
 from .fatal_lines import READ_BYTES, fatal_lines
@@ -53,6 +53,7 @@ def start(request: dict[str, Any]) -> dict[str, Any]:
         for folder in spec["data_dirs"]:
             refuse_shared(folder, spec["name"])
             ownership.declare(folder)
+    log_follower.catch_up()
     started = {
         spec["name"]: _launch(spec) for spec in request["daemons"] if not is_alive(spec["name"])
     }
@@ -256,6 +257,7 @@ def restart(request: dict[str, Any]) -> dict[str, Any]:
     Raises: RefusedError when one does not listen in time.
     """
     dead = [name for name in request["names"] if not is_alive(name)]
+    log_follower.catch_up()
     for command in dict.fromkeys(filter(None, map(start_command, dead))):
         start_detached(("sh", "-c", command))
     wait_until(lambda: all(map(is_alive, dead)), _OWNER_LIMIT_S, _POLL_S)

@@ -18,6 +18,7 @@ from . import daemon_records, paths
 from .call_tracer import CallTracer
 from .data_names import alike, is_data
 from .file_calls import FileCalls
+from .log_copy import is_log
 from .open_files import open_for_writing
 
 _LIMIT_S = 6
@@ -37,7 +38,7 @@ def find(names: Collection[str], logs: Collection[str], *, is_brief: bool) -> No
     installed_s, started_s = Path(__file__).stat().st_ctime, paths.FIRST_START.stat().st_ctime
 
     def note(name: str, file: str, *, is_synced: bool = False) -> None:
-        if file not in logs and is_data(Path(file), is_synced=is_synced):
+        if not is_log(file, logs) and is_data(Path(file), is_synced=is_synced):
             place = place_of(Path(file), installed_s, started_s)
             found[name] = sorted({*found.get(name, ()), place})
             paths.write_whole(paths.FOUND_DATA, json.dumps(found))

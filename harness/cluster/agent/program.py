@@ -21,6 +21,7 @@ from . import (
     fault_pod,
     faults,
     file_sizes,
+    log_follower,
     observer,
     ownership,
     paths,
@@ -45,6 +46,7 @@ def prepare(request: dict[str, Any]) -> dict[str, Any]:
         ownership.begin(loses_power=request["loses_power"])
     left = watchdog.heal() if paths.intents() else []
     clock.create()
+    log_follower.catch_up()
     watchdog.grant(request["lease_s"])
     return {"watchdog": watchdog.ensure(), "healed": left}
 
@@ -77,6 +79,8 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "end": daemons.end,
     "running": daemons.running,
     "unskewed-time": clock.unskewed_time,
+    "follow-logs": log_follower.begin,
+    "followed-logs": log_follower.finish,
     "observe": observer.observe,
     "file-sizes": file_sizes.newest,
     "shortened-files": file_sizes.shortened,

@@ -14,7 +14,16 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
-from . import background, daemon_records, daemons, host_lock, ownership, paths, watchdog
+from . import (
+    background,
+    daemon_records,
+    daemons,
+    host_lock,
+    log_follower,
+    ownership,
+    paths,
+    watchdog,
+)
 from .faults import disk
 
 LIST = paths.LASTING / "belongings.jsonl"
@@ -51,7 +60,7 @@ def end_run() -> dict[str, Any]:
     names = [name for name in daemon_records.started() if daemon_records.pids(name)]
     daemons.end({"names": daemon_records.started()})  # a dead one may be about to restart
     disk.uncover()
-    for process in (paths.FINDER, paths.OBSERVER, paths.WATCHDOG):
+    for process in (log_follower.RECORD, paths.FINDER, paths.OBSERVER, paths.WATCHDOG):
         background.stop(process)
     return {"undone": undone, "ended": names, "left": ownership.remove_data()}
 

@@ -1,0 +1,115 @@
+"""The process that keeps the copies of `log_copy` up to date, from before a run to its end."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import resource
+import shutil
+import signal
+import time
+from collections.abc import Sequence
+from typing import Any
+
+from . import background, paths
+from .log_copy import LogCopy
+
+RECORD = paths.VOLATILE / "log-follower.json"
+_FOLDER = paths.LOGS / "followed"
+_PATTERNS = _FOLDER / "patterns.json"
+_LOSSES = _FOLDER / "losses.jsonl"
+_POLL_S, _LONGEST_POLL_S = 0.02, 0.5
+_IDLE_FACTOR = 20
+"""It sleeps so many times as long as a look took of the processor."""
+
+
+def begin(request: dict[str, Any]) -> dict[str, Any]:
+    """Follow the log files that match the "patterns", from their present sizes on."""
+    background.stop(RECORD)
+    shutil.rmtree(_FOLDER, ignore_errors=True)
+    for number in range(len(request["patterns"])):
+        (_FOLDER / str(number)).mkdir(mode=0o700, parents=True)
+    paths.write_whole(_PATTERNS, json.dumps(request["patterns"]))
+    for copy in _copies():
+        with contextlib.closing(copy):
+            copy.skip_existing()
+    for path in (*_FOLDER.rglob("*"), _FOLDER, _FOLDER.parent):  # a power cut must leave these
+        descriptor = os.open(path, os.O_RDONLY)
+        os.fsync(descriptor)
+        os.close(descriptor)
+    catch_up()
+    return {}
+
+
+def catch_up() -> None:
+    """Copy all that the logs have now, and go on following them, if a run has asked for that.
+
+    Call it after a boot, and before a daemon starts, which may empty its log at once.
+    """
+    if _PATTERNS.exists():
+        _last_look()
+        held = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # see `_follow`
+        background.start(RECORD, _follow)
+        signal.pthread_sigmask(signal.SIG_SETMASK, held)
+
+
+def finish(_request: dict[str, Any]) -> dict[str, Any]:
+    """Stop following; return for each pattern its "parts", and what was "lost" of it.
+
+    A part is a path on this node, with the offset at which the run's bytes begin.
+    """
+    copies = _last_look()
+    losses = [*map(json.loads, paths.read_text(_LOSSES).split("\n")[:-1])]
+    found = {
+        copy.pattern: {
+            "has_files": bool(copy.parts),
+            "parts": [[str(it.path), it.old] for it in copy.parts if it.end > it.start + it.old],
+            "lost": [text for pattern, text in losses if pattern == copy.pattern] + copy.errors,
+        }
+        for copy in copies
+    }
+    _PATTERNS.unlink(missing_ok=True)
+    return found
+
+
+def _copies() -> Sequence[LogCopy]:
+    patterns = paths.read_json(_PATTERNS) or ()
+    return [LogCopy(pattern, _FOLDER / str(number)) for number, pattern in enumerate(patterns)]
+
+
+def _last_look() -> Sequence[LogCopy]:
+    """End the process, and copy what came after its last look."""
+    has_died = RECORD.exists() and background.running(RECORD) is None
+    background.stop(RECORD)
+    copies = _copies()
+    for copy in copies:
+        if has_died:
+            copy.losses.append("the process that copied it was killed")
+        with contextlib.closing(copy):
+            _look(copy, is_last=True)
+    return copies
+
+
+def _follow() -> None:
+    """Look again and again. SIGTERM is blocked, so that it ends this only after one more look."""
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    copies, is_last = _copies(), False
+    while _PATTERNS.exists():
+        began_s = time.process_time()
+        for copy in copies:
+            _look(copy, is_last=is_last)
+        if is_last:
+            return
+        pause_s = min(_LONGEST_POLL_S, max(_POLL_S, _IDLE_FACTOR * (time.process_time() - began_s)))
+        is_last = signal.sigtimedwait([signal.SIGTERM], pause_s) is not None
+
+
+def _look(copy: LogCopy, *, is_last: bool) -> None:
+    copy.look(is_last=is_last)
+    if copy.losses:
+        with contextlib.suppress(OSError):  # on a full disk it is tried again
+            with _LOSSES.open("a", encoding="ascii") as file:
+                file.writelines(f"{json.dumps([copy.pattern, text])}\n" for text in copy.losses)
+            copy.losses.clear()
