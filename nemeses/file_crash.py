@@ -107,8 +107,10 @@ class FilePower(FileCrash):
 
     def _crash(self, testbed: Testbed, resolved: ResolvedFault) -> dict[str, Value]:
         files, seed = required(testbed.data_files, self.lack), detail_of(resolved, "seed", int)
+        fired_s = time.monotonic()
         torn: Value = {node: files.write_back(node, seed) for node in resolved.nodes}
-        return {"torn": torn, "power": Power().inject(testbed, resolved).proof}
+        power = Power().inject(testbed, resolved).proof
+        return {"torn": torn, "power": power, "away_s": round(time.monotonic() - fired_s, 3)}
 
     def heal(self, testbed: Testbed, injection: Injection) -> None:
         Power().heal(testbed, injection)

@@ -91,6 +91,11 @@ class FaultLife:
         return max(begun_ns, self.at_ns - _TRAP_LAG_NS) if is_waiting_trap else begun_ns
 
     @property
+    def injected_ns(self) -> int:
+        """From when until `at_ns` it was being injected. A trap that waits is not."""
+        return self.earliest_ns if self.earliest_ns == self.begun_ns else self.at_ns
+
+    @property
     def held_calls(self) -> Mapping[str, Mapping[str, Value]]:
         """For a crash at a file operation, by node, the "call" and "file" that fired the trap."""
         held = _object(_object(self.proof).get("held"))
@@ -159,8 +164,8 @@ def _advanced(life: FaultLife, index: int, event: FaultEvent) -> FaultLife:
 
 def _away_ns(proof: Value) -> int:
     """Return how long machines were down before the proof, which may report it as "away_s"."""
-    nodes = _object(_object(proof).get("power", proof)).values()  # a trap has that of its power cut
-    known = [node.get("away_s") for node in nodes if isinstance(node, dict)]
+    by_node = _object(_object(proof).get("power", proof))  # a trap has the proof of its power cut
+    known = [_object(part).get("away_s") for part in (proof, *by_node.values())]
     return round(max((s for s in known if isinstance(s, (int, float))), default=0) * 1e9)
 
 

@@ -25,8 +25,8 @@ from splitbrain.report.indented import INDENT, Indented
 from splitbrain.report.legal_order import order_lines
 from splitbrain.report.operation_text import transaction_text
 from splitbrain.report.proof import ROWS_SHOWN, proof_table
-from splitbrain.report.timeline import draw, touches, window_ns
-from splitbrain.report.what_happened import just_before
+from splitbrain.report.timeline import draw, event_times, touches, window_ns
+from splitbrain.report.what_happened import is_slow, just_before
 from splitbrain.store.run_directory import OWN_MACHINE
 
 PROSE_WIDTH = 100
@@ -81,8 +81,8 @@ class Scene:
 
 def anomaly_card(anomaly: Anomaly, checker: str, scene: Scene) -> RenderableType:
     """Return the card of an anomaly."""
-    head, words = card_head(anomaly, checker, scene), card_words(anomaly, scene)
-    return Group(head, words, *card_drawings(anomaly, scene))
+    head, explanation = card_head(anomaly, checker, scene), card_explanation(anomaly, scene)
+    return Group(head, explanation, *card_suspects(anomaly, scene), *card_drawings(anomaly, scene))
 
 
 def card_head(anomaly: Anomaly, about: str, scene: Scene) -> Text:
@@ -90,12 +90,19 @@ def card_head(anomaly: Anomaly, about: str, scene: Scene) -> Text:
     return _head(scene.glyphs.text(anomaly.name, 60), "red", scene.glyphs.text(about, 40))
 
 
-def card_words(anomaly: Anomaly, scene: Scene, brief_cells: int | None = None) -> RenderableType:
-    """Return the explanation and the suspects; with `brief_cells` only the former, shortened."""
-    parts = [Text(scene.glyphs.text(anomaly.explanation, brief_cells or EXPLANATION_LIMIT))]
-    if brief_cells is None and (suspects := scene.suspects(anomaly)):
-        parts.append(Text(f"{SUSPECTS}: ", style="dim").append(suspects, "not dim"))
-    return Indented(Group(*parts), most=PROSE_WIDTH)
+def card_explanation(
+    anomaly: Anomaly, scene: Scene, cells: int = EXPLANATION_LIMIT
+) -> RenderableType:
+    """Return the explanation of an anomaly, shortened to this many cells."""
+    return Indented(Text(scene.glyphs.text(anomaly.explanation, cells)), most=PROSE_WIDTH)
+
+
+def card_suspects(anomaly: Anomaly, scene: Scene) -> Sequence[RenderableType]:
+    """Return the line with the suspected faults, if any came before the anomaly."""
+    if not (suspects := scene.suspects(anomaly)):
+        return ()
+    line = Text(f"{SUSPECTS}: ", style="dim").append(suspects, "not dim")
+    return [Indented(line, most=PROSE_WIDTH)]
 
 
 def card_drawings(anomaly: Anomaly, scene: Scene) -> Sequence[RenderableType]:
@@ -193,9 +200,9 @@ def remarks(anomaly: Anomaly, operations: Sequence[Operation], scene: Scene) -> 
         touches(fault, operations) for fault in scene.faults
     ):
         yield _last_fault(operations, scene)
-    first_ns, _ = window_ns(operations)
+    times_ns = [time_ns for _, time_ns in event_times(operations)]
     for fault in scene.faults:
-        if touches(fault, operations) and fault.at_ns > max(first_ns, fault.earliest_ns):
+        if touches(fault, operations) and fault.at_ns > min(times_ns) and is_slow(fault, times_ns):
             name, moment = scene.glyphs.text(fault.id, 24), scene.account.moment(fault.at_ns)
             yield f"{name} was being injected until {moment}, and may have acted before"
     offsets = _offsets(operations, scene)

@@ -14,11 +14,12 @@ from rich.text import Text
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Status
 from splitbrain.report.anomaly_card import (
-    EXPLANATION_LIMIT,
+    PROSE_WIDTH,
     Scene,
     card_drawings,
+    card_explanation,
     card_head,
-    card_words,
+    card_suspects,
 )
 from splitbrain.report.checker_table import STATUS_STYLES, anomaly_names
 from splitbrain.report.commands import command_line
@@ -30,8 +31,8 @@ from splitbrain.store.needs_file import NEEDS
 SCREEN_LINES = 23
 """A terminal of 80 by 24 shows so many lines above its prompt."""
 LEAST_CELLS = 40
-EXPLANATION_LINES = 2
-"""An explanation that is too long for the screen is repeated with so many lines."""
+LEAST_EXPLANATION_LINES = 2
+"""Of an explanation that is too long for the screen, the beginning is repeated."""
 
 
 def ending(
@@ -46,28 +47,29 @@ def ending(
     height: returns the number of lines that a block takes.
     """
     checker, anomaly = found
-    head, words = card_head(anomaly, checker, scene), card_words(anomaly, scene)
-    drawings, clues = card_drawings(anomaly, scene), [*clue_blocks(anomaly, scene)]
+    head, explanation = card_head(anomaly, checker, scene), card_explanation(anomaly, scene)
+    proof = [*card_suspects(anomaly, scene), *card_drawings(anomaly, scene)]
+    clues = [*clue_blocks(anomaly, scene)]
     steps = [*filter(None, [steps_block(anomaly, scene)])]
     logs = [*filter(None, [logs_block(anomaly, scene)])] if scene.verbose else []
-    whole, short = Group(head, words, *drawings), Group(head, words)
-    proof = [Group(card_head(anomaly, "proof", scene), *drawings[1:])] if drawings else []
+    whole, short = Group(head, explanation, *proof), Group(head, explanation)
+    apart = [Group(card_head(anomaly, "details", scene), *proof)] if proof else []
 
-    def fits(blocks: Sequence[RenderableType]) -> bool:
-        return sum(height(block) + 1 for block in blocks) + footer_lines <= SCREEN_LINES
+    def spare_lines(blocks: Sequence[RenderableType]) -> int:
+        return SCREEN_LINES - footer_lines - sum(height(block) + 1 for block in blocks)
 
     layouts: Sequence[tuple[Sequence[RenderableType], Sequence[RenderableType]]] = (
         ([], [whole, *steps, *clues]),
         (clues, [whole, *steps]),
-        (proof, [short, *steps, *clues]),
-        ([*proof, *clues], [short, *steps]),
+        (apart, [short, *steps, *clues]),
+        ([*apart, *clues], [short, *steps]),
     )
     for before, last in layouts:
-        if fits(last):
+        if spare_lines(last) >= 0:
             return [*logs, *before, *last]
-    cells = min(EXPLANATION_LIMIT, EXPLANATION_LINES * scene.width * 7 // 8)  # wrapping loses some
-    brief = Group(head, card_words(anomaly, scene, brief_cells=cells))
-    return [*logs, whole, *clues, brief, *steps]
+    lines = max(LEAST_EXPLANATION_LINES, spare_lines([head, *steps]))
+    cells = lines * min(scene.width, PROSE_WIDTH) * 3 // 4  # wrapping leaves some empty
+    return [*logs, whole, *clues, Group(head, card_explanation(anomaly, scene, cells)), *steps]
 
 
 def verdict_line(result: RunResult, glyphs: Glyphs, width: int) -> Text:

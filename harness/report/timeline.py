@@ -192,7 +192,7 @@ class Layout:
 
     def shade(self, fault: FaultLife) -> Bar:
         """Return the bar of a fault, which is fainter until the fault has taken hold."""
-        left = self.scale.column_at(fault.earliest_ns)
+        left = self.scale.column_at(fault.injected_ns)
         right = self.area - 1
         if fault.healed_ns is not None and fault.healed_ns <= self.scale.times_ns[-1]:
             right = max(left, self.scale.column_at(fault.healed_ns))

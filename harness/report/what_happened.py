@@ -15,7 +15,7 @@ A fault comes together with its healing or not at all, lest it seem to last long
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import chain
@@ -85,6 +85,12 @@ def step_lines(account: Account, steps: Sequence[Step]) -> Sequence[str]:
         f"{moment:>{width}}  {UNICODE.text(step.text)}"
         for moment, step in zip(moments, steps, strict=True)
     ]
+
+
+def is_slow(fault: FaultLife, times_ns: Iterable[int]) -> bool:
+    """Return whether an injection took long, or went on at one of some times."""
+    is_overtaken = any(fault.injected_ns < time_ns < fault.at_ns for time_ns in times_ns)
+    return is_overtaken or fault.at_ns - fault.injected_ns >= SLOW_INJECTION_NS
 
 
 def just_before(account: Account, anomaly: Anomaly) -> tuple[str | None, int | None]:
@@ -189,12 +195,9 @@ class _Context:
             why = f": {UNICODE.text(fault.reason, REASON_LIMIT)}" if fault.reason else ""
             text = f"{fault_name(fault)} was begun, but is counted as missed{why}"
             return Step(time_ns=fault.at_ns, kind=StepKind.FAULT, text=text, fault=fault)
-        from_ns = fault.earliest_ns
         text = hit_text(fault, self._leaders_hit_by(fault), self._nodes)
-        is_overtaken = any(from_ns < step.time_ns < fault.at_ns for step in self._proof)
-        is_slow = is_overtaken or fault.at_ns - from_ns >= SLOW_INJECTION_NS
-        if is_slow and from_ns == fault.begun_ns:  # else it is a trap that had waited
-            text += f" (injection began at {account.moment(from_ns)})"
+        if is_slow(fault, (step.time_ns for step in self._proof)):
+            text += f" (injection began at {account.moment(fault.injected_ns)})"
         if fault.unproved is not None:
             text += " (unproved)"
         return Step(time_ns=fault.at_ns, kind=StepKind.FAULT, text=text, fault=fault)

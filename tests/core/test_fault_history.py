@@ -16,6 +16,7 @@ S = 1_000_000_000
         ({"n1": {"away_s": 3.5}, "n2": {"away_s": 4.0}}, 6.0),  # back at 10 s
         ({"n1": {"away_s": 60.0}}, 5.0),  # never before its injection began
         ({"held": {}, "power": {"n1": {"away_s": 2.0}}}, 8.0),  # at a file operation
+        ({"power": {"n1": {"away_s": 2.0}}, "away_s": 2.5}, 7.5),  # since its trap fired
         ({"n1": {"raft": [7]}}, 10.0),
         (None, 10.0),
     ],

@@ -58,7 +58,7 @@ class Drawing:
         end_ns, last_ns = fault.healed_ns, self._scale.times_ns[-1]
         is_over = end_ns is not None and end_ns <= last_ns
         right = self._scale.column_at(end_ns) if is_over and end_ns is not None else WIDTH
-        left = self._scale.column_at(fault.earliest_ns)
+        left = self._scale.column_at(fault.injected_ns)
         held = right if fault.at_ns > last_ns else min(self._scale.column_at(fault.at_ns), right)
         return {**_bar(left, right, is_open=False), "injecting": held - left}
 
