@@ -12,6 +12,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import VALID
 from splitbrain.core.findings import Trigger
 from splitbrain.findings.accepted import AcceptedFinding, add_accepted, as_toml
+from splitbrain.findings.mistakes import too_wide
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary, read_summary
 
 
@@ -50,6 +51,8 @@ def accept(name: str, reason: str, accepted: Path | None, store: Path) -> int:
     click.echo(f"added to {file}:\n\n{as_toml(entry)}", nl=False)
     if Trigger.ANY in entry.triggers and not entry.signatures:
         click.echo("\nIt needs no fault, so another bug with these anomalies is accepted too.")
+    for problem in too_wide(entry):
+        click.echo(f"\nwarning: it {problem}")
     return VALID
 
 

@@ -218,7 +218,9 @@ def hunt(
     in_turn = Branches(lambda seed: plan_in_turn(plans, seed, fixed), branches)
     avoided = {effect for finding in accepted_findings for effect in finding.avoid}
     found = Hunt(
-        chooser=in_turn if kind.reproducible else Planner(plans, store, fixed, limit_s, avoided),
+        chooser=in_turn
+        if kind.reproducible
+        else Planner(plans, store, fixed, limit_s, avoided, has_accepted=bool(accepted_findings)),
         seed=plans[0].seed,
         store=store,
         coverage=coverage,
@@ -248,10 +250,14 @@ def hunt(
 def _accepted_findings(file: Path | None, system: str) -> Sequence[AcceptedFinding]:
     """Return what the user has accepted of a system. Only a file that was named must exist."""
     from splitbrain.findings.accepted import read_accepted  # noqa: PLC0415
+    from splitbrain.findings.mistakes import warnings_about  # noqa: PLC0415
 
     if file is None and not ACCEPTED_FILE.exists():
         return ()
-    return [finding for finding in read_accepted(file or ACCEPTED_FILE) if finding.is_about(system)]
+    findings = read_accepted(file or ACCEPTED_FILE)
+    for warning in warnings_about(findings, system):
+        say(f"warning: {warning}", 0)
+    return [finding for finding in findings if finding.is_about(system)]
 
 
 def _to_recheck(

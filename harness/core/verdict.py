@@ -282,6 +282,27 @@ _SEVERITIES: Mapping[str, tuple[Severity, int]] = {
     for severity, names in _NAMES.items()
     for position, name in enumerate(names.split())
 }
+_UNRANKED = """
+    G0 G1a G1b G1c
+    dirty-update internal fractured-read G-monotonic G-single-item G-nonadjacent-item G2-item
+    non-monotonic-read no-serial-order no-snapshot-order G2 under-replicated replicas-left-out
+    too-few-acknowledgements quorum-too-small acknowledged-by-strangers acknowledged-before-durable
+    diverged-replicas missing-replica undelivered-hint false-conflict duplicate-dot
+    counter-went-back clock-not-above-context clock-behind-version dominated-version rings-differ
+    wrong-replicas replicas-not-distinct wrong-number-of-replicas points-of-others ring-not-promised
+    unbalanced-ring two-leaders double-vote elected-without-majority forgotten-vote forgotten-term
+    term-decreased leader-incomplete log-mismatch leader-rewrote-log committed-without-majority
+    stale-term-commit commit-backwards commit-beyond-log applied-uncommitted apply-gap apply-twice
+    snapshot-ahead install-discarded-entries two-changes unready-change disjoint-majorities
+    handled-twice reordered overlapping-handling handled-after-stop mailbox-overflow answered-twice
+    unanswered-ask wrong-directive restart-limit-ignored directive-ignored two-under-one-name
+    parent-stopped-first notified-twice false-notice missing-notice undetected-crash diverged-views
+    foreign-incarnation altered-account revived-member returned-leaver view-went-back
+    reused-incarnation lost-metadata wrong-phi lone-suspicion hasty-death failed-assertion
+    failed-command no-recovery daemon-down no-leader unavailable-key crash-in-log low-availability
+"""
+ANOMALY_NAMES = frozenset({*_SEVERITIES, *_UNRANKED.split()})
+"""What the built-in checkers report. Cycles may also end in "-process" or "-realtime"."""
 
 
 def severity_of(anomaly: str) -> tuple[Severity, int]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -84,6 +84,15 @@ class FaultKind:
     def effect(self) -> str:
         """Its gravest effect; its own name if none is known."""
         return EFFECTS[gravest(self.effects)].label or self.name
+
+    def is_avoided(self, avoided: Collection[str]) -> bool:
+        """Return whether a run leaves it out. avoided: names from the table, and effects.
+
+        An effect stands only for the kinds that are named by it: avoiding reboots leaves kills in
+        the run, and avoiding kills leaves power cuts.
+        """
+        own = {effect for effect in self.effects if EFFECTS[effect].label == self.effect}
+        return not {self.effect, *own}.isdisjoint(avoided)
 
     @property
     def may_damage(self) -> bool:

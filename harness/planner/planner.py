@@ -88,6 +88,10 @@ KIND_ATTEMPTS = 2
 """After so many runs in vain, a kind that has never taken hold no longer comes first."""
 SPARE_SCENARIOS, MOST_SCENARIOS = 8, 2000
 """A run must not run out of scenarios if some end at once, but its plan must stay readable."""
+FAULTLESS_EVERY, FAULTLESS_IF_ALL_AVOIDED = 8, 2
+"""One run in so many has no faults, beginning with the second, once a finding is accepted. During
+faults, a bug that needs none may look like the accepted one. If that one needs all the faults that
+the hunt has, these are the only runs without it."""
 _GENTLE = (REQUESTS, ADMIN, STRESS)
 """The effects that stop no node."""
 
@@ -96,7 +100,8 @@ class Planner:
     """The `Chooser` that plans situations.
 
     plans: one for each workload. fixed: as for `plan_of_seed`. limit_s: the length of the hunt.
-    avoided: the effects that accepted findings need.
+    avoided: the effects that accepted findings need. has_accepted: whether the user has accepted
+    any finding; some runs then have no faults.
     """
 
     def __init__(
@@ -107,6 +112,7 @@ class Planner:
         limit_s: float | None = None,
         avoided: Collection[Effect] = (),
         *,
+        has_accepted: bool = False,
         weights: Weights = USUAL_WEIGHTS,
     ) -> None:
         first = plans[0]
@@ -122,13 +128,17 @@ class Planner:
         self.experience = self._knowledge.experience
         functions = {name: ready.vocabulary.functions for name, ready in experiments.items()}
         self._turns = WorkloadTurns(functions, self.experience.turns)
-        self._repeats = Repeats(frozenset(effect_names(avoided)), weights.avoided_share)
+        self._repeats = Repeats(frozenset(avoided), weights.avoided_share)
         self._costs = RunCosts()
         self._judged_workloads: set[str] = set()
         self._under_way: dict[int, Plan] = {}
         self._situation_by_name: dict[str, Situation] = {}
         kinds = self._knowledge.usual_kinds()
         self._has_faults = bool(kinds)
+        self._faultless_every = 0
+        if kinds and (has_accepted or avoided):
+            is_all = all(kind.is_avoided(avoided) for kind in kinds)
+            self._faultless_every = FAULTLESS_IF_ALL_AVOIDED if is_all else FAULTLESS_EVERY
         has_choice = first.node_count > 1 and "node_count" not in self._fixed
         has_crashes = any(kind.effect == CRASH for kind in kinds)
         self._single = SingleNode(has_choice and has_crashes and not self._usual.roles)
@@ -181,11 +191,15 @@ class Planner:
     def _planned(self, seed: int, left_s: float) -> Plan:
         rng, number = Keyed.of(seed, "planner"), self._turns.runs.total() + 1
         avoided = self._repeats.avoided(rng.child("avoided"))
+        if self._faultless_every and (number - 2) % self._faultless_every == 0:
+            return self._without_faults(seed, number, left_s)
         load = self._load_of(number, avoided)
         survey_with = None
-        if number > 1 and not (load.is_heavy or CRASH in avoided or self._is_surveying()):
+        if number > 1 and not (load.is_heavy or self._is_surveying()):
             usable = [
-                kind for kind in self._knowledge.usual_kinds() if self._knowledge.may_work(kind)
+                kind
+                for kind in self._knowledge.usual_kinds()
+                if self._knowledge.may_work(kind) and not kind.is_avoided(avoided)
             ]
             survey_with = self._knowledge.take_survey(usable, number - 1)
         # Registers have the strictest checker, and spread over all shards.
@@ -208,6 +222,12 @@ class Planner:
             avoided.add(CORRUPTION)
         allowed = self._allowed(self._knowledge.for_workload(kinds, workload), load, avoided)
         return self._with_faults(plan, allowed, times, load, survey_with)
+
+    def _without_faults(self, seed: int, number: int, left_s: float) -> Plan:
+        workload = self._turns.take(Keyed.of(seed, "planner"), LIGHT.workloads, is_heavy=False)
+        plan = self._varied(workload, seed, number, LIGHT, is_survey=False)
+        plan = self._with_load(plan, self._knowledge.times(), left_s, is_heavy=False)
+        return replace(plan, nemeses=())
 
     def _load_of(self, number: int, avoided: Collection[str]) -> RunLoad:
         load = load_of(number, failover_of(self._usual.system), self._weights)
@@ -300,7 +320,7 @@ class Planner:
             ] or kinds
         elif load.is_gentle:
             kinds = [kind for kind in kinds if kind.effect in _GENTLE] or kinds
-        return [kind for kind in kinds if kind.effect not in avoided] or kinds
+        return [kind for kind in kinds if not kind.is_avoided(avoided)] or kinds
 
     def _with_faults(
         self,

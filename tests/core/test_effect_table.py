@@ -2,7 +2,6 @@
 
 from splitbrain.core.effects import EFFECTS, KILL, POWER_CUT, REBOOT, TRANSIENT, Effect, gravest
 from splitbrain.core.findings import NeededFault
-from splitbrain.planner.fault_kinds import CRASH, effect_names
 
 STORED_LABELS = {
     "upgrades": "upgrade",
@@ -44,10 +43,6 @@ def test_a_fault_is_named_by_its_gravest_effect():
     assert gravest(()) is gravest((Effect.HOLDS_DOWN,)) is Effect.UNKNOWN
     assert str(NeededFault("mine", Effect.UNKNOWN, 1, "one node")) == "the fault mine on one node"
     assert str(NeededFault("kill", Effect.ENDS_PROCESS, 1, "the leader")) == "a crash of the leader"
-
-
-def test_the_planner_can_avoid_the_reboots_of_an_accepted_finding():
-    assert effect_names([Effect.REBOOTS]) == [CRASH]
 
 
 def test_hosts_are_not_reused_after_an_effect_that_leaves_traces():

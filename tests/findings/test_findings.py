@@ -13,7 +13,6 @@ from failing_runs import (
     ALL,
     BAD_CATCH_UP,
     LOCAL_READS,
-    LOST_IN_FAILOVER,
     NO_SYNC,
     PLAN,
     POWER,
@@ -22,28 +21,21 @@ from failing_runs import (
     hunted,
     missed,
     operation,
-    outage,
     run,
 )
 from hypothesis import given
 from hypothesis import strategies as st
 from rich.console import Console
 
-from splitbrain.cli.main import run_command
-from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.exit_code import BAD_USAGE, INVALID, VALID
+from splitbrain.core.exit_code import VALID
 from splitbrain.core.findings import Needs, Symptom, Tally, Trigger
 from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.operation import Outcome
-from splitbrain.core.randomness import Keyed
 from splitbrain.core.verdict import invalid
-from splitbrain.findings.accepted import read_accepted
 from splitbrain.findings.grouping import Findings, Occurrence
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.stored_failure import StoredFailure
-from splitbrain.planner.fault_kinds import POWER_CUT, effect_names
-from splitbrain.planner.repeats import Repeats
 from splitbrain.report.hunt_ci_files import write_ci_files
 from splitbrain.report.many_runs import show_many_runs
 from splitbrain.store.summary_file import SummaryFile
@@ -145,69 +137,6 @@ def test_grouping_hides_no_run_anomaly_or_crash(drawn):
         [entry] = [entry for entry in entries if seed in entry.runs]
         assert {str(it.failure) for it in incident.symptoms} <= {str(entry.failure), *entry.also}
         assert incident.signature is None or entry.signatures == [incident.signature]
-
-
-def test_an_accepted_finding_is_counted_and_avoided_but_does_not_fail(tmp_path):
-    [accepted] = accept([NO_SYNC[0], NO_SYNC[2]], tmp_path, reason='a "known"\n[[bug]] \x7f é')
-    assert accepted.is_about("/elsewhere/mydb.py:MyDb")
-    assert not accepted.is_about("other.py")
-    hunt = hunted(NO_SYNC, accepted=[accepted])
-    [entry] = hunt.summary().failures
-    assert (hunt.exit_code, entry.seeds) == (VALID, [0, 1, 2])
-    assert entry.accepted == 'a "known"\n[[bug]] \x7f é'
-    repeats = Repeats(frozenset(effect_names(accepted.avoid)))
-    assert 60 < sum(POWER_CUT in repeats.avoided(Keyed.of(seed)) for seed in range(100)) < 95
-
-
-@pytest.mark.parametrize(
-    "other",
-    [
-        *LOCAL_READS,
-        BAD_CATCH_UP,
-        LOST_IN_FAILOVER,
-        run(POWER, crash("another crash", 21)),
-        run(POWER, outage(50)),
-        run(POWER, missed("thin-air-read", 10, 22)),
-        run([("disk", "n1", 12, 20)], crash("short log", 21)),
-        run(
-            [*POWER, ("kill", "n2", 42, 50)],
-            missed("lost-write", 10, 22),
-            missed("lost-write", 40, 60),
-        ),
-    ],
-)
-def test_an_accepted_finding_hides_no_other_bug(other, tmp_path):
-    assert hunted([other], accepted=accept(NO_SYNC, tmp_path)).exit_code == INVALID
-
-
-def test_accepting_stale_reads_does_not_accept_a_loss(tmp_path):
-    accepted = accept([run(POWER, missed("stale-read", 10, 22))], tmp_path)
-    assert hunted([NO_SYNC[1]], accepted=accepted).exit_code == INVALID
-
-
-def test_accept_keeps_comments_and_names_the_findings_that_exist(tmp_path, capsys):
-    (tmp_path / "accepted.toml").write_text("# ours\r\n", encoding="utf-8-sig")
-    assert accept(NO_SYNC, tmp_path) == accept(NO_SYNC, tmp_path)
-    assert (tmp_path / "accepted.toml").read_text().startswith("# ours")
-    assert run_command(["accept", "lost", "--reason=x", f"--store={tmp_path}"]) == BAD_USAGE
-    assert "the latest are lost-write-power-cut" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "error"),
-    [
-        ('"issue 7"', '" "', "needs a reason"),
-        ('["power-cut"]', "[]", "one trigger"),
-        ("avoid", "avid", "avid"),
-        ("[[finding]]", "[[", "line"),
-    ],
-)
-def test_a_mistake_in_the_file_is_named(tmp_path, old, new, error):
-    accept(NO_SYNC, tmp_path)
-    file = tmp_path / "accepted.toml"
-    file.write_text(file.read_text().replace(old, new))
-    with pytest.raises(UsageError, match=error):
-        read_accepted(file)
 
 
 def test_every_report_has_the_findings_and_marks_what_is_untested(tmp_path):

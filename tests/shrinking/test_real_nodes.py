@@ -6,6 +6,7 @@ import itertools
 import math
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from scipy.stats import betabinom
@@ -13,7 +14,7 @@ from scipy.stats import betabinom
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import from_journal
 from splitbrain.core.fault import After, At, Fault, Schedule
-from splitbrain.core.findings import NeededFault, Needs, Symptom, Tally, is_decisive
+from splitbrain.core.findings import NeededFault, Needs, Symptom, Tally, Trigger, is_decisive
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.scenario import (
@@ -30,7 +31,8 @@ from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown, valid
 from splitbrain.findings.incidents import Incident
 from splitbrain.shrinking.attempts import Attempt, Attempts, attempt_of
 from splitbrain.shrinking.excerpts import Candidate, excerpts_of
-from splitbrain.shrinking.fault_search import NO_FAULTS, FaultSearch
+from splitbrain.shrinking.fault_search import NO_FAULTS, FaultSearch, Tried
+from splitbrain.shrinking.other_failures import OtherFailures
 from splitbrain.shrinking.recheck import MISS_CHANCE, Presence, repeat, required_runs
 from splitbrain.workers.pool import Run
 
@@ -332,3 +334,31 @@ def test_another_failure_does_not_pass_a_recheck():
     result = rechecked([PASSED, crashed, PASSED])
     assert (result.presence, result.passed) == (Presence.GONE, False)
     assert result.other_failures == (crashed.path,)
+
+
+def test_a_larger_candidate_that_fails_later_does_not_replace_the_best():
+    search, pool = searched(cuts_power)
+    best, everything = search.best, Candidate(frozenset(ids(HUNTED)))
+    run = pool.attempts.start(HUNTED)
+    search._tried[run] = Tried(everything, HUNTED)
+    search._learn(run, FAILED)
+    assert search.best is best
+
+
+def test_the_first_run_of_each_other_finding_is_kept(tmp_path, monkeypatch):
+    def failing(name, trigger):
+        other = Incident(symptoms=(LOST,), triggers=(trigger,))
+        return Attempt(path=Path(name), others=(other,))
+
+    copy = SimpleNamespace(of=lambda path: SimpleNamespace(write_to=lambda store: store / path))
+    monkeypatch.setattr("splitbrain.shrinking.other_failures.RunCopy", copy)
+    kept = []
+    others = OtherFailures(
+        seen=[*failing("stored", Trigger.CLOCK).others], store=tmp_path, report=kept.append
+    )
+    for name, trigger in zip(
+        "abcd", (Trigger.CLOCK, Trigger.WIPE, Trigger.WIPE, Trigger.ADMIN), strict=True
+    ):
+        others.keep(failing(name, trigger))
+    others.keep(PASSED)
+    assert kept == [tmp_path / "b", tmp_path / "d"]

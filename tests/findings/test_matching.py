@@ -1,0 +1,243 @@
+"""The rule for "the same", in hunts and in experiments. Nothing may vanish by it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from failing_runs import (
+    ALL,
+    BAD_CATCH_UP,
+    LOCAL_READS,
+    PLAN,
+    POWER,
+    crash,
+    hunted,
+    missed,
+    outage,
+    run,
+)
+
+from splitbrain.core.findings import FORMER_SIGNATURE, Needs, Symptom, Tally, Trigger
+from splitbrain.findings.grouping import Findings, Occurrence
+from splitbrain.findings.incidents import Incident, incidents_of
+from splitbrain.findings.matching import has_frames, is_same, shows_again
+from splitbrain.findings.stored_failure import StoredFailure
+from splitbrain.report.safe_text import escape_markdown
+from splitbrain.shrinking.attempts import attempt_of, triggers_in
+
+SYMPTOMS = {
+    "lost": Symptom("linearizable", "lost-write"),
+    "stale": Symptom("linearizable", "stale-read"),
+    "vote": Symptom("raft", "double-vote"),
+    "own-vote": Symptom("mine", "double-vote"),
+    "own-a": Symptom("mine", "odd", "a"),
+    "own-b": Symptom("mine", "odd", "b"),
+    "stuck": Symptom("recovery", "no-recovery"),
+    "leaderless": Symptom("recovery", "no-leader"),
+    "f": Symptom("logs", "crash-in-log", "panic, in f"),
+    "f-down": Symptom("recovery", "daemon-down", "panic, in f"),
+    "g": Symptom("logs", "crash-in-log", "panic, in g"),
+    "bare": Symptom("logs", "crash-in-log", "killed by SIGSEGV"),
+    "bare-down": Symptom("recovery", "daemon-down", "killed by SIGSEGV"),
+}
+LOST = SYMPTOMS["lost"]
+
+
+def incident(text):
+    """Return an incident for a text such as "lost stale / power-cut outage"."""
+    names, triggers = (part.split() for part in text.split("/"))
+    return Incident(
+        symptoms=tuple(SYMPTOMS[name] for name in names),
+        triggers=tuple(map(Trigger, triggers)),
+        explanation=text,
+    )
+
+
+def grouped(*texts):
+    findings = Findings()
+    for seed, text in enumerate(texts):
+        findings.add(Occurrence(incident(text), replace(PLAN, seed=seed), Path(str(seed))))
+    return findings
+
+
+def shrunk(text):
+    needs = Needs((), Tally(4, 4))
+    return StoredFailure(plan=PLAN, path=Path("small"), needs=needs, incident=incident(text))
+
+
+SINGLE_SYMPTOMS = [
+    ("f / wipe", "f-down / clock", True),
+    ("f / wipe", "g / wipe", False),
+    ("own-a / wipe", "own-a / clock", True),
+    ("own-a / wipe", "own-b / wipe", False),
+    ("f / wipe", "stuck / wipe", False),
+    ("bare / wipe", "bare-down / wipe", True),
+    ("bare / wipe", "bare / clock", False),
+    ("bare / any", "bare-down / clock", True),
+    ("vote / wipe", "own-vote / clock", True),
+    ("lost / any", "lost / wipe", True),
+    ("lost / any", "stale / wipe", False),
+    ("lost / any", "stale / any", False),
+    ("lost / wipe", "stale / wipe", True),
+    ("lost / wipe", "vote / wipe", True),
+    ("lost / wipe", "vote / clock", False),
+    ("lost / power-cut", "lost / full-crash", False),
+    ("lost / outage", "stale / lagging-node", False),
+    ("lost / outage", "lost / isolated-read", False),
+    ("lost / lagging-node", "lost / interrupted-request", False),
+    ("lost / wipe", "stuck / wipe", False),
+    ("stuck / wipe", "leaderless / wipe", True),
+    ("stuck / wipe", "stuck / clock", False),
+    ("lost / clock outage", "lost / outage", True),
+    ("lost / clock slowness", "lost / outage slowness", False),
+]
+
+
+@pytest.mark.parametrize(("left", "right", "expected"), SINGLE_SYMPTOMS)
+def test_hunts_and_experiments_agree_on_what_is_the_same(left, right, expected):
+    for one, other in ((left, right), (right, left)):
+        assert len(grouped(one, other)) == (1 if expected else 2)
+        sought, seen = incident(one), incident(other)
+        assert (shows_again(sought.symptoms[0], sought.triggers, seen) is not None) == expected
+
+
+@pytest.mark.parametrize(
+    ("left", "right", "expected"),
+    [
+        ("lost f / wipe", "lost g / wipe", False),
+        ("lost f / wipe", "lost / wipe", True),
+        ("lost vote / wipe", "stuck vote / clock", True),
+        ("lost stale / wipe", "stale / any", True),
+        ("lost stale / wipe", "stuck stale / any", False),
+    ],
+)
+def test_failures_with_several_symptoms(left, right, expected):
+    assert is_same(incident(left), incident(right)) == expected
+    assert is_same(incident(right), incident(left)) == expected
+
+
+@pytest.mark.parametrize("exact", ["lagging-node", "interrupted-request"])
+def test_an_experiment_may_show_an_outage_more_exactly_or_less(exact):
+    assert shows_again(LOST, [Trigger.OUTAGE], incident(f"lost / {exact} slowness")) == LOST
+    assert shows_again(LOST, [Trigger(exact), Trigger.SLOWNESS], incident("lost / outage")) == LOST
+
+
+def test_without_triggers_each_similar_symptom_counts_and_the_same_name_comes_first():
+    assert shows_again(LOST, (), incident("stale lost / clock")) == LOST
+    assert shows_again(LOST, (), incident("stuck stale / clock")) == SYMPTOMS["stale"]
+    assert shows_again(LOST, (), incident("stuck f / clock")) is None
+
+
+@pytest.mark.parametrize(
+    ("signature", "expected"),
+    [
+        ("killed by SIGSEGV", False),
+        ("killed by SIGSEGV, in kv+0x11a0", True),
+        ("panic: no, in src/log.rs", False),
+        ("panic: no, in <kv::Log as kv::Store>::load", True),
+        ("panic: no, in <kv::Log as kv::Store>::load < kv::main", True),
+        ("cannot start, in the middle of a snapshot", False),
+    ],
+)
+def test_a_file_or_a_phrase_is_no_frame(signature, expected):
+    assert has_frames(signature) == expected
+
+
+def test_a_finding_keeps_only_the_triggers_that_its_runs_share():
+    findings = grouped("lost / clock outage", "lost / outage", "lost / clock")
+    assert [(it.name, it.seeds) for it in findings] == [
+        ("lost-write-outage", [0, 1]),
+        ("lost-write-clock", [2]),
+    ]
+
+
+def test_a_run_without_faults_shows_that_a_finding_needs_none():
+    for texts in (("lost / wipe", "lost / any"), ("lost / any", "lost / wipe")):
+        [entry] = grouped(*texts).summaries()
+        assert (entry.name, entry.triggers) == ("lost-write", ["any"])
+
+
+def test_a_run_joins_the_finding_for_which_there_is_most_evidence():
+    by_trigger = grouped("lost / outage", "lost / clock", "lost / clock outage")
+    assert [finding.seeds for finding in by_trigger] == [[0], [1, 2]]
+    by_symptom = grouped("lost f / clock", "lost vote g / outage", "lost vote / clock")
+    assert sorted(finding.seeds for finding in by_symptom) == [[0], [1, 2]]
+
+
+def test_accepting_lists_a_trigger_of_each_run():
+    [entry] = grouped("vote / wipe", "vote / clock wipe", "vote / outage admin").summaries()
+    assert entry.triggers == ["wipe", "outage"]
+
+
+def test_crashes_without_frames_are_named_by_their_trigger_too():
+    first, second, third = (
+        entry.name for entry in grouped("bare / wipe", "bare / clock", "f / wipe").summaries()
+    )
+    assert first.removesuffix("-wipe") == second.removesuffix("-clock") != first
+    assert not third.endswith("wipe")
+
+
+def test_a_finding_quotes_the_run_that_it_replays():
+    findings = grouped("stale / wipe", "lost / wipe", "stale / wipe")
+    [entry], [finding] = findings.summaries(), findings
+    assert (entry.explanation, entry.stored, entry.run_count) == ("lost / wipe", {1: "1"}, 3)
+    assert findings.add_shrunk(finding, finding.example, shrunk("vote / wipe")) is finding
+    [entry] = findings.summaries()
+    assert (entry.anomaly, entry.explanation) == ("double-vote", "vote / wipe")
+    assert [*entry.stored.values()] == ["small"]
+    assert entry.also == ["linearizable: lost-write", "linearizable: stale-read"]
+    assert finding.shrunk_symptom == SYMPTOMS["vote"]
+
+
+def test_a_smaller_run_with_another_trigger_is_a_second_finding():
+    findings = grouped("lost / power-cut")
+    [first] = findings
+    assert findings.add_shrunk(first, first.example, shrunk("lost / full-crash")) is not first
+    first, second = findings.summaries()
+    assert (first.name, first.triggers, first.needs) == (
+        "lost-write-power-cut",
+        ["power-cut"],
+        None,
+    )
+    assert (second.name, second.triggers) == ("lost-write-full-crash", ["full-crash"])
+    assert ([*first.stored.values()], [*second.stored.values()]) == (["0"], ["small"])
+    assert second.name in first.why_not_shrunk
+
+
+def test_shrinking_makes_triggers_more_exact_and_so_joins_findings():
+    findings = grouped("lost / outage slowness", "lost / clock slowness")
+    _, second = findings
+    findings.add_shrunk(second, second.example, shrunk("lost / slowness"))
+    [entry] = findings.summaries()
+    assert (entry.name, entry.seeds, entry.stored) == ("lost-write-slowness", [0, 1], {1: "small"})
+
+
+def test_a_candidate_that_fails_in_another_way_is_neither_a_failure_nor_a_pass():
+    triggers = triggers_in(run(POWER, missed("lost-write", 10, 22)), LOST)
+    killed = run([("kill", ALL, 12, 20)], missed("lost-write", 10, 22))
+    invented = run([("pause", "n2", 12, 20)], missed("thin-air-read", 10, 22))
+    for other in (killed, invented, LOCAL_READS[0], BAD_CATCH_UP):
+        attempt = attempt_of(LOST, other, triggers)
+        assert (attempt.shown, attempt.others) == (None, incidents_of(other))
+        assert attempt.why_not_counted is not None
+    assert attempt_of(LOST, killed, triggers).text(LOST).endswith("lost-write (full-crash)")
+    again = attempt_of(LOST, run(POWER, missed("stale-read", 10, 22), outage(21)), triggers)
+    assert (again.shown, again.others) == (SYMPTOMS["stale"], ())
+
+
+def test_a_written_test_of_an_earlier_release_finds_its_crash_now_that_it_has_frames():
+    found = crash("killed by SIGSEGV, in f", 21)
+    found = replace(found, evidence=({FORMER_SIGNATURE: "killed by SIGSEGV"},))
+    assert attempt_of(SYMPTOMS["bare"], run(POWER, found)).shown.signature == found.signature
+    assert attempt_of(SYMPTOMS["g"], run(POWER, found)).shown is None
+
+
+def test_findings_come_worst_first_and_a_crash_before_an_outage():
+    runs = [run(POWER, outage(22)), run(POWER, crash("a, in f", 21)), BAD_CATCH_UP]
+    assert [finding.seeds for finding in hunted(runs).findings] == [[2], [1], [0]]
+
+
+def test_a_summary_for_github_has_no_formula_strikethrough_or_mention():
+    assert escape_markdown("$x$ ~~y~~ @z") == r"\$x\$ \~\~y\~\~ \@z"

@@ -1,0 +1,161 @@
+"""The steps that bring each state about, and which situations and runs come first."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+import splitbrain
+from splitbrain.core.effects import Effect
+from splitbrain.core.observed import FileOperation
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.scenario import Inject
+from splitbrain.hunt.plans import plans_of
+from splitbrain.planner.fault_kinds import (
+    ALL,
+    CRASH,
+    FOLLOWER,
+    ONE,
+    PACKETS,
+    experiment_of,
+    kinds_of,
+)
+from splitbrain.planner.loads import LIGHT
+from splitbrain.planner.planner import Planner
+from splitbrain.planner.scenario_chooser import ScenarioChooser
+from splitbrain.planner.scenario_writer import ScenarioWriter
+from splitbrain.planner.situations import Situation, State, situations_of
+from splitbrain.planner.times import Times
+from splitbrain.planner.weights import USUAL_WEIGHTS
+from splitbrain.runs.plan import PlanOptions
+
+GOLDEN = Path(__file__).parents[1] / "testdata/scenario_steps.txt"
+TIMES = Times(failover_s=1.0, failover_limit_s=4.0, recovery_bound_s=10.0, restart_s=0.5)
+ROLES = """
+from splitbrain.core.roles import Role
+
+class Roles(Example):
+    roles = {"boss": Role(1), "data": Role(3, clients=True, leader=True)}
+"""
+
+
+def plans(*nemeses, system="raft"):
+    options = PlanOptions(cluster="embedded", system=system, seed=0, nemeses=nemeses)
+    return plans_of(options, ("register",))
+
+
+def kinds(*nemeses, system="raft"):
+    return kinds_of(experiment_of(plans(*nemeses, system=system)[0]), TIMES.failover_s)
+
+
+def written(situation, all_kinds):
+    kind = next(
+        it for it in all_kinds if (it.effect, it.role) == (situation.effect, situation.role)
+    )
+    writer = ScenarioWriter(
+        situation=situation,
+        kind=kind,
+        all_kinds=all_kinds,
+        times=TIMES,
+        is_heavy=False,
+        rng=Keyed.of(1),
+        fault_numbers=count(1),
+    )
+    if situation.state is State.THROUGHOUT:
+        return writer.throughout({})
+    if situation.state is State.AT_FILE:
+        return writer.crash_point(FileOperation("raft", "write", "log"), misses=0)
+    return writer.write()
+
+
+def step_text(step):
+    """Parameters are left out, since the nemeses draw them."""
+    return f"Inject({step.id} on {step.target})" if isinstance(step, Inject) else repr(step)
+
+
+def test_each_state_has_the_steps_of_the_golden_file(tmp_path):
+    system = tmp_path / "roles.py"
+    system.write_text(
+        (Path(splitbrain.__file__).parent / "templates/system.py").read_text() + ROLES
+    )
+    plain = kinds("kill", "partition", "packets")
+    by_state = {
+        State.THROUGHOUT: (Situation(PACKETS, ALL, State.THROUGHOUT), plain),
+        State.SURVEY: (Situation(CRASH, ONE, State.SURVEY), plain),
+        State.AT_FILE: (
+            Situation(CRASH, ONE, State.AT_FILE, other="write log"),
+            kinds("file-crash"),
+        ),
+    }
+    for own in (plain, kinds("kill", "partition", system=f"{system}:Roles")):
+        for situation in situations_of(own, USUAL_WEIGHTS):
+            by_state.setdefault(situation.state, (situation, own))
+    lines = []
+    meanwhile = Situation(PACKETS, FOLLOWER, State.CATCHING_UP), plain  # it catches up under these
+    for situation, own in (*(by_state[state] for state in State), meanwhile):
+        scenario = written(situation, own)
+        needs = "; counts only with a failover" * scenario.needs_failover
+        lines += [scenario.situation + needs, *(f"  {step_text(it)}" for it in scenario.steps)]
+    (actual := tmp_path / GOLDEN.name).write_text("\n".join(lines) + "\n")
+    assert actual.read_text() == GOLDEN.read_text(), f"if this is intended: cp {actual} {GOLDEN}"
+
+
+def test_a_situation_that_keeps_missing_gives_way_to_the_others():
+    def chosen(misses):
+        chooser = ScenarioChooser(
+            kinds=kinds("kill"),
+            times=TIMES,
+            load=LIGHT,
+            weights=USUAL_WEIGHTS,
+            rng=Keyed.of(1),
+            count_by_situation=Counter(),
+            count_by_kind=Counter(kill=1),
+            misses=misses,
+            may_end_with_power_cut=False,
+        )
+        scenarios = chooser.choose(20)
+        return Counter(
+            chooser.situation_by_name[it.situation] for it in scenarios if it.when == "in-turn"
+        )
+
+    [(favourite, _)] = chosen(Counter()).most_common(1)
+    assert favourite not in chosen(Counter({favourite: 50}))
+
+
+def kinds_by_run(planner, runs):
+    planned = [planner.plan_of(seed) for seed in range(runs)]
+    assert all(bool(plan.nemeses) == bool(plan.scenarios) for plan in planned)
+    return [{step.kind for it in plan.scenarios for step in it.injects} for plan in planned]
+
+
+@pytest.mark.parametrize(
+    ("nemeses", "accepted", "without_faults"),
+    [
+        (["kill"], {"avoided": [Effect.ENDS_PROCESS]}, [2, 4, 6, 8, 10]),
+        (["kill", "pause"], {"avoided": [Effect.ENDS_PROCESS]}, [2, 10]),
+        (["kill"], {"has_accepted": True}, [2, 10]),
+        (["kill"], {}, []),
+    ],
+)
+def test_some_runs_have_no_faults_once_a_finding_is_accepted(
+    tmp_path, nemeses, accepted, without_faults
+):
+    short = [replace(plan, time_limit_s=1.0) for plan in plans(*nemeses)]
+    runs = kinds_by_run(Planner(short, tmp_path, ["time_limit_s"], **accepted), 10)
+    assert [number for number, used in enumerate(runs, 1) if not used] == without_faults
+
+
+@pytest.mark.parametrize(
+    ("effect", "avoided"), [(Effect.REBOOTS, "reboot"), (Effect.PAUSES_PROCESS, "pause")]
+)
+def test_runs_avoid_only_the_faults_that_an_accepted_finding_needs(tmp_path, effect, avoided):
+    short = [replace(plan, time_limit_s=1.0) for plan in plans("kill", "reboot", "pause")]
+    weights = replace(USUAL_WEIGHTS, avoided_share=1.0)
+    planner = Planner(
+        short, tmp_path, ["time_limit_s", "node_count"], avoided=[effect], weights=weights
+    )
+    assert set().union(*kinds_by_run(planner, 6)) == {"kill", "reboot", "pause"} - {avoided}
