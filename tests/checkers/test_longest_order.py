@@ -91,6 +91,7 @@ def test_a_violation_without_a_name_has_its_order_also_when_stored(name):
     stored = {"status": "invalid", "verdicts": {"x": verdict_to_value(verdict)}}
     assert judged_from_value(stored)[1]["x"].anomalies[0].order == anomaly.order
     assert "Longest legal order" in page(result)
+    assert "no certain outcome" not in anomaly.explanation  # both have only completed operations
 
 
 def test_the_end_of_a_long_order_is_drawn_with_the_states_of_its_model():

@@ -153,7 +153,9 @@ class _Explanation:
         rest = [item for item in few if item is not last]
         explanation = self._impossible(last, rest, budget)
         if rest:
-            described = [self.phrases.describe(item) for item in rest[:_CHOICES_SHOWN]]
+            recorded = {item.invoke_index: item for item in self.history}  # not as of a prefix
+            shown_ones = (recorded[item.invoke_index] for item in rest[:_CHOICES_SHOWN])
+            described = [self.phrases.describe(item) for item in shown_ones]
             more = len(rest) - len(described)
             described += [f"{more} more"] if more else []
             others = f"{len(rest)} operation{'s' * (len(rest) != 1)}"

@@ -56,7 +56,7 @@ def test_details_by_keyboard(browser, address):
     browser.driver.find_element("id", "operations").send_keys(Keys.ARROW_DOWN, Keys.ENTER)
     assert "busy" in browser.text("#details dl")
     browser.driver.find_element("id", "events").send_keys(Keys.ARROW_DOWN, Keys.ENTER)
-    assert "kill on n2 begins" in browser.text("#details")
+    assert "n2 was killed" in browser.text("#details")
     browser.driver.find_element("css selector", "tr[data-begin]").send_keys(Keys.ENTER)
     assert "700 ms" in browser.text("#details dl")
 

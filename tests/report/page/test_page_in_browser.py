@@ -12,6 +12,7 @@ from splitbrain import catalog
 from splitbrain.core.evidence import from_history
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Anomaly, Status, invalid
+from splitbrain.report.account import Account
 from splitbrain.report.page.document import write_page
 from splitbrain.runs.simulate import simulate
 
@@ -44,6 +45,18 @@ def test_page_loads_without_requests(browser, address):
     assert view(browser) == 1
     assert browser.console_messages() == []
     assert browser.run("return performance.getEntriesByType('resource').length") == 0
+
+
+def test_the_chart_of_leaders_has_the_terms_of_the_account(browser, address, run):
+    browser.open(address)
+    first, second = Account.of(run.evidence).terms
+    found = browser.run(
+        "const chart = page.charts.find(chart => chart instanceof Leaders);"
+        "const {node, from} = page.run.leaders[1];"
+        "const y = (chart.nodes.indexOf(node) + 0.5) * Leaders.ROW;"
+        "return [chart.nodes, chart.at(chart.x(from) + 5, y)[2], !chart.at(chart.x(from) - 5, y)]"
+    )
+    assert found == [sorted([first.node, second.node]), f"{second.node} became leader", True]
 
 
 def test_card_shows_its_operations_in_the_charts(browser, address, run):
