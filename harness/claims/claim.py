@@ -14,6 +14,7 @@ from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.passwords import passwords_in
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure
+from splitbrain.runs.attached_service import is_attached
 from splitbrain.runs.batch import started
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.execute import execute
@@ -76,11 +77,12 @@ class Claim:
 def control_of(claim: Claim) -> str | None:
     """Run a failure again with the system's default options, and return the result in words.
 
-    Return None if it has no other options, or time is up. Raises: KeyboardInterrupt.
+    Return None if it has no other options, if they cannot be changed since it was attached, or if
+    time is up. Raises: KeyboardInterrupt.
     """
     plan = with_default_options(claim.plan)
     names = ", ".join(name for name in claim.plan.options if name not in plan.options)
-    if not names or time_is_up():
+    if not names or is_attached(plan) or time_is_up():
         return None
     try:
         with started(execute, [plan], claim.run.path.parents[1]) as (pending,):

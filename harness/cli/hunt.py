@@ -268,6 +268,8 @@ def _to_recheck(
 
     entries, waiting = [finding.as_known_finding() for finding in accepted], []
     for known in earlier_findings(store, first.system):
+        if first.cluster_options.get("attach") and not known.plan.cluster_options.get("attach"):
+            continue  # its run would install the system
         if known.is_accepted(entries):
             continue
         plan = replace(known.plan, options={**known.plan.options, **given.options})

@@ -20,6 +20,7 @@ from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.exit_code import FAILED, UNKNOWN, worst_code
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.report.live import LiveReport
+from splitbrain.runs.attached_service import unfit_service
 from splitbrain.runs.batch import Pending, started
 from splitbrain.runs.execute import execute
 from splitbrain.runs.kept_hosts import keeping_hosts, on_kept_hosts, release_hosts
@@ -86,6 +87,9 @@ class RunSeries:
                         return code
                 results.add(result)
                 if is_interrupted or result.refused:
+                    break
+                if run is not runs[-1] and (unfit := unfit_service(result)) is not None:
+                    codes.append(say(f"stopped: {unfit}", UNKNOWN))
                     break
         return worst_code([results.finish(), *codes])
 

@@ -20,6 +20,7 @@ from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.state import HuntState
 from splitbrain.hunt.trial import TrialResult, record, shrink_stored
 from splitbrain.hunt.write_up import recording_errors, remember_finding
+from splitbrain.runs.attached_service import UnfitServiceError
 from splitbrain.shrinking.excerpts import LEAD_S, TAIL_S
 from splitbrain.shrinking.fault_search import DECIDING_RUNS
 
@@ -94,6 +95,9 @@ class Experiments:
         finding, limit_s = self.waiting[0], self.next_limit_s
         example = finding.example
         assert example.path is not None
+        if self.hunt.unfit_service is not None:
+            finding.why_not_shrunk = self.hunt.unfit_service.reason
+            return
         if limit_s <= self.least_s:
             finding.why_not_shrunk = (
                 f"an experiment takes about {self.least_s:.0f} s, which the hunt did not have left"
@@ -110,7 +114,11 @@ class Experiments:
         hunt = self.hunt
         example, finding = finding.example, hunt.findings.current(finding)
         with recording_errors(finding):
-            kept = shrink()
+            try:
+                kept = shrink()
+            except UnfitServiceError as error:
+                hunt.unfit_service, finding.why_not_shrunk = error.service, error.service.reason
+                return
             for copy in kept.copies:
                 kept = replace(kept, path=copy.write_to(hunt.store), copies=())
             hunt.interrupted |= kept.interrupted and not hunt.is_late()

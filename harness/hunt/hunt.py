@@ -41,6 +41,7 @@ from splitbrain.hunt.write_up import forget_absorbed, remember_finding, write_up
 from splitbrain.report.durations import clock_text
 from splitbrain.report.headline import count_text
 from splitbrain.report.situations import observed_text
+from splitbrain.runs.attached_service import UnfitService
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.store.run_copy import keep_summary
 from splitbrain.store.summary_file import NO_FAULTS, HuntSummary, Rechecked
@@ -97,6 +98,8 @@ class Hunt(Search):
     rechecked: list[Rechecked] = field(default_factory=list)
     branched: int = 0
     """The number of runs that continued from a branch."""
+    unfit_service: UnfitService | None = None
+    """Set once an attached service has not recovered; no run is made after that."""
     _open_outages: OpenOutages = field(default_factory=OpenOutages)
     _is_repetition_due: bool = False
     """Whether the run that was taken last left an outage open."""
@@ -127,6 +130,8 @@ class Hunt(Search):
     @property
     def ended(self) -> str | None:
         """Why the hunt ended, in a few words."""
+        if self.unfit_service is not None and not self.error:
+            return self.unfit_service.reason
         return self.error or ("interrupted" if self.interrupted else self._over)
 
     @property
@@ -158,6 +163,8 @@ class Hunt(Search):
             lines.append(lack)
         if self.no_faults:
             lines.append(NO_FAULTS)
+        if self.unfit_service is not None:
+            lines.append(f"the hunt has stopped, since {self.unfit_service}")
         return lines
 
     @property
@@ -195,7 +202,7 @@ class Hunt(Search):
     def begin(self, runner: Runner) -> None:
         self.pool = runner.pool if isinstance(runner, PoolRunner) else None
         for number, known in enumerate(self.known):
-            if self.interrupted or self.stops_runs():
+            if self.interrupted or self.unfit_service or self.stops_runs():
                 return
             self.rechecked.append(recheck_earlier(self, known, waiting=len(self.known) - number))
 
@@ -255,6 +262,7 @@ class Hunt(Search):
 
     def take(self, result: TrialResult) -> Sequence[Finding]:
         """Count a run; return the findings that it is the first to show."""
+        self.unfit_service = self.unfit_service or result.unfit_service
         is_cut = result.interrupted and self.stops_runs() and not result.failures
         if not (is_cut or self.chooser.counts(result)):
             return ()

@@ -10,6 +10,7 @@ from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.run import DRAWINGS, Plan
+from splitbrain.hunt.attached_hunt import harmless_kinds, with_new_keys
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
 from splitbrain.runs.plan import PlanOptions, make_plan, nodes_of_roles
@@ -45,6 +46,9 @@ def plans_of(
     """
     given = options
     kind = catalog.cluster_kind(options.cluster)
+    is_attached = bool(options.cluster_options.get("attach"))
+    if is_attached and options.nemeses is None:
+        options = replace(options, nemeses=harmless_kinds(options, warn))
     options = replace(
         options,
         time_limit_s=options.time_limit_s or kind.hunt_time_limit_s,
@@ -57,6 +61,8 @@ def plans_of(
     if not names:
         message = f"the system {options.system!r} supports none of the built-in workloads"
         raise UsageError(message, advice="name one of your own by --workload file.py:Name")
+    if is_attached:
+        names = with_new_keys(names, are_named=bool(workloads))
     plans = [make_plan(replace(options, workload=name)) for name in names]
     if kind.is_local:
         plans = [_for_this_machine(plan, given) for plan in plans]

@@ -38,6 +38,7 @@ def recheck_earlier(hunt: HuntState, known: EarlierFinding, waiting: int) -> Rec
     )
     hunt.say(f"{known.file.stem}: {result}")
     hunt.interrupted |= result.interrupted
+    hunt.unfit_service = result.unfit_service
     runs = result.tally.runs
     hunt.counts[Status.VALID] += max(0, runs - result.tally.failed - len(result.other_failures))
     for path in filter(None, (result.path, *result.other_failures)):

@@ -11,6 +11,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.findings.grouping import Finding, Findings
 from splitbrain.findings.incidents import Incident
+from splitbrain.runs.attached_service import UnfitService
 from splitbrain.workers.pool import Pool
 
 
@@ -22,6 +23,7 @@ class HuntState(Protocol):
     counts: Counter[Status]
     limit_s: float | None
     interrupted: bool
+    unfit_service: UnfitService | None
     pool: Pool | None
     say: Callable[[str], None]
 

@@ -38,6 +38,7 @@ from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.matching import shows_again
 from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.attached_service import UnfitService, unfit_service
 from splitbrain.runs.execute import execute
 from splitbrain.runs.kept_hosts import KeptHosts, on_kept_hosts
 from splitbrain.runs.prepare import Prepared, prepare
@@ -74,6 +75,8 @@ class TrialResult:
     incidents: tuple[Incident, ...] = ()
     unsettled: str | None = None
     """Why the system settled late or not at all."""
+    unfit_service: UnfitService | None = None
+    """Set if it was attached, and no further run may follow it."""
     coverage: RunCoverage = field(default_factory=RunCoverage)
     log_forms: LogForms = field(default_factory=LogForms)
     """Empty in the simulator."""
@@ -232,6 +235,7 @@ def _hunted(
         observed=observed_in(result.evidence),
         findings={one: known[str(one)] for one in trial.failures if str(one) in known},
         incidents=incidents_of(result, accepted),
+        unfit_service=unfit_service(result),
         unsettled=settling_warning(result.evidence),
         coverage=replace(_coverage_of(result, goals), learned=goals_in(result.verdicts)),
         log_forms=LogForms() if kind.is_simulated else log_forms(result.evidence),

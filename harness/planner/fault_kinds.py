@@ -22,7 +22,7 @@ from splitbrain.nemeses.even_schedule import checked
 from splitbrain.planner.design import Design
 from splitbrain.runs.prepare import draw_context, prepare
 from splitbrain.runtime.experiment import Experiment
-from splitbrain.runtime.testbed import make_testbed
+from splitbrain.runtime.testbed import make_testbed, why_forbidden
 
 # Whom a fault hits. Stores keep these values, and those of the effects below.
 LEADER, FOLLOWER, ALL = "leader", "follower", "all"
@@ -242,7 +242,7 @@ def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
     nemeses = [
         nemesis
         for kind, nemesis in experiment.nemeses.items()
-        if not cluster.forbidden(kind)
+        if not why_forbidden(kind, nemesis, cluster)
         and (
             testbed.members
             or kind not in optional

@@ -121,6 +121,8 @@ class Planner:
         self._fixed = {*fixed, "drawing", "interval_s"}
         if not (self._cluster.is_local or self._cluster.is_simulated):
             self._fixed.add("node_count")
+        if first.cluster_options.get("attach"):  # the service has its members and its settings
+            self._fixed |= {"node_count", "options"}
         self._limit_s, self._weights = limit_s or math.inf, weights
         experiments = {plan.workload: experiment_of(plan) for plan in plans}
         self._usual = experiments[first.workload]

@@ -58,7 +58,7 @@ class ProgressLine:
         self._every_s = TERMINAL_S if animated else PLAIN_S
         self.is_live = animated
         self.clusters: Callable[[], Sequence[str]] = tuple
-        """Returns a line for each cluster; only a terminal shows more than their number."""
+        """Returns a line for each cluster; of several, only a terminal shows more than a number."""
 
     def __enter__(self) -> Self:
         if self._live is not None:
@@ -84,6 +84,8 @@ class ProgressLine:
         with suppress(OSError), closed_pipe_raises():
             clusters = self.clusters()
             first = line() + f"; {len(clusters)} clusters" * (len(clusters) > 1)
+            if self._live is None and len(clusters) == 1:  # such as the last line of `vagrant up`
+                first += f"; {glyphs_for(self._console).text(clusters[0], TEXT_LIMIT)}"
             if self._live is not None:
                 glyphs, width = glyphs_for(self._console), self._console.width - 2
                 lines = [first, *(glyphs.text(one, width) for one in clusters)]

@@ -23,6 +23,10 @@ DATA = "data"
 _MB = 1 << 20
 _LIMIT_S = 120.0
 _MORE = "raise --keep-data for its largest files"
+_UNDECLARED = (
+    "no data files were kept, since it is not known where the service has them: "
+    'add `data_dirs=("/PATH",)` to the DaemonSpec'
+)
 _EMPTY_BYTES = 20
 """What gzip makes of nothing: without files there is no archive."""
 # Arguments: the limit in bytes, the run's age in minutes, whose core dumps ("all", or those
@@ -55,12 +59,15 @@ def keep_data(
     """
     folder, limit = run / DATA, int(limit_mb * _MB)
     remarks: dict[str, str] = {}
+    without_paths: set[str] = set()
 
     def copy(node: str) -> int:
         paths = [path for spec in specs.get(node, ()) for path in spec.data_dirs]
         whose = "marked" if cluster.outlives_run else "all"
         try:
             paths = [*dict.fromkeys((*paths, *cluster.data_paths(node)))]
+            if not paths:
+                without_paths.add(node)
             argv = (
                 "sh",
                 "-c",
@@ -87,4 +94,6 @@ def keep_data(
     with contextlib.suppress(KeyError, ValueError, OSError):  # whoever called sudo may read it
         os.lchown(folder, int(os.environ["SUDO_UID"]), -1)
     kept = [f"the data of the nodes is in {folder} ({decimal(total)})"] * (total > 0)
+    if cluster.is_attached and cluster.uses_data_dirs and without_paths >= specs.keys():
+        kept.append(_UNDECLARED)
     return [*kept, *(remarks[node] for node in sorted(remarks))]

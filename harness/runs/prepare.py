@@ -196,7 +196,8 @@ def _derived(workload: Workload, plan: Plan, cluster: Cluster, readers: int) -> 
     # Undeclared data stays on hosts that outlive a run if they cannot show who created it.
     may_stay = plan.observes and cluster.cluster_kind.exists_once
     if cluster.is_attached or (may_stay and not catalog.is_builtin("system", plan.system)):
-        return NewKeys(workload, Names(time.time_ns() // 1_000_000))
+        # The next run may follow at once, so the first key must grow faster than keys are used.
+        return NewKeys(workload, Names(time.time_ns() // 100_000))
     return workload
 
 

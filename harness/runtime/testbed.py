@@ -70,10 +70,11 @@ def _run(command: AdminCommand, topology: Topology, node: str) -> object:
 
 def why_not(nemesis: Nemesis, testbed: Testbed, cluster: Cluster) -> str | None:
     """Return why a kind of fault does not work here, whoever knows the reason; None if it works."""
-    return _forbidden(nemesis.kind, nemesis, cluster) or nemesis.unavailable(testbed)
+    return why_forbidden(nemesis.kind, nemesis, cluster) or nemesis.unavailable(testbed)
 
 
-def _forbidden(kind: str, nemesis: Nemesis, cluster: Cluster) -> str | None:
+def why_forbidden(kind: str, nemesis: Nemesis, cluster: Cluster) -> str | None:
+    """Return why a kind of fault is refused, as far as that is known without the hosts."""
     reason, effects = cluster.forbidden(kind), declared_effects(nemesis)
     if reason is None and Effect.ENDS_PROCESS in effects and Effect.REBOOTS not in effects:
         reason = getattr(cluster, "cannot_end_daemons", lambda: None)()
@@ -109,7 +110,7 @@ def require_allowed(
     Raises: UsageError with what would allow the first of them.
     """
     for kind, nemesis in nemeses.items():
-        if kind not in optional and (reason := _forbidden(kind, nemesis, cluster)):
+        if kind not in optional and (reason := why_forbidden(kind, nemesis, cluster)):
             raise UsageError(f"the fault {kind!r} may not hit these hosts: {reason}")
 
 

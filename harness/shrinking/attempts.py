@@ -33,6 +33,7 @@ from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.matching import shows_again, similar_symptoms
 from splitbrain.report.account import Account
 from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.attached_service import UnfitService, unfit_service
 from splitbrain.runs.deadline import stopping_runs_when, time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.kept_hosts import keeping_hosts
@@ -67,6 +68,8 @@ class Attempt:
     """How much longer it took than the time limit of its load."""
     interrupted: bool = False
     log_forms: LogForms = field(default_factory=LogForms)
+    unfit_service: UnfitService | None = None
+    """Set if it was attached, and no further run may follow it."""
 
     def text(self, symptom: Symptom) -> str:
         """Return the outcome in a few words. symptom: the one that was looked for."""
@@ -90,7 +93,12 @@ def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = (
     """Return what a run says about the finding with this symptom and, if known, these triggers."""
     if run.interrupted or run.failure is not None:
         why = "it was stopped" if run.interrupted else f"the run failed: {run.failure}"
-        return Attempt(path=run.path, why_not_counted=why, interrupted=run.interrupted)
+        return Attempt(
+            path=run.path,
+            why_not_counted=why,
+            interrupted=run.interrupted,
+            unfit_service=unfit_service(run),
+        )
     assert run.plan is not None
     symptom, incidents = _as_named_in(run, symptom), incidents_of(run)
     seen = [(incident, shows_again(symptom, triggers, incident)) for incident in incidents]
@@ -107,6 +115,7 @@ def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = (
         suspects=suspects_in(run, shown or symptom),
         others=unlike,
         why_not_counted=why_not_counted,
+        unfit_service=unfit_service(run),
         overhead_s=max(0.0, (times_ns[-1] - times_ns[0]) / 1e9 - run.plan.time_limit_s),
         log_forms=log_forms(run.evidence),
     )
@@ -235,6 +244,7 @@ class Attempts:
     pressed: Sequence[int] = ()
     """Grows with each Ctrl-C."""
     under_way: list[Run] = field(default_factory=list)
+    unfit_service: UnfitService | None = None
     _was_interrupted: bool = False
 
     @property
@@ -251,7 +261,7 @@ class Attempts:
         return self._was_interrupted or bool(self.pressed)
 
     def is_over(self) -> bool:
-        return self.interrupted or self.left_s() <= 0
+        return self.interrupted or self.unfit_service is not None or self.left_s() <= 0
 
     def start(self, plan: Plan) -> Run:
         """Begin a run. Setting its `is_stopped` ends it early."""
@@ -272,6 +282,7 @@ class Attempts:
         for run in ended:
             if isinstance(run.outcome, HarnessError):
                 run.outcome = Attempt(why_not_counted=str(run.outcome), interrupted=run.is_stopped)
+            self.unfit_service = self.unfit_service or run.outcome.unfit_service
         return [(run, run.outcome) for run in ended]
 
     def _perform_here(self, run: Run) -> None:

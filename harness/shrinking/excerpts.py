@@ -88,7 +88,7 @@ class Excerpts(ABC):
             data_dirs=observed_in(run.evidence).data_dirs or plan.data_dirs,
             # A short load must go on until its faults are over, or an outage is proved. On a
             # system that others may be using, the time limit is a promise.
-            overtime=not plan.cluster_options.get("attach"),
+            overtime=plan.overtime or not plan.cluster_options.get("attach"),
             awaits_recovery=True,
         )
         self._run = run

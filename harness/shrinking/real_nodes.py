@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -15,6 +16,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.run import Plan, RunResult, Shrunk
 from splitbrain.findings.incidents import incidents_of
+from splitbrain.runs.attached_service import UnfitServiceError
 from splitbrain.runs.prepare import prepare
 from splitbrain.shrinking.attempts import (
     Attempt,
@@ -78,6 +80,8 @@ def shrink_on_real_nodes(
             discard=discard,
         )
         search.run()
+        if (unfit := attempts.unfit_service) is not None:
+            raise UnfitServiceError(replace(unfit, run=RunCopy.of(unfit.run).write_to(store)))
         best = search.best
         for attempt in search.ended:  # earlier best ones were not discarded
             if best is None or attempt is not best.attempt:
@@ -125,7 +129,7 @@ def _other_runs(attempts: Sequence[Attempt]) -> OtherRuns:
 
 
 def _delete(attempt: Attempt) -> None:
-    if attempt.path is not None:
+    if attempt.path is not None and attempt.unfit_service is None:
         shutil.rmtree(attempt.path, ignore_errors=True)
 
 

@@ -20,6 +20,7 @@ from splitbrain import catalog
 from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.findings import Symptom, Tally, Trigger
 from splitbrain.core.run import Plan
+from splitbrain.runs.attached_service import UnfitService
 from splitbrain.shrinking.attempts import Attempt, Attempts, attempting, tally_of
 from splitbrain.shrinking.excerpts import TAIL_S
 from splitbrain.workers.pool import Pool
@@ -59,11 +60,13 @@ class Recheck:
     other_failures: tuple[Path, ...] = ()
     """The runs that did not show it, but failed in another way."""
     interrupted: bool = False
+    unfit_service: UnfitService | None = None
+    """Set if the runs have stopped, since an attached service did not recover."""
 
     @property
     def passed(self) -> bool:
         """Whether the finding is gone, and nothing else failed."""
-        return self.presence is Presence.GONE and not self.other_failures
+        return self.presence is Presence.GONE and not (self.other_failures or self.unfit_service)
 
     @property
     def explanation(self) -> str:
@@ -72,6 +75,8 @@ class Recheck:
         if self.path is not None:
             lines.append(f"see: splitbrain show {self.path}")
         lines += [f"failed in another way: splitbrain show {path}" for path in self.other_failures]
+        if self.unfit_service is not None:
+            lines += [self.unfit_service.reason, *self.unfit_service.lines()]
         return "\n".join(lines)
 
     def __str__(self) -> str:
@@ -158,6 +163,7 @@ def repeat(plan: Plan, required: int, attempts: Attempts, say: Callable[[str], N
         path=failing.path,
         other_failures=tuple(it.path for it in ended if it.path and it.others and not it.shown),
         interrupted=attempts.interrupted,
+        unfit_service=attempts.unfit_service,
     )
 
 
@@ -186,7 +192,9 @@ def _is_futile(ended: Sequence[Attempt]) -> bool:
 
 def _why_undecided(ended: Sequence[Attempt], attempts: Attempts) -> str:
     parts = []
-    if attempts.is_over():
+    if attempts.unfit_service is not None:
+        parts.append(attempts.unfit_service.reason)
+    elif attempts.is_over():
         parts.append("interrupted" if attempts.interrupted else "time is up")
     reasons = Counter(attempt.why_not_counted for attempt in ended if attempt.why_not_counted)
     for reason, _ in reasons.most_common(1):

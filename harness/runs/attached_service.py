@@ -1,0 +1,136 @@
+"""Tells whether a run with `--attach` has left the service unfit for another, and in what state.
+
+Nothing can set such a service up anew. Further runs would add faults to a broken service, overwrite
+the evidence on its machines, and be accused of what an earlier run did. So hunts, `shrink` and
+`--test-count` stop. A service that recovered late, but serves at the end of its run, is fit.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import numpy as np
+
+from splitbrain.checkers.shared.findings import final_phase
+from splitbrain.core.columns import Booleans
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.gaps import GapKind, recorded_gaps
+from splitbrain.core.history import OK_CODE, History
+from splitbrain.core.operation import Outcome
+from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.value import canonical
+from splitbrain.core.verdict import Status
+
+_LAST = 5
+"""A node or a kind of operation fails at the end if so many of its last operations did."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnfitService:
+    """A service on which no further run may be made."""
+
+    run: Path
+    """The last run, whose directory has the logs."""
+    reason: str
+    """In a few words."""
+    state: tuple[str, ...]
+    """Lines about the machines and the faults."""
+
+    def lines(self) -> Sequence[str]:
+        """Return the state of the machines, and what the user can do."""
+        return [*self.state, f"the last run: splitbrain show {shlex.quote(str(self.run))}"]
+
+    def __str__(self) -> str:
+        return f"{self.reason}: {'; '.join(self.lines())}"
+
+
+class UnfitServiceError(HarnessError):
+    """Experiments have stopped, since the service is unfit for them."""
+
+    def __init__(self, service: UnfitService) -> None:
+        super().__init__(f"stopped: {service}")
+        self.service = service
+
+
+def is_attached(plan: Plan) -> bool:
+    """Return whether a plan tests a service that runs before and after it."""
+    return bool(plan.cluster_options.get("attach"))
+
+
+def unfit_service(result: RunResult) -> UnfitService | None:
+    """Return what a run has left, if it was attached and no other run may follow it."""
+    if result.plan is None or not is_attached(result.plan) or result.refused:
+        return None
+    evidence = result.evidence
+    unhealed = [life for life in fault_lives(evidence.faults) if not life.is_healed]
+    signs = [*_signs(result)]
+    if not (signs or unhealed or result.failure):
+        return None
+    if signs or unhealed:
+        reason = "the service did not recover"
+    else:
+        reason, signs = "a run on the service failed", [str(result.failure)]
+    cleanup = f"splitbrain cleanup --cluster {shlex.quote(result.plan.cluster)}"
+    faults = [
+        f"the fault {life.id} on {', '.join(life.nodes)} was not healed: try `{cleanup}`"
+        for life in unhealed
+    ]
+    if evidence.phase_start_ns("main") is None:
+        rest = ["this run has injected no fault"]
+    else:
+        rest = [*_nodes(evidence), *(faults or ["all faults are healed"])]
+    rest.append("the service and its data stay as they are: repair it before the next run")
+    return UnfitService(result.path, reason, (*signs, *rest))
+
+
+def _signs(result: RunResult) -> Iterator[str]:
+    """Yield a line for each sign that the service does not work at the end of a run."""
+    evidence = result.evidence
+    yield from (gap.text for gap in recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON))
+    final, recovery = final_phase(evidence), result.verdicts.get("recovery")
+    if final is not None and final[1].settled is False:
+        yield f"it has not settled: {final[1].reason or 'no reason given'}"
+    if recovery is None or final is None or result.interrupted or not evidence.history:
+        return
+    history = evidence.history
+    if recovery.status is Status.INVALID:
+        groups = [history.is_f(f) for f in history.functions]
+        groups += [_at(history, node) for node in _node_names(evidence)]
+        if not history.took_effect.any() or any(_has_stopped(history, rows) for rows in groups):
+            yield from (anomaly.explanation for anomaly in recovery.anomalies[:1])
+    elif recovery.stats.get("recovery_s", 0) is None and _has_stopped(
+        history, history.outcome >= 0
+    ):
+        yield "no operation has succeeded since the faults were healed"
+
+
+def _has_stopped(history: History, rows: Booleans) -> bool:
+    """Return whether some of these operations have succeeded, but none of the last ones."""
+    succeeded = history.outcome[rows] == OK_CODE
+    return bool(succeeded.any() and not succeeded[-_LAST:].any())
+
+
+def _nodes(evidence: Evidence) -> Iterator[str]:
+    """Yield how each node has answered its last operations."""
+    history = evidence.history
+    for node in _node_names(evidence) if history else ():
+        assert history is not None
+        last = [history[int(row)] for row in np.flatnonzero(_at(history, node))[-1:]]
+        if last and last[-1].outcome is Outcome.OK:
+            yield f"{node}: its last operation succeeded"
+        elif last:
+            yield f"{node}: its last operation failed: {last[-1].error or 'no answer'}"
+
+
+def _node_names(evidence: Evidence) -> Sequence[str]:
+    return () if evidence.expected is None else evidence.expected.nodes
+
+
+def _at(history: History, node: str) -> Booleans:
+    codes = [code for code, text in enumerate(history.node.dictionary) if text == canonical(node)]
+    return np.isin(history.node.items, codes)
