@@ -14,6 +14,7 @@ from splitbrain.core.exit_code import VALID
 
 if TYPE_CHECKING:
     from splitbrain.cluster.vagrant.fleet import Fleet
+    from splitbrain.cluster.vagrant.project import Project
 
 _NODES = click.option(
     "--nodes", type=click.IntRange(1, 9), default=3, show_default=True, help="Number of machines."
@@ -47,7 +48,12 @@ def up(nodes: int) -> int:
 @cluster.command()
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 def status(*, as_json: bool) -> int:
-    """List the machines and their state."""
+    """List the machines and their state, also those of the Vagrantfile in this folder."""
+    from splitbrain.cluster.vagrant.project import project_here  # noqa: PLC0415 - slow to import
+
+    project = project_here()
+    if project is not None:
+        _show_project(project, as_json=as_json)
     fleet = _fleet(1)
     found, roster = fleet.states(), fleet.roster()
     if as_json:
@@ -56,13 +62,43 @@ def status(*, as_json: bool) -> int:
             click.echo(json.dumps(line))
         return VALID
     if roster is None or not found:
-        click.echo("there are no machines; start them: splitbrain cluster up")
+        if project is None:
+            click.echo("there are no machines; start them: splitbrain cluster up")
         return VALID
     box = f"{roster.provider}, box {roster.box}, {roster.memory_mb} MB each"
     click.echo(f"{box}, {roster.why} (pace {roster.pace:g})")
     for item in found:
         click.echo(f"{item.node}  {item.address}  {item.state}")
     return VALID
+
+
+def _show_project(project: Project, *, as_json: bool) -> None:
+    machines = project.status()
+    if not as_json:
+        click.echo(f"the Vagrantfile in {project.folder}, for --cluster vagrant:.")
+    for name, machine in machines.items():
+        state = machine.state.replace("_", " ")
+        if as_json:
+            line = {"node": name, "state": state, "address": None, "project": str(project.folder)}
+            click.echo(json.dumps(line))
+        else:
+            spare = "  (autostart: false, so a node only if it is named)" * machine.is_spare
+            click.echo(f"{name}  {machine.provider}  {state}{spare}")
+    if not as_json and project.has_machines():
+        click.echo("remove them: splitbrain cluster vagrant destroy")
+
+
+def _say_outcome(line: str, *, vagrant_command: str) -> None:
+    """Print what a command did, and that it has left the machines of this folder's Vagrantfile."""
+    from splitbrain.cluster.vagrant.project import project_here  # noqa: PLC0415 - slow to import
+
+    project = project_here()
+    if project is None or not project.has_machines():
+        click.echo(line)
+        return
+    click.echo(f"--cluster vagrant: {line}")
+    command = f"splitbrain cluster vagrant {vagrant_command}"
+    click.echo(f"the machines of the Vagrantfile in this folder stay as they are; use: {command}")
 
 
 @cluster.command(context_settings={"ignore_unknown_options": True})
@@ -99,11 +135,11 @@ def halt() -> int:
     """Shut the machines down; `up` starts them again with their data."""
     fleet = _fleet(1)
     if fleet.roster() is None:
-        click.echo("there are no machines to halt")
+        _say_outcome("there are no machines to halt", vagrant_command="halt")
         return VALID
     with fleet.held():
         fleet.halt()
-    click.echo("halted; their disks are kept")
+    _say_outcome("halted; their disks are kept", vagrant_command="halt")
     return VALID
 
 
@@ -118,7 +154,8 @@ def destroy(*, box: bool) -> int:
             existed = fleet.destroy()
     if box:
         fleet.remove_built_box()
-    click.echo("removed; nothing is left" if existed else "there was nothing to remove")
+    line = "removed; nothing is left" if existed else "there was nothing to remove"
+    _say_outcome(line, vagrant_command="destroy")
     return VALID
 
 

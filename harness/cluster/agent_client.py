@@ -23,6 +23,8 @@ from splitbrain.core.value import Value
 FOLDER = "/usr/local/lib/splitbrain"
 PRELOAD = f"{FOLDER}/clock_preload.so"
 _CHECKED_BY_HASH = (3).to_bytes(4, "little")
+_INSTALL_LIMIT_S = 120.0
+"""An emulated machine on an overloaded one may be that slow."""
 _PACKING = threading.Lock()
 
 
@@ -42,7 +44,7 @@ def put_agent(host: Host, libraries: Mapping[str, bytes]) -> None:
     script = 'mkdir -p "$1" && exec tar -x -C "$1" -f -'
     with _PACKING:  # or the thread of each node would compile it
         packed = archive((*libraries.items(), *crash_library().items(), *_compiled().items()))
-    host.run(("sh", "-c", script, "install", FOLDER), stdin=packed)
+    host.run(("sh", "-c", script, "install", FOLDER), stdin=packed, timeout_s=_INSTALL_LIMIT_S)
 
 
 @functools.cache

@@ -297,6 +297,7 @@ class Hunt(Search):
 
     def _repeat_if_due(self, result: TrialResult, runner: Runner) -> None:
         is_due, self._is_repetition_due = self._is_repetition_due, False
+        is_due = is_due and self.unfit_service is None
         if is_due and not (self.interrupted or self.is_time_up() or time_is_up()):
             self.say(f"seed {result.plan.seed} may have had an outage: repeating it alone")
             runner.start(result.plan, is_alone=True)

@@ -23,6 +23,8 @@ from splitbrain.report.output import closed_pipe_raises
 logger = logging.getLogger(__name__)
 
 PLAIN_EVERY_S = 5.0
+BOOTING_EVERY_S = 15.0
+"""Virtual machines may take many minutes to come up."""
 PENDING_LIMIT = 1000
 """Maximum number of lines that wait for a blocked terminal; further lines are dropped."""
 
@@ -108,7 +110,8 @@ class LiveReport:
             if isinstance(item, str):
                 self._print(item)
             elif self._view.see(item) or item.elapsed_s >= self._plain_due_s:
-                self._plain_due_s = item.elapsed_s + PLAIN_EVERY_S
+                every_s = BOOTING_EVERY_S if item.phase == "up" else PLAIN_EVERY_S
+                self._plain_due_s = item.elapsed_s + every_s
                 self._print(self._view.plain())
 
     def _animate(self) -> None:

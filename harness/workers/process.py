@@ -17,7 +17,7 @@ from pathlib import Path
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.workers.received_files import show_files
 
-LINE_BYTES = 200
+LINE_BYTES = 400
 
 
 class Shared(ctypes.Structure):

@@ -27,9 +27,29 @@ ssh-keygen -q -s authority -I test -n root signed.pub held.pub
 SSH_AUTH_SOCK=$1 ssh-add -q id_ed25519 held
 rm held held-cert.pub
 sed 's/^[^ ]*/@revoked */' known_hosts > revoked
+ssh-keygen -q -t ecdsa -m PKCS8 -N '' -f pkcs8
+for name in host one two three four; do ssh-keygen -q -t ed25519 -N '' -f $name; done
+ssh-keygen -q -s authority -I test -h -n db1.test host.pub
+echo "@cert-authority *.test $(cat authority.pub)" > signers
+echo "@cert-authority *.test $(cat one.pub)" > other_signers
+{ cat signers; echo "@revoked * $(cat authority.pub)"; } > revoked_signers
+printf '#!/bin/sh\\n[ "$1" = ORDER ] || cat %s/known_hosts\\n' "$PWD" > print_hosts
+chmod +x print_hosts
 """
 KEY = "IdentityFile id_ed25519"
+CERTIFIED = f"{KEY};Port 2223;StrictHostKeyChecking yes;UserKnownHostsFile"
 AGENT = "IdentityAgent {agent};IdentitiesOnly yes"
+
+
+def start_certified_sshd(foreign):
+    """Start an sshd on port 2223 whose key no file lists, and which has a certificate."""
+    host = foreign.cluster.host("n1")
+    for name in ("host", "host-cert.pub"):
+        host.put((foreign.folder / name).read_bytes(), f"/etc/foreign/{name}", mode=0o600)
+    config = host.get("/etc/foreign/sshd_config").replace(b"2222", b"2223")
+    config = config.replace(b"/hostkey", b"/host\nHostCertificate /etc/foreign/host-cert.pub")
+    host.put(config, "/etc/foreign/certified_config")
+    host.run(["/usr/sbin/sshd", "-f", "/etc/foreign/certified_config"])
 
 
 @pytest.fixture(scope="module")
@@ -43,6 +63,8 @@ def agent(foreign, wait_until):
                 subprocess.run(["sh", "-c", _KEY_FILES, "-", path], cwd=foreign.folder, check=True)
                 (foreign.folder / "changed").write_text(f"* {KeyPair.generate().public}\n")
                 line = "cert-authority " + (foreign.folder / "authority.pub").read_text()
+                line += (foreign.folder / "pkcs8.pub").read_text()
+                start_certified_sshd(foreign)
                 append = 'echo "$1" >> /etc/foreign/authorized_keys'
                 foreign.cluster.host("n1").run(["sh", "-c", append, "-", line])
                 yield path
@@ -57,8 +79,9 @@ def configure(foreign, agent, monkeypatch):
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
 
     def write(options, fields=""):
+        options = options.format(agent=agent, here=foreign.folder)
         text = (
-            f"Host db1;HostName {foreign.address('n1')};{options.format(agent=agent)};"
+            f"Host db1;HostName {foreign.address('n1')};{options};"
             f"Host gate;HostName {foreign.address('n4')};{KEY};"
             "Host *;Port 2222;User root;UserKnownHostsFile known_hosts;UpdateHostKeys no;"
         )
@@ -101,6 +124,9 @@ def log_in():
         f"{KEY};UserKnownHostsFile changed;StrictHostKeyChecking no",
         f"{KEY};ProxyJump ssh://powerless@gate:2222",
         f"{KEY};ProxyCommand ssh -F config -W %h:%p gate",
+        "IdentityFile pkcs8",
+        f"{CERTIFIED} signers;HostKeyAlias db1.test",
+        f"{KEY};UserKnownHostsFile /dev/null;KnownHostsCommand {{here}}/print_hosts %I",
     ],
 )
 def test_logs_in_like_ssh(configure, options):
@@ -119,6 +145,10 @@ def test_logs_in_like_ssh(configure, options):
         (f"{KEY};UserKnownHostsFile changed;StrictHostKeyChecking accept-new", "another key"),
         (f"{KEY};UserKnownHostsFile revoked;StrictHostKeyChecking accept-new", "another key"),
         (f"{KEY};ProxyCommand cat no_token", "ProxyCommand failed: cat: no_token"),
+        (f"{CERTIFIED} signers;HostKeyAlias db2.test", "another key"),
+        (f"{CERTIFIED} other_signers;HostKeyAlias db1.test", "another key"),
+        (f"{CERTIFIED} revoked_signers;HostKeyAlias db1.test", "another key"),
+        (f"{KEY};UserKnownHostsFile /dev/null;KnownHostsCommand /bin/true", "another key"),
     ],
 )
 def test_is_refused_like_ssh(configure, options, expected_error):
@@ -126,6 +156,15 @@ def test_is_refused_like_ssh(configure, options, expected_error):
     with pytest.raises(HarnessError, match=expected_error):
         log_in()
     assert not ssh_logs_in()
+
+
+@pytest.mark.embedded
+def test_the_keys_of_the_agent_are_offered_before_those_in_files(configure):
+    """sshd allows six attempts."""
+    files = ("one", "two", "three", "four", "host", "authority")
+    configure(";".join(("IdentityAgent {agent}", *(f"IdentityFile {name}" for name in files))))
+    assert log_in() == "root"
+    assert ssh_logs_in()
 
 
 @pytest.mark.embedded

@@ -23,6 +23,8 @@ from splitbrain.cluster.ssh.config import (
     SshConfigFile,
     SshSettings,
 )
+from splitbrain.cluster.ssh.configured_login import JUMP_DEPTH, login_from_ssh
+from splitbrain.cluster.ssh.host_trust import HostTrust, host_trust
 from splitbrain.cluster.ssh.known_hosts import known_keys
 from splitbrain.cluster.ssh.login import Login, public_key
 from splitbrain.cluster.ssh.passwords import Sudo, secret
@@ -32,7 +34,6 @@ from splitbrain.core.text_files import decoded, read_settings
 NODE_LIMIT = 50
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 _SUDO = ("none", "nopasswd", "password")
-_JUMP_DEPTH = 8
 
 _LOGIN = {
     "ssh": str,
@@ -274,6 +275,7 @@ class _Reader:
 
     def __init__(self, top: _Table) -> None:
         self._path = top.path
+        self._pace = float(top.content.get("pace", 1.0))
         self._jumps = top.table("jumps")
         self._defaults = top.table("defaults")
         self._defaults.require(_DEFAULTS)
@@ -288,7 +290,7 @@ class _Reader:
     def node(self, name: str, own: _Table) -> NodeEntry:
         own.require(_NODE)
         table = _Table(own.path, own.prefix, {**self._defaults.content, **own.content})
-        login = self._login(name, own, table, depth=_JUMP_DEPTH)
+        login = self._login(name, own, table, depth=JUMP_DEPTH)
         content = table.content
         if not re.fullmatch(r"(/[\w.@+-]+){2,}", content.get("directory", "/var/lib")):
             why = "must be an absolute path of at least two parts"
@@ -313,14 +315,14 @@ class _Reader:
             settings = self._config.look_up(
                 content["ssh"], user=content.get("user", ""), port=content.get("port")
             )
-            base = _login_from_ssh(name, self._config, settings)
+            base = login_from_ssh(name, self._config, settings)
         elif "address" not in content:
             why = 'is missing (or `ssh = "a name of your ssh config"`)'
             raise own.refused(field="address", why=why)
         address = content.get("address", base.address)
         port = content.get("port", base.port)
         known_as = address if settings is None else settings.known_as
-        host_keys, pinned_in = _pinned(table, settings, known_as, port)
+        host_keys, pinned_in, trust = _pinned(table, settings, known_as, port)
         return replace(
             base,
             address=address,
@@ -328,6 +330,8 @@ class _Reader:
             user=content.get("user", base.user),
             host_keys=host_keys,
             pinned_in=pinned_in,
+            trust=trust,
+            pace=self._pace,
             key_files=_key_files(table) or base.key_files,
             keys_from_ssh=base.keys_from_ssh and not _key_files(table),
             new_keys=None if "host_key" in content or "known_hosts" in content else base.new_keys,
@@ -354,47 +358,10 @@ class _Reader:
         return self._login(name, own, whole, depth=depth - 1)
 
 
-def _login_from_ssh(
-    name: str, config: SshConfigFile, settings: SshSettings, depth: int = _JUMP_DEPTH
-) -> Login:
-    jump = None
-    if depth == 0:
-        raise UsageError(f"{config.path}: the ProxyJump of {name} leads in a circle")
-    for listed in settings.jumps:  # each is reached through the one before
-        user, _, target = listed.removeprefix("ssh://").rpartition("@")
-        host, port = target, None
-        if with_port := re.fullmatch(r"(.+):(\d+)", target):
-            host, port = with_port[1], int(with_port[2])
-        host = host.strip("[]")
-        hop = config.look_up(host, user=user, port=port)
-        if jump is None:
-            jump = _login_from_ssh(host, config, hop, depth - 1)
-        else:
-            jump = replace(_login_from_ssh(host, config, replace(hop, jumps=())), jump=jump)
-    files = [Path(file) for file in settings.known_hosts]
-    return Login(
-        name=name,
-        address=settings.address,
-        port=settings.port,
-        user=settings.user,
-        host_keys=known_keys(files, settings.known_as, settings.port),
-        pinned_in=settings.known_hosts[0],
-        key_files=settings.key_files,
-        keys_from_ssh=True,
-        certificates=settings.certificates,
-        agent=settings.agent,
-        agent_socket=settings.agent_socket,
-        new_keys=settings.new_keys,
-        proxy_command=settings.proxy_command,
-        source=settings.source,
-        jump=jump,
-    )
-
-
 def _pinned(
     table: _Table, settings: SshSettings | None, known_as: str, port: int
-) -> tuple[tuple[str, ...], str]:
-    """Return the accepted keys of a host, and the file where they are or should be."""
+) -> tuple[tuple[str, ...], str, HostTrust | None]:
+    """Return a host's accepted keys, the file where they should be, and what vouches for others."""
     if "host_key" in table.content:
         line = " ".join(table.content["host_key"].split()[:2])
         try:
@@ -402,13 +369,16 @@ def _pinned(
         except ValueError as error:
             why = 'is not like "ssh-ed25519 AAAA..."'
             raise table.refused(field="host_key", why=why) from error
-        return (line,), str(table.path)
+        return (line,), str(table.path), None
+    command = ""
     if "known_hosts" in table.content:
         files = [_relative_to(table.path, table.content["known_hosts"])]
     else:
         listed = DEFAULT_KNOWN_HOSTS if settings is None else settings.known_hosts
         files = [Path(file).expanduser() for file in listed]
-    return known_keys(files, known_as, port), str(files[0])
+        command = "" if settings is None else settings.known_hosts_command
+    trust = host_trust(known_as, port, [*map(str, files)], command)
+    return known_keys(files, known_as, port), str(files[0]), trust
 
 
 def _key_files(table: _Table) -> tuple[str, ...]:

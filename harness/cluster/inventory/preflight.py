@@ -21,7 +21,7 @@ from splitbrain.cluster.agent.paths import read_text
 from splitbrain.cluster.agent_client import FIND, LEAST, PYTHON
 from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry
 from splitbrain.cluster.parallel import on_nodes
-from splitbrain.cluster.ssh.connection import WrongHostKeyError
+from splitbrain.cluster.ssh.connection import SlowLoginError, WrongHostKeyError
 from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.ssh.login import JumpError, Login, SshConnections
 from splitbrain.cluster.ssh.proxy import ProxyError
@@ -215,9 +215,15 @@ def _login_problem(entry: NodeEntry) -> Problem | None:
     return None
 
 
+def _limit_s(entry: NodeEntry) -> float:
+    return _LIMIT_S * max(1.0, entry.login.pace)
+
+
 def _check_login(entry: NodeEntry, plain: SshHost, condition: Condition) -> None:
     """Check what needs no privileges."""
-    output = _parse(plain.run(("sh", "-c", _LOGIN_SCRIPT), timeout_s=_LIMIT_S, check=False).stdout)
+    output = _parse(
+        plain.run(("sh", "-c", _LOGIN_SCRIPT), timeout_s=_limit_s(entry), check=False).stdout
+    )
     condition.came_from = output.get("from", "")
     if entry.sudo is not None and "sudo" not in output:
         advice = f"as root: {_PACKAGES.removeprefix('on Debian: ')} sudo; or log in as root"
@@ -245,7 +251,7 @@ def _check_as_root(
     folders = [data if folder == "/var" else folder for folder in _ROOM_KB]
     try:
         argv = ("sh", "-c", _HOST_SCRIPT, "look", entry.python or "", *folders)
-        done = host.run(argv, timeout_s=_LIMIT_S, check=False)
+        done = host.run(argv, timeout_s=_limit_s(entry), check=False)
     except RemoteError as error:
         condition.add_problem(*_connection_problem(entry.login, error))
         return
@@ -360,6 +366,11 @@ def _connection_problem(login: Login, error: RemoteError) -> tuple[str, str]:
         first = files[0] if files else "~/.ssh/id_ed25519"
         return what, f"ssh-copy-id -i {first} -p {login.port} {login.user}@{login.address}"
     reason = str(error).rpartition(": ")[2]
+    if isinstance(cause, SlowLoginError):
+        return (
+            f"at {where}, {reason}",
+            "give it more processor time, or raise `pace` in an inventory",
+        )
     return f"it cannot be reached at {where}: {reason}", "check address, port and firewall"
 
 

@@ -29,6 +29,7 @@ DEFAULT = Path("~/.ssh/config")
 DEFAULT_KNOWN_HOSTS = ("~/.ssh/known_hosts", "~/.ssh/known_hosts2", "/etc/ssh/ssh_known_hosts")
 _DEFAULT_KEYS = ("~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa")
 _INCLUDE_DEPTH = 16
+_TILDE = "\0"
 _SSH_LIMIT_S = 60.0
 """How long `ssh -G` may take: `Match exec` runs commands, which may renew a certificate."""
 
@@ -50,6 +51,8 @@ class SshSettings:
     known_as: str
     """The name under which its key is stored."""
     known_hosts: tuple[str, ...]
+    known_hosts_command: str
+    """Empty if there is none."""
     new_keys: NewKeys | None
     jumps: tuple[str, ...]
     """The jump hosts in the order of ProxyJump, the first one first."""
@@ -115,9 +118,13 @@ class SshConfigFile:
         if self.path.exists():
             lines += _lines(self.path, _INCLUDE_DEPTH, "Host *")
         parsed: Mapping[str, str | list[str]]
-        parsed = paramiko.SSHConfig.from_text("\n".join(lines)).lookup(alias)
+        # paramiko takes every ~ for the home directory, also in the middle of a path.
+        text = re.sub(r"(?<=[^\s\"=])~", _TILDE, "\n".join(lines))
+        parsed = paramiko.SSHConfig.from_text(text).lookup(alias)
         return {
-            name: value if isinstance(value, list) else [value]
+            name: [
+                one.replace(_TILDE, "~") for one in ([value] if isinstance(value, str) else value)
+            ]
             for name, value in parsed.items()
             if value
         }
@@ -138,7 +145,7 @@ def _settings(alias: str, options: _Options) -> SshSettings:
     own_files = _split_paths(first.get("userknownhostsfile", " ".join(DEFAULT_KNOWN_HOSTS[:2])))
     global_files = _split_paths(first.get("globalknownhostsfile", DEFAULT_KNOWN_HOSTS[2]))
     known_hosts = (_with_home(paths(own_files)) or (os.devnull,)) + paths(global_files)
-    jumps = first.get("proxyjump", "none")
+    jumps, command = first.get("proxyjump", "none"), first.get("knownhostscommand", "none")
     return SshSettings(
         address=address,
         port=int(port),
@@ -149,6 +156,7 @@ def _settings(alias: str, options: _Options) -> SshSettings:
         agent_socket=_agent_socket(first.get("identityagent", "SSH_AUTH_SOCK"), tokens),
         known_as=first.get("hostkeyalias", address),
         known_hosts=known_hosts,
+        known_hosts_command="" if command.lower() == "none" else _expand(command, tokens),
         new_keys=_new_keys(first, address, int(port), known_hosts),
         jumps=() if jumps.lower() == "none" else tuple(jumps.replace(" ", "").split(",")),
         proxy_command=_proxy_command(first.get("proxycommand", "none"), tokens),

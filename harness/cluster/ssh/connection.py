@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import os
 import socket
 import threading
 import time
@@ -11,7 +12,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 import paramiko
+from paramiko.ssh_exception import IncompatiblePeer
 
+from splitbrain.cluster.ssh.host_trust import HostTrust
 from splitbrain.cluster.ssh.known_hosts import NewKeys
 from splitbrain.cluster.ssh.proxy import ProxyError, ProxySocket
 from splitbrain.cluster.ssh.transport import SharedTransport
@@ -22,6 +25,10 @@ logging.getLogger(_PARAMIKO_LOG).addHandler(logging.NullHandler())
 # Callers get paramiko's errors as a RemoteError with the reason.
 logging.getLogger(_PARAMIKO_LOG).setLevel(logging.CRITICAL)
 CONNECT_TIMEOUT_S = 10.0
+LOGIN_PATIENCE_S = 30.0
+"""For a host that has accepted the connection: it is there, and perhaps only slow."""
+_POLL_S = 0.2
+_CERTIFICATE = "-cert-v01@openssh.com"
 KEEPALIVE_S = 5
 UNACKNOWLEDGED_LIMIT_S = 8.0
 _AGENT = threading.Lock()
@@ -41,6 +48,10 @@ class Endpoint:
     """The address of this machine to connect from; empty to let the kernel choose."""
     new_keys: NewKeys | None = None
     """Decides about other keys than `host_keys`; None refuses them."""
+    trust: HostTrust | None = None
+    """Accepts further keys: those with a certificate, and those that a command prints."""
+    pace: float = 1.0
+    """How much slower the host is than ordinary hardware; it gets that much more time."""
 
 
 Line = socket.socket | paramiko.Channel
@@ -61,12 +72,25 @@ class WrongHostKeyError(Exception):
     """The host presented a key that is not pinned."""
 
 
-def authenticated(endpoint: Endpoint, connect: Connect, limit_s: float) -> SharedTransport:
-    """Connect and log in.
+class SlowLoginError(TimeoutError):
+    """The host has accepted the connection, but its sshd did not complete the login in time."""
 
+
+def authenticated(
+    endpoint: Endpoint,
+    connect: Connect,
+    limit_s: float,
+    *,
+    patience_s: float | None = None,
+    check: Callable[[], None] = lambda: None,
+) -> SharedTransport:
+    """Connect within `limit_s`, and log in within `patience_s`, which by default is the same.
+
+    check: called while it waits for sshd; it may raise to end the wait.
     Raises: OSError, EOFError or SSHException; WrongHostKeyError for a key that is not pinned.
     """
-    deadline = time.monotonic() + limit_s
+    patience_s = patience_s or limit_s
+    deadline_s = time.monotonic() + patience_s
     sock = connect(endpoint, limit_s)
     try:
         _tune(sock)
@@ -76,36 +100,78 @@ def authenticated(endpoint: Endpoint, connect: Connect, limit_s: float) -> Share
         raise
     try:
         transport.set_log_channel(_PARAMIKO_LOG)
-        transport.banner_timeout = transport.handshake_timeout = limit_s
-        transport.auth_timeout = limit_s
         options = transport.get_security_options()
-        algorithms = _algorithms(endpoint.host_keys)
-        if endpoint.new_keys is not None:
-            algorithms += tuple(name for name in options.key_types if name not in algorithms)
-        options.key_types = algorithms
-        transport.start_client(timeout=max(0.1, deadline - time.monotonic()))
+        options.key_types = _host_key_types(endpoint, tuple(options.key_types))
+        exchange_keys(transport, deadline_s, check)
         _require_key(transport.get_remote_server_key(), endpoint)
+        transport.auth_timeout = max(0.1, deadline_s - time.monotonic())
         _log_in(transport, endpoint)
         transport.set_keepalive(KEEPALIVE_S)
     except BaseException as error:
         transport.end()
-        never_answered = isinstance(error, Exception) and not transport.remote_version
-        if isinstance(sock, ProxySocket) and never_answered:
+        is_of_line = isinstance(error, OSError | EOFError | paramiko.SSHException)
+        if isinstance(sock, ProxySocket) and is_of_line and not transport.remote_version:
             sock.close()
             raise ProxyError(f"its ProxyCommand failed: {sock.complaint or 'no answer'}") from error
         raise
     return transport
 
 
-def _algorithms(keys: Iterable[paramiko.PKey]) -> tuple[str, ...]:
+def exchange_keys(
+    transport: SharedTransport, deadline_s: float, check: Callable[[], None] = lambda: None
+) -> None:
+    """Begin a session. paramiko's own wait would return at its time limit as if it had succeeded.
+
+    Raises: SlowLoginError at the deadline, or if a slow host drops the connection before it;
+    OSError, EOFError or SSHException.
+    """
+    began_s, done = time.monotonic(), threading.Event()
+    transport.banner_timeout = transport.handshake_timeout = deadline_s - began_s + 1
+    transport.start_client(done)
+    while not done.wait(_POLL_S) and transport.is_active():
+        check()
+        if time.monotonic() > deadline_s:
+            raise SlowLoginError
+    if not transport.is_active():
+        error = transport.get_exception() or paramiko.SSHException("the connection was closed")
+        if time.monotonic() - began_s > UNACKNOWLEDGED_LIMIT_S and not isinstance(
+            error, IncompatiblePeer
+        ):
+            raise SlowLoginError from error
+        raise error
+
+
+def overload_text() -> str | None:
+    """Return that this machine is overloaded, if it is: its virtual machines then are as well."""
+    waiting, processors = os.getloadavg()[0], os.cpu_count() or 1
+    if waiting < 2 * processors:
+        return None
+    return f"this machine is overloaded (load {waiting:.0f} on {processors} processors)"
+
+
+def _host_key_types(endpoint: Endpoint, usual: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the types of host key to ask for, first those that are likely to be accepted."""
+    types = _algorithms(key.get_name() for key in endpoint.host_keys)
+    if (trust := endpoint.trust) is not None:
+        if trust.expects_certificate():
+            types = (*(f"{name}{_CERTIFICATE}" for name in usual), *types)
+        types += tuple(name for name in _algorithms(trust.listed_types()) if name in usual)
+    if trust is not None or endpoint.new_keys is not None:
+        types += usual
+    return tuple(dict.fromkeys(types))
+
+
+def _algorithms(key_types: Iterable[str]) -> tuple[str, ...]:
     """Return the signature algorithms for keys; RSA keys no longer sign with "ssh-rsa" itself."""
     rsa = ("rsa-sha2-512", "rsa-sha2-256")
-    listed = [rsa if key.get_name() == "ssh-rsa" else (key.get_name(),) for key in keys]
+    listed = [rsa if name == "ssh-rsa" else (name,) for name in key_types]
     return tuple(dict.fromkeys(name for names in listed for name in names))
 
 
 def _require_key(shown: paramiko.PKey, endpoint: Endpoint) -> None:
     if shown.asbytes() in {key.asbytes() for key in endpoint.host_keys}:
+        return
+    if endpoint.trust is not None and endpoint.trust.accept(shown):
         return
     if endpoint.new_keys is None or not endpoint.new_keys.accept(shown):
         raise WrongHostKeyError("the host shows another key than its own")
@@ -118,7 +184,9 @@ def _log_in(transport: paramiko.Transport, endpoint: Endpoint) -> None:
             # An SSH agent has one connection, so only one thread may use it at a time.
             with _AGENT if isinstance(key, paramiko.AgentKey) else contextlib.nullcontext():
                 transport.auth_publickey(endpoint.user, key)
-        except paramiko.AuthenticationException:
+        except paramiko.AuthenticationException as error:
+            if "timeout" in str(error):  # paramiko has no class for that
+                raise SlowLoginError from error
             if position == len(endpoint.client_keys) or not transport.is_active():
                 raise
         else:

@@ -7,6 +7,7 @@ or timed out is replaced at the next call; a command that may have run is never 
 from __future__ import annotations
 
 import contextlib
+import logging
 import posixpath
 import shlex
 import threading
@@ -20,17 +21,22 @@ from paramiko.common import cMSG_CHANNEL_REQUEST
 
 from splitbrain.cluster.ssh.connection import (
     CONNECT_TIMEOUT_S,
+    LOGIN_PATIENCE_S,
     Connect,
     Endpoint,
+    SlowLoginError,
     WrongHostKeyError,
     authenticated,
     connect_directly,
     error_text,
+    overload_text,
 )
 from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.cluster.ssh.transport import SharedTransport
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.host import Completed
+
+progress = logging.getLogger("splitbrain.progress")
 
 LINGER_S = 1.0
 SEND_PAUSE_S = 0.2
@@ -39,6 +45,7 @@ OBSTACLE_POLL_S = 0.2
 PUT_TIMEOUT_S = 60.0
 GET_TIMEOUT_S = 60.0
 CHANNELS = 8  # sshd allows 10 sessions per connection by default
+_OVERLOADED_PATIENCE = 4
 _READ_BYTES = 1 << 20
 _SEND_INLINE_BYTES = 4096
 _PIECE_BYTES = 1 << 18
@@ -212,7 +219,7 @@ class SshHost:
 
         Raises: RemoteError when the connection or the command ends earlier.
         """
-        call = self._call(argv, CONNECT_TIMEOUT_S)
+        call = self._call(argv, LOGIN_PATIENCE_S * self._endpoint.pace)
         with self._channel(call) as channel:
             _request(channel, self._line(argv))
             channel.settimeout(CONNECT_TIMEOUT_S)
@@ -294,16 +301,45 @@ class SshHost:
             self._lock.release()
 
     def _new_connection(self, call: _Call) -> _Connection:
+        """Log in. A slow host is tried again while the call and the patience for it last."""
         call.check_obstacle()
-        limit_s = max(0.1, min(CONNECT_TIMEOUT_S, call.remaining_s()))
-        try:
-            return _Connection(authenticated(self._endpoint, self._connect, limit_s))
-        except WrongHostKeyError as error:
-            raise call.failed(str(error)) from error
-        except TimeoutError as error:
-            raise call.failed(reason=f"no connection within {limit_s:g} s") from error
-        except (OSError, EOFError, paramiko.SSHException) as error:
-            raise call.failed(reason=f"cannot connect: {error_text(error)}") from error
+        pace, began_s = max(1.0, self._endpoint.pace), time.monotonic()
+        limit_s = max(0.1, min(CONNECT_TIMEOUT_S * pace, call.remaining_s()))
+        patience_s = LOGIN_PATIENCE_S * pace * (_OVERLOADED_PATIENCE if overload_text() else 1)
+        patience_s = max(0.1, min(patience_s, call.remaining_s()))
+        note_s = began_s + CONNECT_TIMEOUT_S
+
+        def check() -> None:
+            nonlocal note_s
+            call.check_obstacle()
+            if time.monotonic() > note_s:
+                note_s = float("inf")
+                why = overload_text() or "the host is slow"
+                progress.info("%s: waiting up to %.0f s for SSH: %s", self.node, patience_s, why)
+
+        while (left_s := began_s + patience_s - time.monotonic()) > 0:
+            try:
+                return _Connection(
+                    authenticated(
+                        self._endpoint,
+                        self._connect,
+                        min(limit_s, left_s),
+                        patience_s=left_s,
+                        check=check,
+                    )
+                )
+            except WrongHostKeyError as error:
+                raise call.failed(str(error)) from error
+            except SlowLoginError:
+                continue
+            except TimeoutError as error:
+                raise call.failed(reason=f"no connection within {limit_s:g} s") from error
+            except (OSError, EOFError, paramiko.SSHException) as error:
+                raise call.failed(reason=f"cannot connect: {error_text(error)}") from error
+        reason = f"SSH did not answer within {patience_s:.3g} s"
+        raise call.failed(
+            ", and ".join(filter(None, (reason, overload_text())))
+        ) from SlowLoginError()
 
     def _forget(self, connection: _Connection) -> None:
         with self._lock:

@@ -27,10 +27,10 @@ from splitbrain.core.errors import UsageError
 
 SSH_PORT = 22
 _PREFERRED = ("ssh-ed25519", "ecdsa-sha2-nistp256", "ecdsa-sha2-nistp384", "ecdsa-sha2-nistp521")
-_REVOKED = "@revoked"
+REVOKED, AUTHORITY = "@revoked", "@cert-authority"
 
 
-class _Line(NamedTuple):
+class Line(NamedTuple):
     """A line of a file."""
 
     marker: str
@@ -56,12 +56,12 @@ class NewKeys:
         """Return whether the host may have this key."""
         key = f"{shown.get_name()} {shown.get_base64()}"
         # Another connection or process may have stored a key meanwhile.
-        lines = [line for file in self.files for line in _lines(Path(file))]
-        if any(line.marker == _REVOKED and line.key == key for line in lines):
+        lines = [line for file in self.files for line in lines_in(Path(file))]
+        if any(line.marker == REVOKED and line.key == key for line in lines):
             return False
         if self.may_change:
             return True
-        known = [line.key for line in lines if not line.marker and _matches(line.names, self.name)]
+        known = [line.key for line in lines if not line.marker and matches(line.names, self.name)]
         if known:
             return key in known
         with contextlib.suppress(OSError):  # ssh goes on too if the file is read-only
@@ -90,22 +90,22 @@ def known_keys(files: Sequence[Path], name: str, port: int) -> tuple[str, ...]:
 
     Raises: UsageError when a file cannot be read, or when every key of the host is revoked.
     """
-    lines = [line for file in files for line in _lines(file)]
+    lines = [line for file in files for line in lines_in(file)]
     lowered = name.lower()
     names = [lowered] if port == SSH_PORT else [f"[{lowered}]:{port}", lowered]
     revoked = {
         line.key
         for line in lines
-        if line.marker == _REVOKED and any(_matches(line.names, one) for one in names)
+        if line.marker == REVOKED and any(matches(line.names, one) for one in names)
     }
     for one in names:
-        listed = [line.key for line in lines if not line.marker and _matches(line.names, one)]
+        listed = [line.key for line in lines if not line.marker and matches(line.names, one)]
         keys = [key for key in dict.fromkeys(listed) if key not in revoked and _is_usable(key)]
         if keys:
             order = {kind: index for index, kind in enumerate(_PREFERRED)}
             return tuple(sorted(keys, key=lambda key: order.get(key.split()[0], len(order))))
         if revoked.intersection(listed):
-            message = f"every key of {name} that is known is marked {_REVOKED} in {files[0]}"
+            message = f"every key of {name} that is known is marked {REVOKED} in {files[0]}"
             raise UsageError(message, advice="give the host a new key, and add that one")
     return ()
 
@@ -121,20 +121,25 @@ def advice_for_unknown(name: str, port: int, file: str, *, through: str | None) 
     return f"{' | '.join(steps)}   # compare with what the host itself has"
 
 
-def _lines(file: Path) -> Iterator[_Line]:
+def lines_in(file: Path) -> Iterator[Line]:
     """Yield the lines of a file; invalid ones are skipped, as ssh does."""
     if not file.exists():
         return
     with errors_as(UsageError, f"the known hosts {file} cannot be read"):
         text = file.read_text(encoding="utf-8", errors="replace")
+    yield from lines_of(text)
+
+
+def lines_of(text: str) -> Iterator[Line]:
+    """Yield the valid lines of a text in the format of known_hosts."""
     for row in text.splitlines():
         words = row.split()
         marker = words.pop(0) if words and words[0].startswith("@") else ""
         if len(words) >= 3 and not words[0].startswith("#"):
-            yield _Line(marker, words[0], f"{words[1]} {words[2]}")
+            yield Line(marker, words[0], f"{words[1]} {words[2]}")
 
 
-def _matches(names: str, name: str) -> bool:
+def matches(names: str, name: str) -> bool:
     """Return whether the first field of a line matches a name, which is in lower case."""
     if names.startswith("|1|"):
         return _is_hash_of(names, name)

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import base64
+import contextlib
+import io
 import os
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
 import paramiko
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
 from paramiko.pkey import UnknownKeyType
 
 from splitbrain.cluster.agent.tool import errors_as
@@ -25,6 +30,7 @@ from splitbrain.cluster.ssh.connection import (
     error_text,
 )
 from splitbrain.cluster.ssh.control import SshHost
+from splitbrain.cluster.ssh.host_trust import HostTrust
 from splitbrain.cluster.ssh.identities import agent_keys, keys_of_file, with_certificates
 from splitbrain.cluster.ssh.known_hosts import NewKeys, advice_for_unknown
 from splitbrain.cluster.ssh.passwords import Sudo
@@ -54,7 +60,8 @@ class Login:
     pinned_in: str = ""
     """The file that contains them."""
     key_files: tuple[str, ...] = ()
-    """Private keys, tried in this order, then those of the SSH agent if `agent` is set."""
+    """Private keys, tried in this order, then those of the SSH agent if `agent` is set. With
+    `keys_from_ssh` the agent's come first, as in ssh."""
     passphrase: str | None = field(default=None, repr=False)
     """For encrypted key files."""
     agent: bool = False
@@ -64,6 +71,10 @@ class Login:
     """See `Endpoint.source`."""
     new_keys: NewKeys | None = None
     """See `Endpoint.new_keys`."""
+    trust: HostTrust | None = None
+    """See `Endpoint.trust`."""
+    pace: float = 1.0
+    """See `Endpoint.pace`."""
     keys_from_ssh: bool = False
     """Whether `key_files` are identity files of ssh, which may be missing or only in the agent."""
     certificates: tuple[str, ...] = ()
@@ -79,7 +90,7 @@ class Login:
         Raises: UsageError naming an unusable key file, or when there is no key; UnknownHostError
         when no key of the host is pinned, and new keys are not accepted.
         """
-        if not self.host_keys and self.new_keys is None:
+        if not self.host_keys and self.new_keys is None and self.trust is None:
             raise UnknownHostError(self)
         certificates = [*self.certificates, *(f"{file}-cert.pub" for file in self.key_files)]
         keys = with_certificates(self._client_keys(), certificates)
@@ -92,13 +103,15 @@ class Login:
             client_keys=tuple(keys),
             source=self.source,
             new_keys=self.new_keys,
+            trust=self.trust,
+            pace=self.pace,
         )
 
     def _client_keys(self) -> list[paramiko.PKey]:
         in_agent: list[paramiko.PKey] = []
         if self.agent_socket is not None and (self.agent or self.keys_from_ssh):
             in_agent = agent_keys(self.agent_socket)
-        keys, unusable = [], []
+        keys, held_keys, unusable = [], [], []
         for file in self.key_files:
             held = keys_of_file(file, in_agent)
             try:
@@ -108,9 +121,9 @@ class Login:
                     raise
                 if os.access(file, os.F_OK) or len(self.key_files) == 1:
                     unusable.append(error)
-            keys += held
-        if self.agent:
-            keys += in_agent
+            held_keys += held
+        of_agent = [*held_keys, *(in_agent if self.agent else ())]
+        keys = [*of_agent, *keys] if self.keys_from_ssh else [*keys, *of_agent]
         if not keys and unusable:
             raise unusable[0]
         if not keys:
@@ -137,27 +150,39 @@ class UnknownHostError(UsageError):
 
 
 class SshConnections:
-    """Connects to hosts by their logins; hosts behind the same jump host share its connection."""
+    """Connects to hosts by their logins; hosts behind the same jump host share its connection.
 
-    def __init__(self) -> None:
+    directly: opens the connections that go through neither a jump host nor a command.
+    """
+
+    def __init__(self, directly: Connect = connect_directly) -> None:
+        self._directly = directly
         self._lock = threading.Lock()
         self._jumps: dict[Login, JumpHost] = {}
 
-    def host(self, login: Login, *, kind: type[H], sudo: Sudo | None = None) -> H:
+    def host(
+        self,
+        login: Login,
+        *,
+        kind: type[H],
+        sudo: Sudo | None = None,
+        obstacle: Callable[[], str | None] = lambda: None,
+    ) -> H:
         """Return control of a host, without connecting yet. Raises: UsageError as `endpoint`."""
-        return kind(login.endpoint(), connect=self._connect(login), sudo=sudo)
+        return kind(login.endpoint(), connect=self.route_to(login), sudo=sudo, obstacle=obstacle)
 
     def close(self) -> None:
         with self._lock:
             for jump in self._jumps.values():
                 jump.close()
 
-    def _connect(self, login: Login) -> Connect:
+    def route_to(self, login: Login) -> Connect:
+        """Return the function that connects to a host, through whatever its login names."""
         if login.jump is None and login.proxy_command:
             return lambda _endpoint, _timeout_s: ProxySocket(login.proxy_command)
         if login.jump is None:
-            return connect_directly
-        before = self._connect(login.jump)
+            return self._directly
+        before = self.route_to(login.jump)
         with self._lock:
             if login.jump not in self._jumps:
                 self._jumps[login.jump] = JumpHost(_endpoint_of_jump(login.jump), before)
@@ -245,18 +270,36 @@ def public_key(line: str) -> paramiko.PKey:
 def read_key(path: Path, passphrase: str | None) -> paramiko.PKey:
     """Read a private key. Raises: UsageError with the file and what is wrong with it."""
     with errors_as(UsageError, f"the key {path} cannot be read"):
-        path.read_bytes()
+        text = path.read_bytes().decode(errors="replace")
+    if passphrase is None and "BEGIN ENCRYPTED PRIVATE KEY" in text:
+        raise _encrypted(path)
+    text = _from_pkcs8(text, passphrase)
     for kind in _KINDS:
         try:
-            return kind.from_private_key_file(str(path), passphrase)
+            return kind.from_private_key(io.StringIO(text), passphrase)
         except paramiko.PasswordRequiredException as error:
-            message = f"the key {path} is encrypted"
-            advice = "name the variable with its passphrase in passphrase_env, or ssh-add the key"
-            advice += " (with `key`, also set `agent = true`)"
-            raise UsageError(message, advice=advice) from error
+            raise _encrypted(path) from error
         except (paramiko.SSHException, ValueError, IndexError):
             continue
     wrong = " with this passphrase" if passphrase is not None else ""
     raise UsageError(
         f"the key {path} cannot be used{wrong}: it is not an ed25519, ECDSA or RSA private key"
     )
+
+
+def _encrypted(path: Path) -> UsageError:
+    advice = "name the variable with its passphrase in passphrase_env, or ssh-add the key"
+    advice += " (with `key`, also set `agent = true`)"
+    return UsageError(f"the key {path} is encrypted", advice=advice)
+
+
+def _from_pkcs8(text: str, passphrase: str | None) -> str:
+    """Convert a key in PKCS#8, which paramiko cannot read, to OpenSSH's format; leave others."""
+    is_encrypted = "BEGIN ENCRYPTED PRIVATE KEY" in text
+    if is_encrypted or "BEGIN PRIVATE KEY" in text:
+        password = passphrase.encode() if is_encrypted and passphrase else None
+        with contextlib.suppress(ValueError, TypeError, UnsupportedAlgorithm):
+            key = serialization.load_pem_private_key(text.encode(), password)
+            form = serialization.Encoding.PEM, serialization.PrivateFormat.OpenSSH
+            return key.private_bytes(*form, serialization.NoEncryption()).decode()
+    return text

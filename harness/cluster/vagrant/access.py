@@ -6,25 +6,36 @@ import contextlib
 import fcntl
 import os
 import socket
+import time
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import msgspec
 import paramiko
 
 from splitbrain.cluster.agent.tool import errors_as
-from splitbrain.cluster.ssh.connection import Connect, Endpoint
+from splitbrain.cluster.ssh.connection import (
+    Connect,
+    Endpoint,
+    SlowLoginError,
+    error_text,
+    exchange_keys,
+    overload_text,
+)
 from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.ssh.keys import KeyPair
-from splitbrain.cluster.ssh.login import Login, read_key
+from splitbrain.cluster.ssh.login import Login, SshConnections
 from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.cluster.ssh.transport import SharedTransport
+from splitbrain.cluster.vagrant.acceleration import EMULATED_PACE
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
 from splitbrain.core.errors import SetupError
 from splitbrain.core.polling import tries
 
 ROSTER = "roster.json"
+LOGIN_LIMIT_S = 300.0
+"""For a machine that Vagrant has just started, and that may still be busy with its boot."""
 _CONNECT_LIMIT_S = 60.0
 _PAUSE_S = 0.5
 
@@ -54,6 +65,7 @@ class Entrance:
             port=self.port,
             host_keys=(self.host_key,),
             key_files=(str(key_file),),
+            pace=EMULATED_PACE,  # it is known to be there, so it is worth waiting for
         )
 
 
@@ -68,37 +80,29 @@ def own_key(file: Path) -> KeyPair:
         return KeyPair.from_private(file.read_text(encoding="utf-8"))
 
 
-def install_key(
-    node: str, settings: Mapping[str, str], key: KeyPair, libvirt_host: LibvirtHost
-) -> Entrance:
+def install_key(login: Login, key: KeyPair, libvirt_host: LibvirtHost) -> Entrance:
     """Install the controller's key on a machine, logging in as Vagrant does, and pin its host key.
 
-    The first connection trusts any host key, as the machine has just been started by the harness.
     Raises: SetupError when logging in fails.
     """
-    address, port = settings["hostname"], int(settings["port"])
-    with libvirt_host.inside():
-        shown = _key_shown(node, address, port, "see `splitbrain cluster status`")
-    endpoint = Endpoint(
-        node=node,
-        address=address,
-        port=port,
-        user=settings["user"],
-        host_keys=(shown,),
-        client_keys=(read_key(Path(settings["identityfile"]), None),),
+    with contextlib.closing(SshConnections(connector(libvirt_host))) as connections:
+        login = pinned(login, connections)
+        with contextlib.closing(connections.host(login, kind=SshHost, sudo=Sudo())) as host:
+            host.run(("sh", "-c", _ENROL, "install_key", key.public), timeout_s=LOGIN_LIMIT_S)
+    (host_key,) = login.host_keys
+    return Entrance(node=login.name, address=login.address, port=login.port, host_key=host_key)
+
+
+def pinned(login: Login, connections: SshConnections) -> Login:
+    """Return a login that accepts only the key which the machine shows now; Vagrant checks none.
+
+    Raises: SetupError when it does not answer.
+    """
+    shown = _key_shown(login, connections.route_to(login))
+    key = f"{shown.get_name()} {shown.get_base64()}"
+    return replace(
+        login, host_keys=(key,), pinned_in="the first connection", new_keys=None, trust=None
     )
-    host = SshHost(endpoint, connect=connector(libvirt_host), sudo=Sudo())
-    with contextlib.closing(host):
-        host.run(("sh", "-c", _ENROL, "install_key", key.public), timeout_s=_CONNECT_LIMIT_S)
-    line = f"{shown.get_name()} {shown.get_base64()}"
-    return Entrance(node=node, address=address, port=port, host_key=line)
-
-
-def host_key_of(login: Login, libvirt_host: LibvirtHost) -> str:
-    """Return the host key that a machine shows. Raises: SetupError when it does not answer."""
-    with libvirt_host.inside():
-        shown = _key_shown(login.name, login.address, login.port, "try `vagrant reload`")
-    return f"{shown.get_name()} {shown.get_base64()}"
 
 
 def connector(libvirt_host: LibvirtHost) -> Connect:
@@ -111,20 +115,28 @@ def connector(libvirt_host: LibvirtHost) -> Connect:
     return connect
 
 
-def _key_shown(node: str, address: str, port: int, advice: str) -> paramiko.PKey:
+def _key_shown(login: Login, connect: Connect) -> paramiko.PKey:
+    endpoint = Endpoint(
+        node=login.name, address=login.address, port=login.port, host_keys=(), client_keys=()
+    )
+    deadline_s = time.monotonic() + LOGIN_LIMIT_S
     for _ in tries(_CONNECT_LIMIT_S, _PAUSE_S):
         try:
-            with socket.create_connection((address, port), timeout=10.0) as sock:
-                transport = SharedTransport(sock)
+            with connect(endpoint, _CONNECT_LIMIT_S) as line:
+                transport = SharedTransport(line)
                 try:
-                    transport.banner_timeout = transport.handshake_timeout = _CONNECT_LIMIT_S
-                    transport.start_client(timeout=_CONNECT_LIMIT_S)
+                    exchange_keys(transport, deadline_s)
                     return transport.get_remote_server_key()
                 finally:
                     transport.end()
+        except SlowLoginError:
+            reason = (
+                f"SSH did not answer within {time.monotonic() - deadline_s + LOGIN_LIMIT_S:.0f} s"
+            )
         except (OSError, EOFError, paramiko.SSHException) as error:
-            message = f"{node} cannot be reached at {address}:{port}: {error}"
-    raise SetupError(message, advice=advice)
+            reason = error_text(error)
+    message = f"{login.name} cannot be reached at {login.address}:{login.port}: {reason}"
+    raise SetupError(message, advice=overload_text() or "see `splitbrain cluster status`")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -81,6 +81,11 @@ def copy_files(target: Path) -> Path:
     return target
 
 
+def packaged_file(name: str) -> str:
+    """Return the path of one of these files, for a program that only reads it."""
+    return str(_source() / name)
+
+
 def box_seal() -> str:
     """Return a short hash of everything from which a box is built."""
     digest = hashlib.sha256()

@@ -52,7 +52,7 @@ class Vagrant(VirtualCluster[_Running]):
     _real_clock = True
 
     def __init__(self, node_count: int = NODE_COUNT) -> None:
-        self._fleet = Fleet(read_settings(node_count), progress.info)
+        self._fleet = Fleet(read_settings(node_count), progress.info, self._show)
         self._reboot_locks = {node: threading.RLock() for node in self._fleet.settings.nodes}
         self._off = set()
         unknown = dict.fromkeys(self._fleet.settings.nodes, "")

@@ -43,7 +43,7 @@ from splitbrain.core.errors import RemoteError, SetupError
 
 logger = logging.getLogger(__name__)
 
-_ANSWER_LIMIT_S = 15.0
+_ANSWER_LIMIT_S = 60.0
 _KERNEL = "kernel"
 _SHARED_PLUGINS = "plugins.json"
 
@@ -60,9 +60,12 @@ class State:
 
 
 class Fleet:
-    """All operations on the machines of one state folder."""
+    """All operations on the machines of one state folder. show: as for `Vagrant`."""
 
-    def __init__(self, settings: Settings, report: Report = logger.info) -> None:
+    def __init__(
+        self, settings: Settings, report: Report = logger.info, show: Report = lambda _: None
+    ) -> None:
+        self._show = show
         self.settings = settings
         self.report = report
         self.choice: Choice = choose(settings)
@@ -252,9 +255,9 @@ class Fleet:
 
     def _enter(self, vagrant: Vagrant, acceleration: Acceleration) -> Roster:
         nodes, key = self.settings.nodes, own_key(self.key_file)
-        settings = vagrant.ssh_settings(nodes)
+        as_vagrant = vagrant.logins(nodes)
         entrances = on_nodes(
-            nodes, lambda node: install_key(node, settings[node], key, self.libvirt_host)
+            nodes, lambda node: install_key(as_vagrant[node], key, self.libvirt_host)
         )
         known = self.roster()
         everyone = {**({} if known is None else known.entrances), **entrances}
@@ -344,7 +347,9 @@ class Fleet:
         home = self._home()
         if home is not None:
             environment["VAGRANT_HOME"] = home
-        return Vagrant(self._files, self.libvirt_host, environment, choice.provider)
+        return Vagrant(
+            self._files, self.libvirt_host, environment, choice.provider, show=self._show
+        )
 
     @contextlib.contextmanager
     def _timed(self, what: str) -> Iterator[None]:

@@ -17,7 +17,7 @@ import hashlib
 import logging
 import os
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -28,10 +28,10 @@ from splitbrain.cluster.agent.tool import errors_as
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.programs import has_program
 from splitbrain.cluster.ssh.control import SshHost
-from splitbrain.cluster.ssh.login import Login
+from splitbrain.cluster.ssh.login import Login, SshConnections
 from splitbrain.cluster.vagrant.acceleration import find_acceleration
-from splitbrain.cluster.vagrant.access import connector, host_key_of, locked
-from splitbrain.cluster.vagrant.box import cached_box, copy_files, trial_image
+from splitbrain.cluster.vagrant.access import LOGIN_LIMIT_S, connector, locked, pinned
+from splitbrain.cluster.vagrant.box import cached_box, copy_files, packaged_file, trial_image
 from splitbrain.cluster.vagrant.kind import PREFIX
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost, PrivateLibvirt
 from splitbrain.cluster.vagrant.machines import Libvirt, Machines, VirtualBox
@@ -50,7 +50,6 @@ progress = logging.getLogger("splitbrain.progress")
 
 _SESSION_URI = "qemu:///session"
 """Where Fedora's Vagrant puts machines."""
-_LOGIN_LIMIT_S = 60.0
 
 
 class Project:
@@ -83,17 +82,20 @@ class Project:
     def status(self) -> Mapping[str, MachineStatus]:
         """Return the machines in the order of the Vagrantfile, as Vagrant last reported them."""
         if not self._status:
-            self._status = self.vagrant().status()
+            self._status = self.vagrant(lists_spares=True).status()
         return self._status
 
-    def reach(self, names: Sequence[str]) -> Mapping[str, str]:
-        """Start those of the machines that are down; return their private addresses."""
+    def reach(self, names: Sequence[str], show: Callable[[str], None]) -> Mapping[str, str]:
+        """Start those of the machines that are down; return their private addresses.
+
+        show: gets what is waited for.
+        """
         addresses = None
         if all(name in self.logins for name in names):
             with contextlib.suppress(RemoteError, UsageError):  # halted, or created anew
                 addresses = on_nodes(names, self._addresses_of)
         if addresses is None:
-            self._start(names)
+            self._start(names, show)
             addresses = on_nodes(names, self._addresses_of)
         with self.libvirt_host.inside():
             return peer_addresses(addresses)
@@ -114,8 +116,17 @@ class Project:
                     return libvirt
         return None
 
-    def vagrant(self) -> Vagrant:
-        """Return Vagrant for this folder; a private libvirt is started if it is needed."""
+    def has_machines(self) -> bool:
+        """Return whether any machine has been created, without asking Vagrant."""
+        return any(self._records.glob("machines/*/*/id"))
+
+    def vagrant(
+        self, show: Callable[[str], None] = lambda _: None, *, lists_spares: bool = False
+    ) -> Vagrant:
+        """Return Vagrant for this folder; a private libvirt is started if it is needed.
+
+        show: as for `Vagrant`. lists_spares: its `status` shows which have `autostart: false`.
+        """
         with errors_as(SetupError, f"the directory {self._state} cannot be created"):
             self._state.mkdir(parents=True, exist_ok=True)
         environment = {}
@@ -134,8 +145,12 @@ class Project:
                 "SPLITBRAIN_VAGRANTFILE": str(self._vagrantfile),
                 "SPLITBRAIN_DRIVER": self._driver,
             }
+        if lists_spares:
+            listed = environment.get("VAGRANT_VAGRANTFILE", str(self._vagrantfile))
+            environment["SPLITBRAIN_LISTED_VAGRANTFILE"] = listed
+            environment["VAGRANT_VAGRANTFILE"] = packaged_file("list-spare-machines.rb")
         log = self._state / "vagrant.log"
-        return Vagrant(self.folder, self.libvirt_host, environment, None, log)
+        return Vagrant(self.folder, self.libvirt_host, environment, None, log, show=show)
 
     def end_idle_libvirt(self) -> None:
         """End a private libvirt in which no machine runs; remove its disks if none exists."""
@@ -151,7 +166,7 @@ class Project:
                 shutil.rmtree(self._state / "place", ignore_errors=True)
 
     def _needs_private_libvirt(self) -> bool:
-        if any(self._records.glob("machines/*/*/id")):
+        if self.has_machines():
             return False  # the user's own `vagrant up` has worked
         provider = self._provider or os.environ.get("VAGRANT_DEFAULT_PROVIDER")
         return choose(replace(self._settings, folder=self._state, provider=provider)).private
@@ -165,30 +180,31 @@ class Project:
         kernel = trial_image(box, self._state / "kernel") if box.is_file() else None
         return find_acceleration(self._state / "acceleration.json", kernel).driver
 
-    def _start(self, names: Sequence[str]) -> None:
+    def _start(self, names: Sequence[str], show: Callable[[str], None]) -> None:
         """Start what is down, and learn how to log in. Running machines are not provisioned."""
-        vagrant = self.vagrant()
+        vagrant = self.vagrant(show)
         if self.logins:
             self._status = {}  # an earlier run may have changed it
         down = [name for name in names if self.status()[name].state != RUNNING]
         if down:
-            progress.info("vagrant up %s", " ".join(down))
             with locked(self._state):
                 vagrant.up_once(down, progress.info)
+        show("SSH on the machines")
         logins = vagrant.logins(names)
+        with contextlib.closing(self.connections()) as connections:
+            self.logins |= on_nodes(names, lambda name: pinned(logins[name], connections))
 
-        def pinned(name: str) -> Login:
-            # Vagrant checks no host keys. The first one that is seen holds for this process.
-            key = host_key_of(logins[name], self.libvirt_host)
-            return replace(logins[name], host_keys=(key,), pinned_in="the first connection")
-
-        self.logins |= on_nodes(names, pinned)
+    def connections(self) -> SshConnections:
+        """Return what connects to the machines, whichever thread uses it."""
+        return SshConnections(connector(self.libvirt_host))
 
     def _addresses_of(self, name: str) -> Sequence[Address]:
         login = self.logins[name]
-        host = SshHost(login.endpoint(), connect=connector(self.libvirt_host))
-        with contextlib.closing(host):
-            done = host.run(("sh", "-c", LIST_ADDRESSES), timeout_s=_LOGIN_LIMIT_S, check=False)
+        with (
+            contextlib.closing(self.connections()) as connections,
+            contextlib.closing(connections.host(login, kind=SshHost)) as host,
+        ):
+            done = host.run(("sh", "-c", LIST_ADDRESSES), timeout_s=LOGIN_LIMIT_S, check=False)
         if done.exit_status != 0:
             advice = "let its provisioner install iproute2, which Red Hat calls iproute"
             raise SetupError(f"{name}: the program ip is missing", advice=advice)
@@ -206,9 +222,17 @@ def open_project(path: str) -> Project:
     return _project_in(folder)
 
 
+def project_here() -> Project | None:
+    """Return the project of the working directory; None if it has none, or Vagrant is missing."""
+    with contextlib.suppress(HarnessError):
+        return open_project(".")
+    return None
+
+
 def selected_machines(source: str) -> tuple[Project, tuple[str, ...]]:
     """Return the project and the machines that `vagrant:DIR` or `vagrant:DIR:NAME,NAME` means.
 
+    As for `vagrant up`, machines with `autostart: false` are meant only if they are named.
     Raises: UsageError for a machine that the Vagrantfile does not define.
     """
     if not source.startswith(PREFIX):
@@ -223,7 +247,11 @@ def selected_machines(source: str) -> tuple[Project, tuple[str, ...]]:
         if name not in defined:
             message = f"the Vagrantfile in {project.folder} has no machine {name!r}"
             raise UsageError(message, advice=f"choose among {', '.join(defined)}")
-    return project, names or defined
+    usual = tuple(name for name in defined if not project.status()[name].is_spare)
+    if not (names or usual):
+        message = f"all machines of the Vagrantfile in {project.folder} have `autostart: false`"
+        raise UsageError(message, advice=f"name some, as in {source}:{','.join(defined)}")
+    return project, names or usual
 
 
 def node_count(source: str) -> int:

@@ -27,7 +27,6 @@ from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.login import Login
 from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.cluster.vagrant.acceleration import EMULATED_PACE
-from splitbrain.cluster.vagrant.access import connector
 from splitbrain.cluster.vagrant.machines import Machines
 from splitbrain.cluster.vagrant.project import Project, selected_machines
 from splitbrain.cluster.vagrant.vagrant_command import RUNNING
@@ -59,6 +58,7 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
         # Until the machines are up, their addresses are unknown.
         entries = (_entry(Login(name=name, address=""), None) for name in names)
         super().__init__(HostList(source=source, nodes=tuple(entries)))
+        self._connections = project.connections()
 
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
@@ -76,7 +76,7 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
 
     def reach(self) -> None:
         """Start the machines that are down, and complete the inventory. Raises: SetupError."""
-        peers = self._project.reach(self._names)
+        peers = self._project.reach(self._names, self._show)
         self._machines = self._project.power(self._names)
         is_emulated = self._machines is not None and self._machines.is_emulated(self._names[0])
         entries = tuple(_entry(self._project.logins[name], peers[name]) for name in self._names)
@@ -156,11 +156,9 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
 
     def _open(self, node: str) -> InventoryHost:
         entry = self._entries[node]
-        return InventoryHost(
-            entry.login.endpoint(),
-            connect=connector(self._project.libvirt_host),
-            obstacle=partial(self._obstacle, node),
-            sudo=entry.sudo,
+        obstacle = partial(self._obstacle, node)
+        return self._connections.host(
+            entry.login, kind=InventoryHost, sudo=entry.sudo, obstacle=obstacle
         )
 
     def _may_reboot(self, container: Condition) -> bool:
@@ -202,7 +200,11 @@ def examine(source: str) -> Iterator[Examined]:
         if cluster is not None:
             yield from cluster.examine()
     for name, state in down.items():
-        yield name, "DEGRADED", [(f"a running machine: it is {state}", "the next run starts it")]
+        yield (
+            name,
+            "DEGRADED",
+            [(f"it is {state}, so it was not checked", "the next run starts it")],
+        )
 
 
 def cleanup(source: str) -> Iterator[str]:

@@ -5,16 +5,18 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+import tempfile
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-import paramiko
-
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.cluster.programs import output_tail, run_program
+from splitbrain.cluster.ssh.config import SshConfigFile
+from splitbrain.cluster.ssh.configured_login import login_from_ssh
 from splitbrain.cluster.ssh.login import Login
+from splitbrain.cluster.vagrant.acceleration import EMULATED_PACE
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
 from splitbrain.core.errors import SetupError
 
@@ -23,6 +25,7 @@ PROVISION_LIMIT_S = 4 * 3600.0
 """A provisioner may compile a database, on one machine after the other."""
 LIMIT_S = 300.0
 RUNNING = "running"
+_SHOWN = 80
 _MARKED = re.compile(r"^(?:==> )?\s*([\w.-]+): (.+)$")
 _WORTH_SAYING = (
     "Creating",
@@ -43,10 +46,15 @@ class MachineStatus(NamedTuple):
 
     provider: str
     state: str
+    is_spare: bool = False
+    """Whether it has `autostart: false`; only `list-spare-machines.rb` shows that."""
 
 
 class Vagrant:
-    """One Vagrantfile with its environment. provider: None leaves the choice to Vagrant."""
+    """One Vagrantfile with its environment. provider: None leaves the choice to Vagrant.
+
+    show: gets what is waited for while machines start, with the last line of Vagrant's output.
+    """
 
     def __init__(
         self,
@@ -55,7 +63,10 @@ class Vagrant:
         environment: Mapping[str, str],
         provider: str | None,
         log: Path | None = None,
+        *,
+        show: Callable[[str], None] = lambda _: None,
     ) -> None:
+        self._show = show
         self._folder = folder
         self._libvirt_host = libvirt_host
         self._provider = provider
@@ -71,7 +82,7 @@ class Vagrant:
 
     def up(self, nodes: Sequence[str], report: Callable[[str], None]) -> None:
         """Start machines in parallel; a failure is retried once, since boots fail at random."""
-        on_line = partial(_report_step, report)
+        on_line = self._following(nodes, report)
         command = ("up", *self._provider_flag, *nodes)
         try:
             self._run(*command, limit_s=UP_LIMIT_S, on_line=on_line)
@@ -84,7 +95,7 @@ class Vagrant:
 
     def up_once(self, nodes: Sequence[str], report: Callable[[str], None]) -> None:
         """Start a user's machines. A second attempt would skip a provisioner that has failed."""
-        on_line = partial(_report_step, report)
+        on_line = self._following(nodes, report)
         try:
             self._run(
                 "up", "--no-destroy-on-error", *nodes, limit_s=PROVISION_LIMIT_S, on_line=on_line
@@ -95,31 +106,38 @@ class Vagrant:
                 advice = "add the box first: `vagrant box add`, or `splitbrain cluster add-box`"
             raise SetupError(str(error), advice=advice) from error
 
+    def _following(
+        self, nodes: Sequence[str], report: Callable[[str], None]
+    ) -> Callable[[str], None]:
+        """Say that machines start, and return what takes each line of Vagrant's output."""
+        report(f"vagrant up {' '.join(nodes)}; its output is in {self._log}")
+        self._show(f"vagrant up ({self._log})")
+
+        def on_line(line: str) -> None:
+            if not _NOISE.search(line):
+                self._show(f"vagrant up: {line.removeprefix('==>').strip()[:_SHOWN]} ({self._log})")
+            step = _MARKED.match(line)
+            if step is not None and step[2].startswith(_WORTH_SAYING):
+                report(f"{step[1]}: {step[2].rstrip('.')}")
+
+        return on_line
+
     def status(self) -> Mapping[str, MachineStatus]:
         """Return all machines, in the order of the Vagrantfile."""
         lines = self._run("status", "--machine-readable").splitlines()
         providers, states = _records(lines, "provider-name"), _records(lines, "state")
         if not states:
             raise SetupError(f"vagrant status lists no machine in {self._folder}")
-        return {name: MachineStatus(providers[name], state) for name, state in states.items()}
+        spare = _records(lines, "autostart")
+        return {
+            name: MachineStatus(providers[name], states[name], name in spare) for name in states
+        }
 
     def logins(self, nodes: Sequence[str]) -> Mapping[str, Login]:
         """Return how Vagrant logs in to running machines; host keys are not known."""
         lines = self._run("ssh-config", "--machine-readable", *nodes).splitlines()
-        logins = {}
-        for node, text in _records(lines, "ssh-config").items():
-            settings = paramiko.SSHConfig.from_text(text).lookup(node)
-            if "identityfile" not in settings:
-                message = f"{node}: Vagrant logs in with a password, and splitbrain needs a key"
-                raise SetupError(message, advice="set `config.ssh.insert_key = true`")
-            logins[node] = Login(
-                name=node,
-                address=settings["hostname"],
-                port=int(settings["port"]),
-                user=settings["user"],
-                key_files=tuple(file.strip('"') for file in settings["identityfile"]),
-            )
-        return logins
+        texts = _records(lines, "ssh-config")
+        return {node: login_of(node, texts.get(node, "")) for node in nodes}
 
     def interact(self, arguments: Sequence[str]) -> int:
         """Run Vagrant on the user's terminal, and return its exit status."""
@@ -148,13 +166,6 @@ class Vagrant:
             command = ("box", "remove", "--force", "--all", *self._provider_flag, name)
             self._run(*command)
 
-    def ssh_settings(self, nodes: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
-        """Return "hostname", "port", "user" and "identityfile" for each node.
-
-        Raises: SetupError when a machine is not up.
-        """
-        return parse_ssh_config(self._run("ssh-config", *nodes), nodes)
-
     def _command(self, arguments: Sequence[str]) -> Sequence[str]:
         if arguments[0] == "box":  # a private libvirt could not download any
             return ("vagrant", *arguments)
@@ -181,10 +192,24 @@ class Vagrant:
         )
 
 
-def _report_step(report: Callable[[str], None], line: str) -> None:
-    step = _MARKED.match(line)
-    if step is not None and step[2].startswith(_WORTH_SAYING):
-        report(f"{step[1]}: {step[2].rstrip('.')}")
+def login_of(node: str, text: str) -> Login:
+    """Read what `vagrant ssh-config` prints for a machine, like the configuration of any host.
+
+    Raises: SetupError if it is empty or has no key, UsageError if ssh rejects it.
+    """
+    if not text.strip():
+        message = f"vagrant ssh-config does not list {node}"
+        raise SetupError(message, advice="see `splitbrain cluster status`")
+    if not re.search(r"^\s*IdentityFile\b", text, re.MULTILINE):
+        message = f"{node}: Vagrant logs in with a password, and splitbrain needs a key"
+        raise SetupError(message, advice="set `config.ssh.insert_key = true`")
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder:
+        file = Path(folder, "vagrant-ssh-config")
+        file.write_text(f"{text}\n", encoding="utf-8")
+        config = SshConfigFile(file)
+        login = login_from_ssh(node, config, config.look_up(node))
+    # It is known to be there, so it is worth waiting for, however slow it turns out to be.
+    return replace(login, pace=EMULATED_PACE)
 
 
 def _records(lines: Sequence[str], kind: str) -> dict[str, str]:
@@ -206,21 +231,3 @@ def cause_of_failure(lines: Sequence[str]) -> str:
         if found := _LIBVIRT_CALL.search(line):
             return output_tail([line[found.start() :]])
     return output_tail(said)
-
-
-def parse_ssh_config(text: str, nodes: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
-    """Parse the output of `vagrant ssh-config`. Raises: SetupError naming a missing node."""
-    config = paramiko.SSHConfig.from_text(text)
-    found: dict[str, Mapping[str, str]] = {}
-    for node in nodes:
-        held = config.lookup(node) if node in config.get_hostnames() else {}
-        if "hostname" not in held or not held.get("identityfile"):
-            message = f"vagrant ssh-config does not list {node}"
-            raise SetupError(message, advice="see `splitbrain cluster status`")
-        found[node] = {
-            "hostname": str(held["hostname"]),
-            "port": str(held.get("port", "22")),
-            "user": str(held.get("user", "vagrant")),
-            "identityfile": str(held["identityfile"][0]).strip('"'),
-        }
-    return found

@@ -32,7 +32,7 @@ from splitbrain.cluster.vagrant.fleet import Fleet
 from splitbrain.cluster.vagrant.libvirt_host import PrivateLibvirt
 from splitbrain.cluster.vagrant.machines import network_definition
 from splitbrain.cluster.vagrant.settings import Choice, Settings, read_settings
-from splitbrain.cluster.vagrant.vagrant_command import parse_ssh_config
+from splitbrain.cluster.vagrant.vagrant_command import login_of
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.facets import Skew
 
@@ -42,11 +42,10 @@ SSH_CONFIG = """Host n1
   User vagrant
   Port 2222
   UserKnownHostsFile /dev/null
-  IdentityFile "/a folder/private_key"
-
-Host n2
-  HostName 192.168.56.12
-  IdentityFile /keys/two
+  StrictHostKeyChecking no
+  IdentitiesOnly yes
+  IdentityFile "/a folder/com~apple~CloudDocs/private_key"
+  ProxyCommand ssh libvirt.example -W %h:%p
 """
 
 
@@ -187,17 +186,17 @@ def test_address_clashes_are_found() -> None:
 # vagrant's settings, the network, the files
 
 
-def test_quoted_ssh_settings_are_parsed() -> None:
-    found = parse_ssh_config(SSH_CONFIG, ["n1", "n2"])
-    assert found["n1"] == {
-        "hostname": "127.0.0.1",
-        "port": "2222",
-        "user": "vagrant",
-        "identityfile": "/a folder/private_key",
-    }
-    assert found["n2"]["port"] == "22"
+@pytest.mark.parametrize("has_ssh", [True, False])
+def test_vagrants_ssh_settings_are_read_like_those_of_any_host(monkeypatch, has_ssh) -> None:
+    if not has_ssh:
+        monkeypatch.setenv("PATH", "")
+    login = login_of("n1", SSH_CONFIG)
+    assert (login.address, login.port, login.user) == ("127.0.0.1", 2222, "vagrant")
+    assert login.key_files == ("/a folder/com~apple~CloudDocs/private_key",)
+    assert login.proxy_command.endswith("ssh libvirt.example -W 127.0.0.1:2222")
+    assert login.keys_from_ssh  # so a key that is encrypted is skipped
     with pytest.raises(SetupError, match="does not list n3"):
-        parse_ssh_config(SSH_CONFIG, ["n1", "n3"])
+        login_of("n3", "")
 
 
 def test_network_forwards_only_if_required() -> None:

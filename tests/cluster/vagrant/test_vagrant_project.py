@@ -7,6 +7,7 @@ import os
 import select
 import socket
 import socketserver
+import subprocess
 import threading
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -17,8 +18,9 @@ from splitbrain import catalog
 from splitbrain.cli.main import run_command
 from splitbrain.cluster.clocks import PreloadClocks
 from splitbrain.cluster.vagrant import private_network
+from splitbrain.cluster.vagrant.box import packaged_file
 from splitbrain.cluster.vagrant.private_network import parse_addresses, peer_addresses
-from splitbrain.cluster.vagrant.project import open_project
+from splitbrain.cluster.vagrant.project import open_project, selected_machines
 from splitbrain.core.errors import HarnessError, SetupError, UsageError
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.seeded_plan import plan_of_seed
@@ -89,6 +91,59 @@ def test_the_load_on_a_provisioned_service_can_outlast_a_slow_boot(folder):
     load = experiment.workload.main(experiment.load)
     assert experiment.overtime is not None
     assert without_time_limit(load, experiment.load.time_limit_s) is not load
+
+
+@pytest.mark.vagrant
+def test_vagrant_reports_which_machines_it_does_not_start_by_itself(tmp_path):
+    lines = ['config.vm.define "db"', 'config.vm.define "spare", autostart: false']
+    (tmp_path / "theirs").write_text(
+        "\n".join(['Vagrant.configure("2") do |config|', *lines, "end"])
+    )
+    environment = {
+        "VAGRANT_HOME": str(tmp_path / "home"),
+        "VAGRANT_VAGRANTFILE": packaged_file("list-spare-machines.rb"),
+        "SPLITBRAIN_LISTED_VAGRANTFILE": str(tmp_path / "theirs"),
+    }
+    argv = ("vagrant", "validate", "--ignore-provider")
+    done = subprocess.run(
+        argv,
+        cwd=tmp_path,
+        env=os.environ | environment,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert {line for line in done.stdout.split() if "autostart" in line} == {
+        "0,spare,autostart,false"
+    }, done.stderr
+
+
+def test_a_spare_machine_is_a_node_only_if_it_is_named(folder):
+    with (folder / "status").open("a") as status:
+        status.write("0,web,autostart,false\n")
+    assert selected_machines(f"vagrant:{folder}")[1] == ("db1", "db2")
+    assert selected_machines(f"vagrant:{folder}:db1,web")[1] == ("db1", "web")
+
+
+def test_the_commands_for_machines_know_those_of_the_project(folder, monkeypatch, capsys):
+    monkeypatch.chdir(folder)
+    assert run_command(["cluster", "status"]) == 0
+    printed = capsys.readouterr().out
+    assert "db1  virtualbox  running\ndb2  virtualbox  poweroff\n" in printed
+    assert "there are no machines" not in printed
+    assert run_command(["cluster", "destroy"]) == 0
+    assert "use: splitbrain cluster vagrant destroy" in capsys.readouterr().out
+    assert calls(folder) == ["vagrant status --machine-readable"]
+
+
+def test_a_first_boot_shows_the_last_line_of_vagrant_and_its_log(folder):
+    (folder / "up.fails").write_text("==> db2: Booting VM...\n    db2: compiling the server\n")
+    cluster = catalog.cluster(f"vagrant:{folder}", node_count=2)
+    with pytest.raises(SetupError):
+        cluster.up()
+    line, _, log = cluster.current_step().partition(" (")
+    assert line == "vagrant up: db2: compiling the server"
+    assert "Booting VM" in Path(log.removesuffix(")")).read_text()
 
 
 def test_an_error_in_the_vagrantfile_is_shown(folder):
