@@ -13,6 +13,6 @@ def test_majority_reads_survive_isolation(splitbrain):
     assert run.valid, run.explanation
 
 
-def test_the_provisioned_service_survives_crashes_and_power_cuts(splitbrain):
-    run = splitbrain.run(**KV, attach=True, options={"port": 7000}, nemeses=["kill", "power"])
+def test_the_repaired_service_survives_crashes_and_power_cuts(splitbrain):
+    run = splitbrain.run(**KV, attach=True, options={"port": 7002}, nemeses=["kill", "power"])
     assert run.valid, run.explanation

@@ -150,6 +150,7 @@ directory = "/srv/scratch"
         host_keys=(PUBLIC,),
         pinned_in=path,
         key_files=(f"{here}/a", "/b"),
+        pace=2.0,
         jump=Login(
             name="gate",
             address="gate.example.org",
@@ -157,6 +158,7 @@ directory = "/srv/scratch"
             host_keys=(OTHER,),
             pinned_in=path,
             key_files=(f"{here}/a", "/b"),
+            pace=2.0,
         ),
     )
     assert (one.peer_address, one.reboot, one.directory) == ("10.0.0.1", True, None)

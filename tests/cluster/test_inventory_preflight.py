@@ -195,7 +195,7 @@ def test_attached_daemons_do_not_depend_on_the_clock_library(foreign, monkeypatc
     try:
         cluster.up()
         assert isinstance(cluster.daemons, AttachedDaemons)
-        assert "real_clock = true" in cluster.clocks_reason
+        assert cluster.clocks_reason.startswith("the system is already running")
     finally:
         cluster.down()
 

@@ -92,13 +92,14 @@ def faults_that_took_hold(store: Path) -> set[str]:
     return kinds
 
 
-def test_a_hunt_finds_the_bug(project):
-    bug = ("--system", "kv.py", "--option", "fallback=true", "--nemesis", "isolate.py")
+def test_a_hunt_finds_the_bug_of_the_provisioned_service(project):
+    bug = ("--attach", "--system", "kv.py", "--option", "port=7000", "--nemesis", "isolate.py")
     short = ("--nodes", "3", "--rate", "15", "--seed", "1", "--fail-fast")
     hunt = project.run(
         *HUNT, *bug, *short, "--for", "20m", "--checker", "no_old_values.py", status=1
     )
     assert "stale-read" in hunt.stdout
+    assert faults_that_took_hold(project.folder / "store") == {"isolate"}
 
 
 def test_the_suite_passes_twice_on_the_same_machines(project):
