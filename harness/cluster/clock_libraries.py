@@ -27,9 +27,16 @@ _SOURCES = (
     "crash_stack.c",
 )
 _SHARED = ("-O2", "-shared", "-fPIC", "-fvisibility=hidden", "-Wl,-z,defs")
+_VERSIONS = "clock_preload.map"
 _ALONE = ("-ffreestanding", "-fno-stack-protector", "-mgeneral-regs-only", "-nostdlib")
 _FOR_HOSTS = {
-    "clock_preload": (*_SHARED, "clock_preload.c", "-ldl", "-lpthread"),
+    "clock_preload": (
+        *_SHARED,
+        "clock_preload.c",
+        f"-Wl,--version-script={_VERSIONS}",
+        "-ldl",
+        "-lpthread",
+    ),
     **(
         {"vdso_clock": (*_SHARED, *_ALONE, "vdso_clock.c")} if platform.machine() == MACHINE else {}
     ),
@@ -100,6 +107,7 @@ def _compile(sources: Mapping[str, bytes], name: str, made: Path) -> None:
         folder = Path(temporary)
         for source, text in sources.items():
             (folder / source).write_bytes(text)
+        (folder / _VERSIONS).write_text("GLIBC_2.3.2 {};\n")  # declares it for `.symver`
         fresh = folder / made.name
         try:
             command = (program, "-o", str(fresh), *_MADE[name])

@@ -111,11 +111,28 @@ __attribute__((constructor)) static void begin(void)
     view.skew = found;
 }
 
-/* Returns a version of a symbol that a lookup by name alone would not find. */
+/* Lets AddressSanitizer start behind this library, even if a script replaces $ASAN_OPTIONS. It asks
+ * to come first only so that no allocator bypasses it, and we replace none.
+ */
+EXPORTED const char *__asan_default_options(void)
+{
+    return "verify_asan_link_order=0";
+}
+
+/* Returns the function that the program would call without this library.
+ *
+ * libc has several versions, and a lookup by name alone would find the wrong one. But a lookup by
+ * version skips the wrappers of ThreadSanitizer, which then misses locks and reports false races.
+ */
 static void *original(const char *name, const char *version)
 {
-    void *found = dlvsym(RTLD_NEXT, name, version);
-    return found ? found : dlsym(RTLD_NEXT, name);
+    void *next = dlsym(RTLD_NEXT, name), *versioned = dlvsym(RTLD_NEXT, name, version);
+    Dl_info of_next, of_versioned;
+    if (!versioned)
+        return next;
+    if (next && dladdr(next, &of_next) && dladdr(versioned, &of_versioned))
+        return of_next.dli_fbase == of_versioned.dli_fbase ? versioned : next;
+    return versioned;
 }
 
 static int64_t steady_ns(void)
@@ -141,6 +158,9 @@ static struct timespec real_deadline(const struct timespec *shown)
 
 EXPORTED int clock_gettime(clockid_t clock, struct timespec *moment)
 {
+    /* The allocators of sanitizers read the steady clock under a lock, for which `begin` would wait. */
+    if (!view.skew && !is_wall(clock))
+        return ask_kernel(clock, moment);
     begin();
     int result = real_clock_gettime(clock, moment);
     if (result == 0 && is_wall(clock)) {
@@ -258,9 +278,8 @@ static int is_monotonic(const pthread_cond_t *condition)
 #endif
 }
 
-EXPORTED int pthread_cond_timedwait(pthread_cond_t *restrict condition,
-                                    pthread_mutex_t *restrict mutex,
-                                    const struct timespec *restrict moment)
+static int timed_wait(pthread_cond_t *condition, pthread_mutex_t *mutex,
+                      const struct timespec *moment)
 {
     static int (*real)(pthread_cond_t *, pthread_mutex_t *, const struct timespec *);
     if (!real)
@@ -270,3 +289,20 @@ EXPORTED int pthread_cond_timedwait(pthread_cond_t *restrict condition,
     struct timespec deadline = real_deadline(moment);
     return real(condition, mutex, &deadline);
 }
+
+EXPORTED int pthread_cond_timedwait(pthread_cond_t *restrict condition,
+                                    pthread_mutex_t *restrict mutex,
+                                    const struct timespec *restrict moment)
+{
+    return timed_wait(condition, mutex, moment);
+}
+
+/* A ThreadSanitizer that is linked into the program asks for that function by its version. This is
+ * no alias, or the linker would drop the name without a version, which other processors need.
+ */
+EXPORTED int versioned_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex,
+                                      const struct timespec *moment)
+{
+    return timed_wait(condition, mutex, moment);
+}
+__asm__(".symver versioned_cond_timedwait, pthread_cond_timedwait@GLIBC_2.3.2");

@@ -469,3 +469,67 @@ def test_emulator_sees_the_same_times_in_each_run():
         check=True,
     )
     assert run.stdout == "0 1000\n0 2000\n"
+
+
+# Hands a number to another thread under a lock, with timed waits; prints by how much time is ahead.
+_THREADS = """
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
+static struct timespec deadline;
+static int shared;
+static void *change(void *unused) {
+    pthread_mutex_timedlock(&lock, &deadline);
+    shared = 1;
+    pthread_cond_signal(&changed);
+    pthread_mutex_unlock(&lock);
+    return unused;
+}
+int main(void) {
+    pthread_t thread;
+    struct timespec real = {0};
+    free(malloc(1 << 20));
+    clock_gettime(CLOCK_REALTIME, &deadline);
+    deadline.tv_sec += 20;
+    pthread_mutex_lock(&lock);
+    pthread_create(&thread, NULL, change, NULL);
+    while (!shared)
+        if (pthread_cond_timedwait(&changed, &lock, &deadline))
+            return 3;
+    pthread_mutex_unlock(&lock);
+    pthread_join(thread, NULL);
+    syscall(SYS_clock_gettime, CLOCK_REALTIME, &real);
+    printf("%ld", (long)(time(NULL) - real.tv_sec));
+}
+"""
+
+
+@pytest.mark.thorough(after=2)
+@pytest.mark.parametrize(
+    "flags",
+    [
+        "address",
+        "thread",
+        "undefined",
+        "leak",
+        "address -static-libasan",
+        "thread -static-libtsan",
+    ],
+)
+def test_builds_with_sanitizers_see_the_skew_and_report_nothing(skew_file, tmp_path, flags):
+    program = tmp_path / "program"
+    build = ["gcc", *f"-fsanitize={flags}".split(), "-pthread", "-xc", "-", "-o", program]
+    subprocess.run(build, input=_THREADS, text=True, check=True)
+    write_skew({"offset_ns": -3600 * SECOND})
+    # Older sanitizers do not know all addresses that newer kernels choose at random.
+    argv = ["/usr/bin/setarch", "-R", program]
+    done = subprocess.run(
+        argv, env=skew_file, capture_output=True, text=True, timeout=30, check=False
+    )
+    assert (done.returncode, done.stderr) == (0, "")
+    assert abs(int(done.stdout) + 3600) < 60
