@@ -141,6 +141,7 @@ def test_a_declared_directory_is_emptied_but_not_where_its_links_lead(hosts, she
         ("true", ("/srv/kv",)),
         ("cat /srv/kv/db; echo new >> /srv/kv/db", ()),
         ("echo new 1<> /srv/kv/db", ()),
+        ("echo new 1<> /srv/kv/db", ("/var/lib/kv",)),
     ],
 )
 def test_old_data_stops_the_start_and_stays(hosts, shell, script, data_dirs):
@@ -148,6 +149,19 @@ def test_old_data_stops_the_start_and_stays(hosts, shell, script, data_dirs):
     with up(hosts) as cluster, pytest.raises(SetupError, match="n1: /srv/kv/db is left from"):
         start(cluster, script, data_dirs=data_dirs)
     assert shell("cat /srv/kv/*") == "old"
+
+
+def test_what_a_daemon_creates_outside_its_data_dirs_is_removed(hosts, shell):
+    shell("mkdir /srv/disk; echo theirs > /srv/disk/theirs")
+    script = """
+    ln -s /srv/disk /srv/kv/wal; echo data > /srv/kv/wal/1; echo data > srv/relative
+    echo data > /srv/kv/moved; mv /srv/kv/moved /srv/disk; mkfifo /srv/pipe
+    python3 -ISc 'import socket; socket.socket(socket.AF_UNIX).bind("srv/socket")'
+    """
+    with up(hosts) as cluster:
+        start(cluster, script, data_dirs=("/srv/kv",))
+        assert shell("ls /srv").split() == ["disk", "kv", "pipe", "relative", "socket"]
+    assert shell("find /srv/*").split() == ["/srv/disk", "/srv/disk/theirs"]
 
 
 def test_an_old_file_that_is_replaced_unread_is_no_leftover(hosts, shell):

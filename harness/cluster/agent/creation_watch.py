@@ -1,4 +1,7 @@
-"""Shows which files a daemon creates, if it declares no `data_dirs` and its host outlives the run.
+"""Shows which files a daemon creates outside its `data_dirs`, if its host outlives the run.
+
+Declared directories need not hold all its data: a link or a relative path may lead elsewhere, and
+what stayed there would be taken for an anomaly of the next run.
 
 Nothing in a file says who created it. So each call of the daemon that names a file waits until a
 watcher has looked at the path. If nothing is there before a call that creates, what is there
@@ -39,6 +42,9 @@ _CALLS = (
     ("make", 1, True, 258, 34),
     ("make", 1, False, 88, None),  # symlink
     ("make", 2, True, 266, 36),
+    ("make", 0, False, 133, None),  # mknod, also for named pipes
+    ("make", 1, True, 259, 33),
+    ("bind", 1, False, 49, 200),  # a Unix socket, whose address has the path
     ("rename", 0, False, 82, None),
     ("rename", 1, True, 264, 38),
     ("rename", 1, True, 316, 276),
@@ -51,9 +57,15 @@ _CURRENT_FOLDER, _PATH_BYTES = -100, 4096
 _NO_FILES = re.compile(r"/(proc|sys|dev(?!/shm/))/")
 _NO_STATE = re.compile(r"/(run|var/log)/|.*(\.(pid|lock|pyc)$|/\.cache/|/hsperfdata_)")
 """Programs read and rewrite these without getting data of an earlier run."""
+_AF_UNIX, _ADDRESS_BYTES = 1, 110
 _LOOK_MS = 2
 _CALL_LIMIT_S = 1.0
 """A call that has created nothing by then has failed."""
+
+
+def is_watched(data_dirs: Collection[str]) -> bool:
+    """Return whether a daemon is watched; the built-in systems keep all data in our own folder."""
+    return not data_dirs or not all(paths.LASTING in Path(one).parents for one in data_dirs)
 
 
 def start(daemon: str, logs: Collection[str]) -> Callable[[], None]:
@@ -149,6 +161,10 @@ class _Watcher:
         action, at, has_folder = self._calls[call.number]
         if action in ("open", "openat2", "creat"):
             return self._admits_open(call, _path(call, at, has_folder), _flags(call, action, at))
+        if action == "bind":
+            if (named := _socket_path(call)) is not None:
+                self._expect(call, _entry(call, named))
+            return True
         path = _entry(call, _path(call, at, has_folder))
         if action == "make":
             self._expect(call, path)
@@ -188,13 +204,15 @@ class _Watcher:
     def _pass_on(self, source: str, target: str) -> None:
         """Record the new paths of the daemons' files that a call renames or links."""
         self._created.refresh()
+        if self._own.is_declared(target):
+            return
         if os.path.lexists(target) and not self._created.has(target):
             return
         moved = [source]
         if not Path(source).is_symlink():
             for parent, folders, files in os.walk(source):
                 moved += [f"{parent}/{name}" for name in folders + files]
-        for path in filter(self._created.has, moved):
+        for path in (one for one in moved if self._created.has(one) or self._own.is_declared(one)):
             new_path = target + path[len(source) :]
             self._created.add(self._daemon, new_path, birth.identity(path), syncs=self._syncs)
 
@@ -242,6 +260,15 @@ def _path(call: seccomp.Call, at: int, has_folder: bool) -> str:
     folder = ctypes.c_int(call.arguments[at - 1]).value if has_folder else _CURRENT_FOLDER
     link = "cwd" if folder == _CURRENT_FOLDER else f"fd/{folder}"
     return str(Path(f"/proc/{call.thread}/{link}").readlink() / named)
+
+
+def _socket_path(call: seccomp.Call) -> str | None:
+    """Return the absolute path of the file that `bind` creates; None if it creates none."""
+    address = _memory(call, 1, min(ctypes.c_uint(call.arguments[2]).value, _ADDRESS_BYTES))
+    named = os.fsdecode(address[2:].partition(b"\0")[0])
+    if int.from_bytes(address[:2], sys.byteorder) != _AF_UNIX or not named:
+        return None
+    return str(Path(f"/proc/{call.thread}/cwd").readlink() / named)
 
 
 def _entry(call: seccomp.Call, path: str) -> str:

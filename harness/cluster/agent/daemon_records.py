@@ -45,7 +45,12 @@ def inferred(name: str) -> list[str]:
 
 
 def created_data(name: str) -> list[Path]:
-    """Return the files that a daemon has created on a lasting host, without its logs."""
+    """Return the files that a daemon has created on a lasting host, without its logs.
+
+    There are none for one with `data_dirs`: what it creates elsewhere is only removed in the end.
+    """
+    if record(name).get("data_dirs"):
+        return []
     created, logs = _creations(), record(name).get("logs", ())
     created.refresh()
     files = [path for path, daemon in created.daemon_of.items() if daemon == name]

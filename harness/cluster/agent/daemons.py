@@ -120,8 +120,9 @@ def _launch(spec: dict[str, Any]) -> int:
     if not paths.FIRST_START.exists():
         paths.FIRST_START.touch()
     folders, be_watched = spec["data_dirs"], None
-    if not folders and ownership.is_lasting():
-        be_watched = creation_watch.start(name, spec["logs"])
+    if ownership.is_lasting():
+        if creation_watch.is_watched(folders):
+            be_watched = creation_watch.start(name, spec["logs"])
     elif not folders and disk.ARMED.exists():  # else the daemon creates an inferred folder itself
         folders = [place for place in inferred(name) if "*" not in place]
     for folder in folders:

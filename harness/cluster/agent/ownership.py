@@ -135,8 +135,8 @@ def note_leftover(daemon: str, path: str) -> None:
     if leftover() is None:
         text = (
             f"{path} is left from before this run, and the daemon {daemon} reads and writes it: "
-            'remove it there, or keep the data elsewhere and add `data_dirs=("/PATH",)` to the '
-            "DaemonSpec"
+            "remove it there, or keep all data in directories of its own, and name them in the "
+            'DaemonSpec: `data_dirs=("/PATH",)`'
         )
         _record(leftover=text)
 
