@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 
 from splitbrain.checkers.every_run.crash_reports import Crash
@@ -18,11 +19,14 @@ from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Verdict, invalid
 
+_RESTART_MARK = "splitbrain: it ended by itself, and was started again"
+
 
 def with_down_daemons(verdict: Verdict, history: History, evidence: Evidence) -> Verdict:
     """Add to a verdict on recovery an anomaly for each that should have survived, else its gap."""
     lives = fault_lives(evidence.faults)
     gaps = [*recorded_gaps(evidence.notes, GapKind.RESTARTED_DAEMON, GapKind.ENDED_DAEMON)]
+    gaps += _restarts(evidence)
     accused = []
     ok = history.outcome == OK_CODE
     # Kubernetes may delay a restart for minutes; a system that never worked may be set up wrongly.
@@ -40,6 +44,15 @@ def with_down_daemons(verdict: Verdict, history: History, evidence: Evidence) ->
         found = [_anomaly(name, gap, evidence) for gap in accused]
         verdict = invalid([*found, *verdict.anomalies], **verdict.stats)
     return verdict.with_gaps(gaps)
+
+
+def _restarts(evidence: Evidence) -> Iterator[Gap]:
+    """Yield a warning for each daemon that its keeper has restarted, as `restarts=True` asks."""
+    for log in evidence.logs or ():
+        if count := sum(piece.count(_RESTART_MARK) for piece in log.pieces()):
+            times = "once" if count == 1 else f"{count} times"
+            text = f"the daemon {log.daemon} on {log.node} exited by itself {times}"
+            yield Gap(GapKind.RESTARTED_DAEMON, f"{text}, and was restarted", log.node, log.daemon)
 
 
 def _anomaly(name: str, gap: Gap, evidence: Evidence) -> Anomaly:

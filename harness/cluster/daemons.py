@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import math
 import threading
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import groupby
 from typing import Any
 
@@ -19,6 +21,7 @@ from splitbrain.core.crash import located_error
 from splitbrain.core.errors import ContractError, DaemonStartError, HarnessError, SetupError
 from splitbrain.core.host import Host
 from splitbrain.core.polling import pause_after, wait_until
+from splitbrain.core.start_order import awaited_daemons
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 
@@ -30,6 +33,8 @@ _POLL_S = 0.02
 _AFTER_FAILURE_S = 5.0
 """How long the other nodes are still awaited after one failed to start. They may be waiting for it,
 or be about to fail too: then the first node is the one that is reported."""
+_PEER_LIMIT_S = 10.0
+"""How long a restarted daemon waits for each one of its own name: that may need it for a quorum."""
 _SENT_FIELDS = (
     *("name", "argv", "data_dirs", "logs", "ports", "restarts"),
     *("ready_port", "ready_line", "ready_timeout_s"),
@@ -62,6 +67,8 @@ class AgentDaemons:
         self._lock = threading.RLock()
         self._starting: dict[Target, threading.Thread] = {}
         self._give_up_s = math.inf
+        self._awaited: Mapping[Target, Sequence[Target]] = {}
+        self._rebooting: set[str] = set()
 
     def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Mapping[str, float] | None:
         """Start the daemons of all nodes, and wait until each is ready.
@@ -74,6 +81,7 @@ class AgentDaemons:
             self._specs = {
                 node: {spec.name: spec for spec in listed} for node, listed in specs.items()
             }
+            self._awaited = awaited_daemons(specs)
             began_s = time.monotonic()
 
             def await_node(node: str) -> float:
@@ -112,11 +120,14 @@ class AgentDaemons:
     def heal(self, layer: str) -> None:
         """Start or resume what no other fault holds; idempotent; a failure can be retried.
 
-        It does not wait until the started daemons are ready: see `starting`.
+        It does not wait until the started daemons are ready: see `starting`. Those that must
+        start after others are started later, once these are ready.
         """
         with self._lock:
-            by_node = _by_node(self._layers.targets(layer))
-            on_nodes(by_node, lambda node: self._release(layer, node, by_node[node]))
+            targets = self._layers.targets(layer)
+            free = {one for one in targets if self._layers.held(one, apart_from=layer) is None}
+            by_node = _by_node(targets)
+            on_nodes(by_node, lambda node: self._release(layer, node, by_node[node], free))
 
     def replace(self, layer: str, node: str, specs: Sequence[DaemonSpec]) -> Sequence[DaemonSpec]:
         """Start other daemons on a node whose own ones this layer holds down; return the latter.
@@ -128,8 +139,12 @@ class AgentDaemons:
         with self._lock:
             replaced = tuple(self._specs[node].values())
             self._specs[node] = {spec.name: spec for spec in specs}
+            self._awaited = awaited_daemons({n: its.values() for n, its in self._specs.items()})
             self.heal(layer)
             free = self._free(node)
+            waiting = [self._starting.get((node, n)) for n in free if self._awaited[node, n]]
+        for thread in filter(None, waiting):
+            thread.join()
         self._await_ready(node, free)
         return replaced
 
@@ -166,9 +181,21 @@ class AgentDaemons:
             if self._ended:
                 return
             free = self._free(node)
-            self._start(node, free)
-            self._follow_start(node, free)
+            now, later = self._in_order(node, free, {(node, name) for name in free})
+            self._start(node, now)
+            self._follow_start(node, now)
+            self._start_later(node, later)
+            self._rebooting.discard(node)
         wait_until(lambda: self.starting([node]), _BACK_LIMIT_S, _POLL_S)
+
+    @contextlib.contextmanager
+    def rebooting(self, nodes: Collection[str]) -> Iterator[None]:
+        """Let daemons that start after those of these nodes wait, until `restart` has run there."""
+        self._rebooting.update(nodes)
+        try:
+            yield
+        finally:
+            self._rebooting.difference_update(nodes)
 
     def _free(self, node: str) -> Mapping[str, DaemonSpec]:
         """Return the daemons of a node that no layer holds."""
@@ -203,29 +230,79 @@ class AgentDaemons:
             raise HarnessError(message)
         return (daemon,)
 
-    def _release(self, layer: str, node: str, names: Sequence[str]) -> None:
-        free = [n for n in names if self._layers.held((node, n), apart_from=layer) is None]
-        if free and not self._ended:
-            specs = {name: self._specs[node][name] for name in free}
-            listed: list[Value] = list(free)
-            ask(self._host(node), "resume", {"names": listed})
-            started = self._start(node, specs)
-            self._follow_start(node, {name: specs[name] for name in started})
+    def _release(
+        self, layer: str, node: str, names: Sequence[str], free: Collection[Target]
+    ) -> None:
+        """Remove a layer from a node. free: the daemons of all nodes that no other layer holds."""
+        specs = {name: self._specs[node][name] for name in names if (node, name) in free}
+        if specs and not self._ended:
+            ask(self._host(node), "resume", {"names": [*specs]})
+            now, later = self._in_order(node, specs, free)
+            self._follow_start(node, {name: now[name] for name in self._start(node, now)})
+            self._start_later(node, later)
         for name in names:
             self._layers.remove(layer, (node, name))
+
+    def _in_order(
+        self, node: str, specs: Mapping[str, DaemonSpec], together: Collection[Target]
+    ) -> tuple[Mapping[str, DaemonSpec], Mapping[str, DaemonSpec]]:
+        """Split daemons into those that may start now, and those that must wait for others.
+
+        together: those that are about to start. None waits for a daemon that a fault holds.
+        """
+        waiting = [
+            name
+            for name in specs
+            for other in self._awaited.get((node, name), ())
+            if other in together or self._is_coming(other)
+        ]
+        running = self.running(node) if waiting else {}  # they may only have been paused
+        later = {name: specs[name] for name in waiting if not running[name]}
+        return {name: specs[name] for name in specs if name not in later}, later
+
+    def _is_coming(self, daemon: Target) -> bool:
+        """Return whether a daemon is on its way to being ready."""
+        # In this order, since `restart` lists a daemon as starting before it drops the node.
+        is_booting = daemon[0] in self._rebooting and self._layers.held(daemon) is None
+        return is_booting or daemon in self._starting
+
+    def _start_later(self, node: str, specs: Mapping[str, DaemonSpec]) -> None:
+        for name, spec in specs.items():
+            self._follow_start(node, {name: spec}, partial(self._start_in_turn, node, spec))
+
+    def _start_in_turn(self, node: str, spec: DaemonSpec) -> bool:
+        """Start a daemon once those before it are ready; return False if it was hit meanwhile."""
+        own, thread = (node, spec.name), threading.current_thread()
+        peers = [other for other in self._awaited[own] if other[1] == spec.name]
+        peers_deadline_s = time.monotonic() + _PEER_LIMIT_S * len(peers)
+        while True:
+            with self._lock:  # which a healing holds until all its daemons are listed as starting
+                if self._ended or self._starting.get(own) is not thread:
+                    return False
+                excused = peers if time.monotonic() > peers_deadline_s else ()
+                if not any(self._is_coming(o) for o in self._awaited[own] if o not in excused):
+                    self._start(node, {spec.name: spec})
+                    return True
+            time.sleep(_POLL_S)
 
     def _start(self, node: str, specs: Mapping[str, DaemonSpec]) -> Collection[str]:
         """Start those of the daemons that do not run; return their names."""
         return self._ask(node, "start", specs).keys() if specs else ()
 
-    def _follow_start(self, node: str, specs: Mapping[str, DaemonSpec]) -> None:
-        """Wait in a thread until restarted daemons are ready, or their time is up."""
+    def _follow_start(
+        self, node: str, specs: Mapping[str, DaemonSpec], start: Callable[[], bool] = lambda: True
+    ) -> None:
+        """Wait in a thread until restarted daemons are ready, or their time is up.
+
+        start: is called there first, and returns whether they were started.
+        """
         if not specs:
             return
 
         def follow() -> None:
             try:
-                self._await_ready(node, specs)
+                if start():
+                    self._await_ready(node, specs)
             except HarnessError as error:
                 logger.info("%s: restarted, and not ready: %s", node, error)
             finally:

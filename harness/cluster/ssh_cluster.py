@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
+from splitbrain.cluster.agent.creation_watch import is_watched
 from splitbrain.cluster.agent_client import ask, put_agent
 from splitbrain.cluster.agent_cluster import AgentCluster
 from splitbrain.cluster.daemons import AgentDaemons, log_paths
@@ -102,6 +103,8 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
     """Whether `stop` leaves the daemons running for another run."""
     _undeclared: Sequence[str] = ()
     """The nodes with a daemon that has no `data_dirs`."""
+    _watched: Sequence[str] = ()
+    """The nodes with a daemon whose files are watched, if they outlive the run."""
     _running: R | None = None
     """What exists between `up` and `down`, else None."""
     _libraries: Mapping[str, bytes] = {}
@@ -144,6 +147,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         Return how many seconds each node took.
         """
         self._undeclared = [n for n in specs if not all(spec.data_dirs for spec in specs[n])]
+        self._watched = [n for n in specs if any(is_watched(spec.data_dirs) for spec in specs[n])]
         return self.daemons.start(specs)
 
     @property
@@ -204,12 +208,12 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
             super().stop()
 
     def leftover(self) -> str | None:
-        for node in self._undeclared if self.outlives_run else ():
+        for node in self._watched if self.outlives_run else ():
             with contextlib.suppress(RemoteError):  # a lost node is reported elsewhere
                 answer = ask(self.host(node), "leftover", {})
                 if answer["text"]:
                     return f"{node}: {answer['text']}"
-                if answer["unwatched"]:
+                if answer["unwatched"] and node in self._undeclared:
                     logger.warning("%s: %s", node, _UNWATCHED)
         return None
 
@@ -227,7 +231,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
 
         Raises: SetupError when it does not come back, HarnessError when it may not be restarted.
         """
-        with self._reboot_locks[node]:
+        with self._reboot_locks[node], self.daemons.rebooting([node]):
             began_s = time.monotonic()
             proof = self._reboot(node)
             self._restore_layers(node)
@@ -254,6 +258,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         with contextlib.ExitStack() as stack:
             for node in chosen:
                 stack.enter_context(self._reboot_locks[node])
+            stack.enter_context(self.daemons.rebooting(chosen))
             on_nodes(chosen, lambda node: canaries[node].write(self.host(node)))
             sizes = on_nodes(chosen, lambda node: self._ask_about_files(node, "file-sizes", {}))
             began_s = time.monotonic()

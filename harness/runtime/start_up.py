@@ -13,6 +13,7 @@ from splitbrain.core.crash import step_error_text
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
 from splitbrain.core.host import Topology
 from splitbrain.core.role_systems import parts_of
+from splitbrain.core.start_order import awaited_daemons
 from splitbrain.core.system import System
 from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.control import Control
@@ -90,16 +91,14 @@ def start_order(specs: Specs) -> Iterator[list[tuple[str, str]]]:
 
     Raises: UsageError for a daemon that waits for one that does not exist, or in a circle.
     """
-    after = {(node, spec.name): spec.after for node in specs for spec in specs[node]}
-    daemons, names = [*after], sorted({name for _, name in after})
-    order: TopologicalSorter[tuple[str, str]] = TopologicalSorter(dict.fromkeys(daemons, ()))
-    for number, own in enumerate(daemons):
-        for name in after[own]:
+    awaited = awaited_daemons(specs)
+    daemons, names = [*awaited], sorted({name for _, name in awaited})
+    for spec in (spec for node in specs for spec in specs[node]):
+        for name in spec.after:
             if name not in names:
-                message = f"the daemon {own[1]} starts after {name!r}, which no node has"
+                message = f"the daemon {spec.name} starts after {name!r}, which no node has"
                 raise UsageError(message, advice=f"name one of {', '.join(names)}")
-            among = daemons[:number] if name == own[1] else daemons
-            order.add(own, *(other for other in among if other[1] == name))
+    order = TopologicalSorter(awaited)
     try:
         order.prepare()
     except CycleError as error:
