@@ -103,6 +103,7 @@ def test_accept_keeps_comments_and_names_the_findings_that_exist(tmp_path, capsy
     [
         ('"issue 7"', '" "', "needs a reason"),
         ('["power-cut"]', "[]", "one trigger"),
+        ('"logs: crash-in-log"', '"crash-in-log"', "with its checker"),
         ("avoid", "avid", "avid"),
         ("[[finding]]", "[[", "line"),
     ],
@@ -184,6 +185,22 @@ def test_a_trigger_that_is_not_the_likeliest_counts_too():
     both = run([*KILL, ("clock", "n1", 13, 30)], missed("stale-read", 10, 22))
     for trigger in ("outage", "clock"):
         assert is_accepted(both, entry("linearizable: stale-read", triggers=[trigger]))
+
+
+def test_anomalies_that_come_with_the_same_fault_as_an_accepted_one_need_no_trigger():
+    accepted = entry("linearizable: stale-read", triggers=["lagging-node"])
+    faults = [("kill", "n1", 10, 30)]
+    lagging, other = missed("stale-read", 15, 40), missed("stale-read", 15, 40, node="n3")
+    assert not is_accepted(run(faults, other), accepted)
+    assert is_accepted(run(faults, lagging, other), accepted)
+
+
+def test_an_accepted_finding_never_takes_in_a_new_one():
+    accepted = entry("linearizable: stale-read")
+    runs = [run(POWER, missed(name, 10, 22)) for name in ("stale-read", "lost-write")]
+    for ordered in (runs, runs[::-1]):
+        findings = hunted(ordered, accepted=[accepted]).findings
+        assert [finding.is_accepted for finding in findings] == [False, True]
 
 
 def test_a_fault_after_an_anomaly_is_not_its_trigger():

@@ -116,3 +116,9 @@ def test_a_known_finding_that_explains_one_of_two_anomalies_divides_them():
         ("it", None),
         (None, None),
     ]
+
+
+def test_a_crash_does_not_explain_wrong_answers_with_another_trigger():
+    later = missed("lost-write", 52, 55)
+    own = replace(missed("thin-air-read", 10, 22), signature="a")
+    assert divided([FAILOVER, WRONG_CLOCK], own, later) == [["a"], ["lost-write"]]

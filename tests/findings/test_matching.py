@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -176,7 +177,26 @@ def test_crashes_without_frames_are_named_by_their_trigger_too():
         entry.name for entry in grouped("bare / wipe", "bare / clock", "f / wipe").summaries()
     )
     assert first.removesuffix("-wipe") == second.removesuffix("-clock") != first
-    assert not third.endswith("wipe")
+    assert re.fullmatch("crash-in-log-[0-9a-f]{6}", third)
+    assert not first.startswith(third)
+
+
+def test_a_finding_is_named_and_ranked_by_its_worst_symptom():
+    first, second = grouped("stale / clock", "lost stuck / wipe").summaries()
+    assert (first.name, first.anomaly, first.also) == (
+        "lost-write-wipe",
+        "lost-write",
+        ["recovery: no-recovery"],
+    )
+    assert second.name == "stale-read-clock"
+
+
+def test_simulated_runs_are_counted_by_their_seeds():
+    findings = Findings()
+    for seed in (1, 2):
+        findings.add(Occurrence(incident("lost / wipe"), replace(PLAN, seed=seed)))
+    [entry] = findings.summaries()
+    assert (entry.run_count, entry.stored, entry.claim) == (2, {}, None)
 
 
 def test_a_finding_quotes_the_run_that_it_replays():
