@@ -86,6 +86,7 @@ class Commands(KeyedWorkload[CommandsParameters]):
         keyed=False,
     )
     parameters = CommandsParameters
+    needs_contention = False  # the names of the commands say which may run together
     checker = "splitbrain.checkers.protocols.assertions:Assertions"
     floor = Floor(during=0)  # a command may take longer than any fault
     _runner: Runner | None = None

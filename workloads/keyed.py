@@ -23,7 +23,7 @@ from splitbrain.core.workload import Drawable, Floor, Load
 from splitbrain.generators.base import Numbered
 from splitbrain.generators.keys import independent_keys
 from splitbrain.generators.limits import time_limit
-from splitbrain.generators.timing import rate
+from splitbrain.generators.timing import in_bursts, rate
 from splitbrain.workloads.final_reads import final_reads
 
 P = TypeVar("P", bound=msgspec.Struct)
@@ -32,6 +32,8 @@ WORKER_RATE_HZ = 100.0
 """Default operations per second and worker: a high load that does not saturate the system."""
 UNKNOWN_LIMIT = 2
 """Default number of operations of unknown outcome after which a key is retired."""
+LEAST_WORKERS_PER_KEY = 4
+"""Even on one node, so many workers share a key by default: some races need more than two."""
 
 
 _OF_LEVEL: Mapping[str, tuple[str, Mapping[str, Any]]] = {
@@ -80,7 +82,7 @@ class KeyParameters(msgspec.Struct, frozen=True, kw_only=True):
     ops_per_key: Positive = 100
     """Operations before a key is retired; operations of unknown outcome may retire it earlier."""
     concurrent_keys: Count = 0
-    """Keys in use at a time; 0: as many as leave each a client at every node."""
+    """Keys in use at a time; 0: as many as leave each two clients at every node."""
 
     @property
     def keys(self) -> tuple[int, int]:
@@ -112,6 +114,8 @@ class KeyedWorkload(ABC, Generic[P]):
     """The minimum number of successful operations."""
     drawable_parameters: ClassVar[Drawable] = {}
     """See `DeclaresDrawableParameters`."""
+    needs_contention: ClassVar[bool] = True
+    """Whether the guarantee is about concurrency, so that operations must overlap to test it."""
     read_everywhere: ClassVar[int] = 0
     """The number of keys that are read at every node at the end."""
     level_parameter: ClassVar[str | None] = None
@@ -192,10 +196,21 @@ def weighted(**weights: int) -> Callable[[Keyed, int], Generator]:
 
 
 def at_rate(
-    operations: Generator, load: Load, rng: Keyed, worker_rate_hz: float = WORKER_RATE_HZ
+    operations: Generator,
+    load: Load,
+    rng: Keyed,
+    worker_rate_hz: float = WORKER_RATE_HZ,
+    *,
+    group_size: int | None = None,
 ) -> Generator:
-    """Spread operations at the load's rate, or by default at `worker_rate_hz` for each worker."""
-    return rate(operations, load.rate_hz or worker_rate_hz * load.concurrency, rng.child("rate"))
+    """Spread operations at the load's rate, or by default at `worker_rate_hz` for each worker.
+
+    group_size: how many neighbouring workers share a key, if not all do.
+    """
+    hz, own = load.rate_hz or worker_rate_hz * load.concurrency, rng.child("rate")
+    if not load.contended:
+        return rate(operations, hz, own)
+    return in_bursts(operations, hz, own, nodes=len(load.nodes), group_size=group_size)
 
 
 def key_by_key(
@@ -214,8 +229,8 @@ def key_by_key(
     rng: the workload's randomness.
     make: gets that of its key, and the key's number. It may also be the weights for `weighted`.
     name: what a key is.
-    keys: keys in use at once (0: as many as leave each a worker at every node), and operations per
-        key.
+    keys: keys in use at once (0: as many as leave each two workers at every node), and operations
+        per key.
     prefix: the text before a key's number, by default `name`; "": the number is the key.
     unknown_limit: operations of unknown outcome after which a key is retired; None: no limit.
 
@@ -224,14 +239,17 @@ def key_by_key(
     at_a_time, operations_per_key = keys
     if at_a_time > load.concurrency:
         raise UsageError(f"{at_a_time} concurrent keys need as many workers")
-    at_a_time = at_a_time or max(1, load.concurrency // len(load.nodes))
+    nodes = len(load.nodes)
+    least_workers = max(2 * nodes, LEAST_WORKERS_PER_KEY) if load.contended else nodes
+    at_a_time = at_a_time or max(1, load.concurrency // least_workers)
+    group_size = max(1, load.concurrency // at_a_time)
     before = name if prefix is None else prefix
     make_key = weighted(**make) if isinstance(make, Mapping) else make
     operations = independent_keys(
         lambda number, _key: make_key(rng.child(name, number), number),
-        group_size=max(1, load.concurrency // at_a_time),
+        group_size=group_size,
         operations_per_key=operations_per_key,
         unknown_limit=operations_per_key if unknown_limit is None else unknown_limit,
         make_key=lambda number: f"{before}/{number}" if before else number,
     )
-    return at_rate(operations, load, rng, worker_rate_hz)
+    return at_rate(operations, load, rng, worker_rate_hz, group_size=group_size)

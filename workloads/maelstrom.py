@@ -37,6 +37,7 @@ class Echo(KeyedWorkload[NoParameters]):
         Function(name="echo", argument=Kind.VALUE, result=Kind.VALUE), keyed=False
     )
     parameters = NoParameters
+    needs_contention = False
     checker = f"{_CHECKERS}.data_types.echo:Echo"
     floor = _FLOOR
 
@@ -59,6 +60,7 @@ class GSet(KeyedWorkload[ConvergingParameters]):
     name = "g-set"
     vocabulary = Vocabulary.of(ADD, READ, keyed=False)
     parameters = ConvergingParameters
+    needs_contention = False  # nodes need only agree in the end
     checker = f"{_CHECKERS}.data_types.set:Set"
     checker_parameters = ("consistency",)
     level_parameter = "consistency"

@@ -71,6 +71,7 @@ class MembershipWorkload(KeyedWorkload[MembershipParameters]):
     name = "membership"
     vocabulary = MEMBERSHIP
     parameters = MembershipParameters
+    needs_contention = False  # views are compared with the faults
     drawable_parameters: ClassVar[Drawable] = {"updates": (0, 40), "moves": (0, 10)}
 
     def operations(self, load: Load, parameters: MembershipParameters, rng: Keyed) -> Generator:

@@ -22,7 +22,7 @@ class PingParameters(msgspec.Struct, frozen=True, kw_only=True):
     ops_per_chain: Positive = 20
     """Pings before the next chain is used, since the nodes of a chain may be unreachable."""
     concurrent_chains: Count = 0
-    """Chains in use at a time; 0: as many as leave each two clients."""
+    """Chains in use at a time; 0: as many as leave each two clients at every node."""
 
 
 class PingChains(KeyedWorkload[PingParameters]):
@@ -39,7 +39,9 @@ class PingChains(KeyedWorkload[PingParameters]):
     floor = Floor(during=3, after=1)  # a chain fails when any of its nodes is unreachable
 
     def operations(self, load: Load, parameters: PingParameters, rng: Keyed) -> Generator:
-        chains = parameters.concurrent_chains or max(1, load.concurrency // 2)
+        chains = parameters.concurrent_chains
+        if not (chains or load.contended):
+            chains = max(1, load.concurrency // 2)
 
         def chain(_: Keyed, number: int) -> Generator:
             return Numbered(lambda ping: Invocation("ping", None, number * 1_000_000 + ping))

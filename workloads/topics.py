@@ -123,6 +123,7 @@ class Topics(KeyedWorkload[TopicParameters]):
     name = "topics"
     vocabulary = PUBSUB
     parameters = TopicParameters
+    needs_contention = False  # messages race with subscriptions, whose keys are filters
     checker = "splitbrain.checkers.data_types.delivery:Delivery"
     drawable_parameters: ClassVar[Drawable] = {
         "topics": (1,),

@@ -1,8 +1,8 @@
 """Statistics of a history: counts, rates, latencies, and availability during faults.
 
 The checker affects the result only if there is too little to judge: an operation that hardly ever
-succeeded, or fewer successes than the workload's minimum. While every node is down or paused
-nothing can succeed, and no minimum applies.
+succeeded, fewer successes than the workload's minimum, or no operations that overlap. While every
+node is down or paused nothing can succeed, and no minimum applies.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.every_run.failing_operations import failing_operations
+from splitbrain.checkers.every_run.overlaps import count_overlaps
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.core.columns import Booleans
 from splitbrain.core.controller_pause import paused_load_s
@@ -27,6 +28,7 @@ from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
 from splitbrain.core.journal import FaultEvent, Phase
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Status, Verdict, unknown
+from splitbrain.core.workload import CONTENTION, CONTENTION_EXPECTED, CONTENTION_REQUIRED
 
 NS = 1_000_000_000
 _QUANTILES = {"p50": 50.0, "p95": 95.0, "p99": 99.0, "max": 100.0}
@@ -76,6 +78,9 @@ class Stats(HistoryChecker):
         if main is not None and int((ok & after).sum()) < self.floor_after:
             where = "in the final phase" if final else "in a final phase, which never began"
             gaps.append(_too_few(where, ok & after, self.floor_after))
+        overlaps = count_overlaps(history, _rows_of(history, main))
+        if main is not None and not overlaps.on_key:
+            gaps += _uncontended(evidence.facts.get(CONTENTION))
         hit = during | _within(history, _going_down(evidence.faults or ()))
         is_measured = spans and not evidence.facts.get(OWN_CLIENTS)
         load = _main(history, main)
@@ -85,6 +90,8 @@ class Stats(HistoryChecker):
             stats={
                 "operations": len(history),
                 "outcomes": _outcomes(history.outcome),
+                "overlapping_operations": overlaps.on_key,
+                "overlapping_at_one_node": overlaps.at_node,
                 "by_f": _by_f(history),
                 "latency_ms": latencies_ms(history),
                 "main": load,
@@ -202,6 +209,20 @@ def _failing(history: History, evidence: Evidence, load: Booleans) -> Iterator[G
         yield Gap(kind, f"{text} ({int(tried.sum())} were tried{ended})")
 
 
+def _uncontended(contention: Value) -> Iterator[Gap]:
+    """Yield the gap of a load without overlaps. contention: the run's fact of that name."""
+    text = "no two operations on a key overlapped, so no race between clients could show"
+    if contention == CONTENTION_REQUIRED:
+        yield Gap(GapKind.TOO_LITTLE_LOAD, f"{text}: raise --rate or --concurrency")
+    elif contention == CONTENTION_EXPECTED:
+        yield Gap(GapKind.UNCONTENDED_LOAD, f"{text}: that needs several clients on one key")
+
+
+def _rows_of(history: History, span: Span | None) -> slice:
+    """Return the rows that were invoked within a span; all of them for None."""
+    return slice(*np.searchsorted(history.invoke_index, span or (0, int(END))))
+
+
 def _too_few(where: str, succeeded: Booleans, floor: int) -> Gap:
     text = f"{int(succeeded.sum())} operations succeeded {where}, but {floor} are required"
     return Gap(GapKind.TOO_LITTLE_LOAD, text)
@@ -222,8 +243,7 @@ def _availability(ok: Booleans, during: Booleans) -> float | None:
 
 def _main(history: History, main: Span | None) -> dict[str, Any] | None:
     """Return the duration of the main phase, its rate of successes, and its longest outage."""
-    span = main or (0, int(END))
-    rows = slice(*np.searchsorted(history.invoke_index, span))
+    rows = _rows_of(history, main)
     ends, has_ended = history.end_ns.items[rows], history.end_ns.present[rows]
     if not has_ended.any():
         return None

@@ -97,7 +97,7 @@ _HELD_S = 3600.0
 @click.option(
     "--concurrency",
     metavar="NUMBER",
-    help="Number of concurrent clients, or `2n` for two per node.  [default: 10]",
+    help="Number of concurrent clients, or `2n` for two per node.  [default: 10, at least 2n]",
 )
 @plan_option(
     "client-processes",

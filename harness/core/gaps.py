@@ -26,12 +26,20 @@ class GapKind(StrEnum):
     UNFIT_CLIENT = "unfit-client"
     HINDERED_OPERATION = "hindered-operation"
     TOO_LITTLE_LOAD = "too-little-load"
+    UNCONTENDED_LOAD = "uncontended-load"
     RESTARTED_DAEMON = "restarted-daemon"
     ENDED_DAEMON = "ended-daemon"
     DOWN_DAEMON = "down-daemon"
 
 
-_WARNINGS = frozenset({GapKind.HINDERED_OPERATION, GapKind.RESTARTED_DAEMON, GapKind.ENDED_DAEMON})
+_WARNINGS = frozenset(
+    {
+        GapKind.HINDERED_OPERATION,
+        GapKind.UNCONTENDED_LOAD,
+        GapKind.RESTARTED_DAEMON,
+        GapKind.ENDED_DAEMON,
+    }
+)
 _OF_OLDER_RUNS = re.compile(r"the daemon (.+) had died by itself")
 """Releases up to 0.3.0 stored only this text."""
 

@@ -52,6 +52,10 @@ class Plan:
     node_count: int = 5
     time_limit_s: float = 30.0
     concurrency: int = 10
+    contended: bool = False
+    """Whether several clients of each node share a key, and start operations together. Commands and
+    the pytest fixture set it. Stored plans and written tests from before it keep their load, and so
+    do the schedules of planted bugs and known findings, which were tuned together with theirs."""
     client_processes: int = 1
     """Processes that run the clients; 1 means the harness's own, as in the simulator."""
     rate_hz: float | None = None

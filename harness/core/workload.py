@@ -43,6 +43,15 @@ class Load:
     """Those of the vocabulary that the system supports, None for all; see `DoesWithout`."""
     reads_all_everywhere: bool = False
     """Whether final reads that go to every node do so for all keys, not only for the last ones."""
+    contended: bool = False
+    """Whether several workers of each node share a key, and start operations together."""
+
+
+CONTENTION = "contention"
+"""The fact of a run whose guarantee is about concurrency: what it means if no operations overlap.
+With `CONTENTION_REQUIRED` the run is unknown. With `CONTENTION_EXPECTED` it only gets a warning,
+since the user has chosen the load."""
+CONTENTION_REQUIRED, CONTENTION_EXPECTED = "required", "expected"
 
 
 class Workload(Protocol):

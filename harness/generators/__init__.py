@@ -23,7 +23,7 @@ from splitbrain.generators.simulate import (
     quick,
     simulate,
 )
-from splitbrain.generators.timing import delay, rate, sleep, stagger
+from splitbrain.generators.timing import delay, in_bursts, rate, sleep, stagger
 from splitbrain.generators.workers import each_process, each_worker, reserve
 
 __all__ = [
@@ -43,6 +43,7 @@ __all__ = [
     "each_process",
     "each_worker",
     "from_function",
+    "in_bursts",
     "independent_keys",
     "limit",
     "mix",

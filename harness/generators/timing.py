@@ -8,6 +8,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.generator import Context, Generator, Invocation, Pending
 from splitbrain.core.randomness import Keyed
 from splitbrain.generators.base import DONE, Steady, Step, Wrapper
+from splitbrain.generators.bursts import LONGEST_SILENCE_NS, Bursts
 
 UNLIMITED_HZ = 1e6
 """A rate from here on means unlimited."""
@@ -18,7 +19,7 @@ class Spaced(Wrapper, frozen=True):
 
     With `rng` the intervals are random, with this mean and at most twice it. A worker that is free
     early claims the next moment and returns then, so that its operation is chosen only when it is
-    sent. When all workers are late, everything after is shifted: there is no burst after a stall.
+    sent. When all workers are late, everything after is shifted: nobody catches up on a stall.
     """
 
     interval_ns: int
@@ -29,6 +30,8 @@ class Spaced(Wrapper, frozen=True):
     """How many moments were assigned."""
     claims: tuple[int, ...] = ()
     """The moment claimed by each worker, or -1."""
+    bursts: Bursts | None = None
+    """Lets some workers start together, each in place of a moment of its own."""
 
     def step(self, context: Context) -> Step:
         now, worker = context.time_ns, context.worker
@@ -36,31 +39,46 @@ class Spaced(Wrapper, frozen=True):
         claimed = due >= 0
         if not claimed:
             due = self.next_ns
+            if due > now and self.bursts is not None:
+                due = self._in_burst(self.bursts, context)
         step, generator = self.generator.step(context)
         if step is None:
             return None, DONE
         if due > now:  # the step is dropped: it only showed that there is one
-            after = self if claimed else self._after(self.generator, due, worker)
+            after = self if claimed else self._claimed(due, worker)
             return Pending(due, is_fixed=True), after
         if claimed:
             claims = (*self.claims[:worker], -1, *self.claims[worker + 1 :])
-            return step, Spaced(
-                generator, self.interval_ns, self.rng, self.next_ns, self.number, claims
-            )
+            return step, self._with(generator, self.next_ns, self.number, claims)
         if type(step) is not Invocation:
             return step, msgspec.structs.replace(self, generator=generator)
-        return step, self._after(generator, now)
+        return step, self._with(generator, now + self._gap(), self.number + 1, self.claims)
 
-    def _after(self, generator: Generator, moment: int, claimant: int | None = None) -> Spaced:
-        """Return the generator after `moment` was used, or was claimed by the worker `claimant`."""
-        gap, claims = self.interval_ns, self.claims
-        if self.rng is not None:
-            gap = self.rng.integer(2 * gap + 1, self.number)
-        if claimant is not None:
-            claims += (-1,) * (claimant + 1 - len(claims))
-            claims = (*claims[:claimant], moment, *claims[claimant + 1 :])
-        number = self.number + 1
-        return Spaced(generator, self.interval_ns, self.rng, moment + gap, number, claims)
+    def _in_burst(self, bursts: Bursts, context: Context) -> int:
+        """Return when a worker that is early starts: with others, or at the next moment."""
+        if bursts.opens_load(context.worker, self.number):
+            return context.time_ns
+        joined = bursts.moment_to_join(context, self.claims, self.number)
+        longest_ns = max(LONGEST_SILENCE_NS, 2 * self.interval_ns)
+        if joined is None or self.next_ns - max(self.claims) > longest_ns:
+            return self.next_ns
+        return joined
+
+    def _claimed(self, moment: int, worker: int) -> Spaced:
+        """Return the generator after a worker has claimed a moment, which uses up the next one."""
+        claims = self.claims + (-1,) * (worker + 1 - len(self.claims))
+        claims = (*claims[:worker], moment, *claims[worker + 1 :])
+        return self._with(self.generator, self.next_ns + self._gap(), self.number + 1, claims)
+
+    def _gap(self) -> int:
+        if self.rng is None:
+            return self.interval_ns
+        return self.rng.integer(2 * self.interval_ns + 1, self.number)
+
+    def _with(
+        self, generator: Generator, next_ns: int, number: int, claims: tuple[int, ...]
+    ) -> Spaced:
+        return Spaced(generator, self.interval_ns, self.rng, next_ns, number, claims, self.bursts)
 
 
 class Sleep(Steady, frozen=True):
@@ -99,6 +117,24 @@ def rate(generator: Generator, hz: float, rng: Keyed) -> Generator:
     if hz >= UNLIMITED_HZ:
         return generator
     return stagger(generator, 1 / hz, rng)
+
+
+def in_bursts(
+    generator: Generator, hz: float, rng: Keyed, *, nodes: int = 1, group_size: int | None = None
+) -> Generator:
+    """Return a generator like `rate` whose workers often start together, so that they contend.
+
+    nodes: their number; some bursts are for the workers of one node. group_size: as in
+    `independent_keys`, if only so many workers share a key.
+    Raises: UsageError unless hz, nodes and group_size are more than 0.
+    """
+    if nodes < 1 or (group_size is not None and group_size < 1):
+        raise UsageError("the number of nodes and the size of a group must be at least 1")
+    paced = rate(generator, hz, rng)
+    if paced is generator:  # without a limit, all workers are busy all the time
+        return generator
+    assert isinstance(paced, Spaced)
+    return msgspec.structs.replace(paced, bursts=Bursts(rng.child("bursts"), nodes, group_size))
 
 
 def sleep(seconds: float) -> Generator:

@@ -17,7 +17,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS, LIMITS, Plan
 from splitbrain.core.value import Value
 from splitbrain.core.workload import DeclaresDrawableParameters
-from splitbrain.runs.plan import nodes_of_roles
+from splitbrain.runs.plan import nodes_of_roles, with_two_clients_per_node
 
 _TIMES: Mapping[str, tuple[float, float]] = {
     "time_limit_s": (0.5, 1.5),
@@ -59,7 +59,8 @@ def plan_of_seed(
     drawn["options"] = {**options, **base.options}
     drawn["parameters"] = {**_drawn_parameters(base, rng.child("parameters")), **base.parameters}
     plan = replace(base, seed=seed, **{name: drawn[name] for name in drawn if name not in fixed})
-    return replace(plan, node_count=nodes_of_roles(plan) or plan.node_count)
+    plan = replace(plan, node_count=nodes_of_roles(plan) or plan.node_count)
+    return plan if "concurrency" in fixed else with_two_clients_per_node(plan)
 
 
 def with_parameter(plan: Plan, name: str, value: Value) -> Plan:

@@ -61,7 +61,7 @@ FIGURES_FOR_ALL: Mapping[str, Sequence[str]] = {
     "stream": ("published", "fetched"),
     "assertions": ("commands", "assertions"),
     "recovery": ("recovery_s",),
-    "stats": ("availability_during_faults", "outage_s"),
+    "stats": ("overlapping_operations", "availability_during_faults", "outage_s"),
 }
 """The figures of built-in checkers that need no knowledge of their internals.
 

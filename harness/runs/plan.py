@@ -70,6 +70,8 @@ def make_plan(options: PlanOptions, base: Plan | None = None) -> Plan:
     plain = {*LIMITS, "seed", "drawing"} - {"concurrency"}
     given = {name: getattr(options, name) for name in plain}
     plan = replace(plan, **{name: item for name, item in given.items() if item is not None})
+    if base is None:
+        plan = with_two_clients_per_node(plan)
     plan = replace(
         plan,
         concurrency=_concurrency(options.concurrency, plan),
@@ -82,6 +84,12 @@ def make_plan(options: PlanOptions, base: Plan | None = None) -> Plan:
     plan = with_faults(with_programs(plan, options), options)
     is_new = base is None and options.bug is None
     return _fitted(plan, options) if is_new and plan.nemeses and not plan.kinds() else plan
+
+
+def with_two_clients_per_node(plan: Plan) -> Plan:
+    """Return a plan with enough clients to contend at every node, if its load is to contend."""
+    least = 2 * plan.node_count if plan.contended else 1
+    return replace(plan, concurrency=max(plan.concurrency, least))
 
 
 def _fitted(plan: Plan, options: PlanOptions) -> Plan:
@@ -165,6 +173,7 @@ def _defaults(options: PlanOptions) -> Plan:
             if options.nemeses is not None
             else catalog.usual_faults(options.cluster, options.cluster_options, count),
             cluster=options.cluster,
+            contended=True,
             rate_hz=catalog.rate_of(options.cluster),
             seed=seed,
         )
@@ -174,9 +183,9 @@ def _defaults(options: PlanOptions) -> Plan:
         raise UsageError(f"the bug {bug.name!r} is one of {bug.system}, not of {options.system}")
     plan = catalog.plan_of_bug(bug, seed=seed, cluster=options.cluster)
     plan = replace(plan, workload=options.workload or plan.workload)
-    return (
-        plan if options.nemeses is None else replace(plan, nemeses=options.nemeses, schedule=None)
-    )
+    if options.nemeses is None:
+        return plan
+    return replace(plan, nemeses=options.nemeses, schedule=None, contended=True)
 
 
 def _repeated(plan: Plan, options: PlanOptions) -> Plan:

@@ -55,6 +55,7 @@ from splitbrain.nemeses.drawing import draw
 from splitbrain.nemeses.failover_schedule import FailoverEpisodes
 from splitbrain.nemeses.node_fault import NodeFault, clients_reason
 from splitbrain.runs import client_process
+from splitbrain.runs.contention import contention_facts
 from splitbrain.runs.fault_validation import naming_fault, require_faults, require_resolved
 from splitbrain.runs.local_files import mount_files, mounts_left_out, use_home, with_release
 from splitbrain.runs.upgrade_releases import with_upgrades
@@ -104,6 +105,7 @@ def prepare(plan: Plan) -> Prepared:
     )
     asked_nodes = len(cluster.topology.client_nodes)
     readers = reader_count(plan, workload.vocabulary, asked_nodes)
+    contention = contention_facts(plan, workload, writers=plan.concurrency - readers)
     workload = _derived(workload, plan, cluster, readers)
     nemeses, optional = _nemeses(plan, system, cluster)
     if not cluster.daemons_of(cluster.topology.nodes[0]):
@@ -125,6 +127,7 @@ def prepare(plan: Plan) -> Prepared:
         rate_hz=plan.rate_hz,
         params=plan.parameters,
         functions=frozenset(vocabulary.functions),
+        contended=plan.contended,
     )
     load, level, unpromised = with_level(system, workload, load, cluster.topology)
     if own_clients is not None:
@@ -137,6 +140,7 @@ def prepare(plan: Plan) -> Prepared:
         workload.setup(load)  # reports invalid parameters before there are hosts
     warnings = (*abilities_of(system).warnings, *mounts_left_out(system, cluster).values())
     facts: dict[str, Value] = {} if level is None else {FACT: level.to_value()}
+    facts |= contention
     if plan.rate_hz and plan.operations is None:
         facts["rate_hz"] = plan.rate_hz
     if cluster.topology.roles:

@@ -6,8 +6,8 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.generators import (
     Invocation,
     from_function,
+    in_bursts,
     once,
-    rate,
     repeat,
     time_limit,
     until_ok,
@@ -34,7 +34,8 @@ class Example:
     def main(self, load):
         rng = Keyed.of(load.seed, self.name)
         operations = from_function(operation, rng)
-        paced = rate(operations, load.rate_hz or 100.0, rng.child("rate"))
+        hz = load.rate_hz or 100.0
+        paced = in_bursts(operations, hz, rng.child("rate"), nodes=len(load.nodes))
         return time_limit(paced, load.time_limit_s)
 
     def final(self, load, keys):

@@ -23,6 +23,7 @@ LOAD = Plan(
     workload="",
     cluster=SIM,
     node_count=5,
+    contended=True,
     time_limit_s=8.0,
     interval_s=2.5,
     rate_hz=30.0,

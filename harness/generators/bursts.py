@@ -1,0 +1,58 @@
+"""Bursts: workers that start their operations at the same moment, although the rate is limited.
+
+A rate limit gives each operation a moment of its own. If the system answers before the next
+moment, no two operations ever overlap, and a race cannot show. So a worker that is about to claim
+a moment often joins one that another worker on its key is waiting for. Its own moment stays unused,
+which keeps the rate.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from splitbrain.core.generator import Context
+from splitbrain.core.randomness import Keyed
+
+OPENING_WORKERS = 6
+"""So many workers begin the load together. That is more than the keys from which any built-in
+workload draws by default, so even the shortest load has two operations that overlap on a key."""
+LONGEST_SILENCE_NS = 200_000_000
+"""The unused moments of a burst leave a silence, in which a short fault would meet no operation."""
+
+_ALONE, _AT_OWN_NODE, _AT_ANY_NODE = range(3)
+
+
+class Bursts(msgspec.Struct, frozen=True):
+    """Decides which workers start together. Worker w uses node w mod `nodes`."""
+
+    rng: Keyed
+    nodes: int
+    group_size: int | None = None
+    """So many neighbouring workers share a key, as in `independent_keys`; None: all of them."""
+
+    def opens_load(self, worker: int, number: int) -> bool:
+        """Return whether a worker is in the first burst. number: the moments assigned so far."""
+        return worker == number and (worker < OPENING_WORKERS or worker == self.nodes)
+
+    def moment_to_join(self, context: Context, claims: tuple[int, ...], number: int) -> int | None:
+        """Return the moment of another worker at which this one starts too, or None.
+
+        claims: the moment that each worker waits for, or -1.
+        """
+        choice = self.rng.integer(3, number)
+        if choice == _ALONE:
+            return None
+        first, end = self._group(context)
+        if choice == _AT_OWN_NODE:
+            others = claims[first + (context.worker - first) % self.nodes : end : self.nodes]
+        else:
+            others = claims[first:end]
+        latest = max(others, default=-1)
+        return latest if latest > context.time_ns else None
+
+    def _group(self, context: Context) -> tuple[int, int]:
+        """Return the range of workers that share this worker's key; the last group has the rest."""
+        size = self.group_size or context.workers
+        last = max(0, context.workers // size - 1)
+        index = min(context.worker // size, last)
+        return index * size, context.workers if index == last else (index + 1) * size

@@ -1,0 +1,30 @@
+"""Decides what it means for a run if none of its operations overlap."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from splitbrain.core.run import Plan
+from splitbrain.core.value import Value
+from splitbrain.core.workload import (
+    CONTENTION,
+    CONTENTION_EXPECTED,
+    CONTENTION_REQUIRED,
+    ChecksLevels,
+    Workload,
+)
+from splitbrain.generators.bursts import OPENING_WORKERS
+
+
+def contention_facts(plan: Plan, workload: Workload, *, writers: int) -> Mapping[str, Value]:
+    """Return the fact `CONTENTION` for the checker `stats`, if the run is meant to find races.
+
+    writers: the workers that perform the workload's operations.
+    """
+    declared = getattr(workload, "needs_contention", None)
+    if not plan.contended or plan.operations is not None or declared is False:
+        return {}
+    level = workload.level_parameter if isinstance(workload, ChecksLevels) else None
+    is_own = declared is None  # a workload that the user wrote
+    is_chosen = is_own or writers < OPENING_WORKERS or bool(plan.parameters.keys() - {level})
+    return {CONTENTION: CONTENTION_EXPECTED if is_chosen else CONTENTION_REQUIRED}
