@@ -47,7 +47,8 @@ def test_the_page_shows_what_the_command_says(
     subprocess.run([sys.executable, "test_cache.py"], check=True)
     assert run_command(["check", "history.jsonl"]) == INVALID
     said = capsys.readouterr().out
-    assert _without_times(shown).strip() in _without_times(said)
+    parts = (re.escape(_without_times(part)) for part in shown.split("…"))
+    assert re.search(".*".join(parts), _without_times(said))
 
 
 def _without_times(text: str) -> str:
