@@ -50,8 +50,8 @@ def ending(
     head, explanation = card_head(anomaly, checker, scene), card_explanation(anomaly, scene)
     proof = [*card_suspects(anomaly, scene), *card_drawings(anomaly, scene)]
     clues = [*clue_blocks(anomaly, scene)]
-    steps = [*filter(None, [steps_block(anomaly, scene)])]
-    logs = [*filter(None, [logs_block(anomaly, scene)])] if scene.verbose else []
+    steps = _listed(steps_block(anomaly, scene))
+    logs = _listed(logs_block(anomaly, scene) if scene.verbose else None)
     whole, short = Group(head, explanation, *proof), Group(head, explanation)
     apart = [Group(card_head(anomaly, "details", scene), *proof)] if proof else []
 
@@ -70,6 +70,10 @@ def ending(
     lines = max(LEAST_EXPLANATION_LINES, spare_lines([head, *steps]))
     cells = lines * min(scene.width, PROSE_WIDTH) * 3 // 4  # wrapping leaves some empty
     return [*logs, whole, *clues, Group(head, card_explanation(anomaly, scene, cells)), *steps]
+
+
+def _listed(block: RenderableType | None) -> Sequence[RenderableType]:
+    return () if block is None else (block,)
 
 
 def verdict_line(result: RunResult, glyphs: Glyphs, width: int) -> Text:
