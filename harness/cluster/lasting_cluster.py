@@ -34,12 +34,17 @@ _SMALL_BYTES = 16 * 1024
 
 
 class LastingHost(SshHost):
-    """A host to which the same file is not sent twice."""
+    """A host to which the same file is not sent twice, and which may be slow."""
 
     records_files = False
     """Whether files that are written outside the harness's own folders are restored in the end."""
     reuses_files = False
     """Set while a system is installed on kept hosts. Later a disk fault might block the agent."""
+    pace = 1.0
+    """The agent gets that much more time: giving up means logging in and starting it again."""
+
+    def converse(self, argv: Sequence[str], line: bytes, *, timeout_s: float) -> bytes:
+        return super().converse(argv, line, timeout_s=timeout_s * self.pace)
 
     def put(self, data: bytes, path: str, *, mode: int = 0o644) -> None:
         is_recorded = self.records_files and not path.startswith(OWN_FOLDERS)
@@ -125,6 +130,11 @@ class LastingCluster(SshCluster[R]):
         self._renew_facets()
         on_nodes(self._reached(), self._begin_run)
         self._provide()
+
+    def _begin_run(self, node: str) -> None:
+        if isinstance(host := self.host(node), LastingHost):
+            host.pace = max(1.0, self._topology.pace)
+        super()._begin_run(node)
 
     def _renew_facets(self) -> None:
         """Create the facets anew, apart from those that `up` has found not to work."""

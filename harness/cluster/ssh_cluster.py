@@ -324,7 +324,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
             "outlives_run": self.outlives_run,
             "loses_power": self.cannot_cut_power() is None,
         }
-        ask(self.host(node), "prepare", request, timeout_s=30 * self.topology.pace)
+        ask(self.host(node), "prepare", request)
 
     def _restore_layers(self, node: str) -> None:
         """Restore the layers of a node that came back, and start its daemons."""

@@ -10,7 +10,7 @@ import logging
 import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from typing import NoReturn
 
 from splitbrain.cluster.agent_client import AgentHost, ask
@@ -33,6 +33,9 @@ _CONNECT_LIMIT_S = 2.0
 _POLL_S = 0.1
 _ADVICE = "start it there, or leave out --attach, and it is installed and started"
 
+UnitCommands = dict[tuple[object, ...], str | None]
+"""For a node and the ports of its daemons, the command that starts their services."""
+
 
 def hosts_of(
     source: str = "", node_count: int | None = None, *, attach: bool = False
@@ -51,11 +54,19 @@ class AttachedInventory(Inventory):
     uses_systemd = False
     """Whether daemons are started again by their units, without the owner's `start`."""
 
+    @cached_property
+    def _unit_commands(self) -> UnitCommands:
+        return {}
+
     def _create_facets(self, topology: Topology, *, real_clock: bool) -> None:
         super()._create_facets(topology, real_clock=real_clock)
         starts = {node: entry.start for node, entry in self._entries.items()}
         self.daemons = AttachedDaemons(
-            self.host, topology.addresses, starts, uses_systemd=self.uses_systemd
+            self.host,
+            topology.addresses,
+            starts,
+            uses_systemd=self.uses_systemd,
+            unit_commands=self._unit_commands,
         )
         self.disks = None
         self.disks_reason = "the system had its disks before the harness came"
@@ -96,6 +107,7 @@ class AttachedDaemons(AgentDaemons):
 
     starts: by node, the owner's command that starts stopped daemons, or None.
     uses_systemd: that command is found out from the units in which the daemons run.
+    unit_commands: what earlier runs on these hosts have found out; it is extended.
     """
 
     marks_exits = False
@@ -107,11 +119,13 @@ class AttachedDaemons(AgentDaemons):
         starts: Mapping[str, str | None],
         *,
         uses_systemd: bool = False,
+        unit_commands: UnitCommands | None = None,
     ) -> None:
         super().__init__(host, addresses, {})
         self._starts = dict(starts)
         self._declared: Mapping[str, Sequence[DaemonSpec]] = {}
         self._uses_systemd = uses_systemd
+        self._unit_commands = {} if unit_commands is None else unit_commands
 
     def start(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> None:
         """Find the running daemons, and check their readiness by the system's own condition only.
@@ -141,8 +155,11 @@ class AttachedDaemons(AgentDaemons):
         for spec in specs:  # the machine may have just booted
             address = (self._addresses[node], port_of(spec))
             wait_until(partial(_refusal, address), spec.ready_timeout_s, _POLL_S)
-        processes = self._register(node, specs)
-        self._starts[node] = start_command(self._host(node), processes.values())
+        key = (node, *map(port_of, specs))
+        if self._unit_commands.get(key) is None:
+            processes = self._register(node, specs)
+            self._unit_commands[key] = start_command(self._host(node), processes.values())
+        self._starts[node] = self._unit_commands[key]
         self._register(node, specs)
 
     def _register(
