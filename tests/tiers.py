@@ -31,6 +31,7 @@ EVERY_RUN = {
         f"{_FAULTS}test_raft_is_valid_under_each_kind[power]",
         f"{_FAULTS}test_corruption_takes_hold_and_is_never_undone",
         "docs/test_own_nemeses.py::test_they_work_on_embedded_hosts",
+        "hunt/test_life_of_a_finding.py",
         "cluster/test_rootless.py::test_run_of_an_ordinary_user_owns_its_files",
         "system_under_test/databases/test_data_types.py",
         "system_under_test/databases/test_members.py::test_a_member_catches_up",

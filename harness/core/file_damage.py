@@ -17,17 +17,23 @@ _Damage = tuple[str, str, str]
 
 
 def file_damage(evidence: Evidence, faults: Sequence[FaultLife]) -> Sequence[Clue]:
-    """Return what some faults did to files, in order of time. faults: the likeliest first."""
+    """Return what some faults did to files, in order of time.
+
+    faults: the likeliest first. The same damage by a less likely one is left out.
+    """
     proofs = {
         event.fault: event.proof
         for _, event in evidence.faults or ()
         if event.state == FaultState.ACTIVE
     }
-    clues = []
+    clues: list[Clue] = []
+    told: set[str] = set()
     for fault in faults:
         similar: dict[str, list[tuple[str, str]]] = {}
         for node, key, text in _damage(_object(proofs.get(fault.id))):
-            similar.setdefault(key, []).append((node, text))
+            if key not in told:
+                similar.setdefault(key, []).append((node, text))
+        told.update(similar)
         time_ns = None if fault.active_ns is None else fault.active_ns - (evidence.origin_ns or 0)
         clues += [
             Clue(time_ns=time_ns, nodes=tuple(node for node, _ in group), text=group[0][1])

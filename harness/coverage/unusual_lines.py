@@ -27,6 +27,8 @@ from splitbrain.core.node_time import LogLine, NodeTime, log_lines
 from splitbrain.coverage.behaviour import READ_LIMIT, masked
 
 SHOWN = 5
+CALM_SHOWN = 3
+"""Of those, so many may lack words of error. Any failover has dozens of such lines."""
 FORMS_LIMIT = 5_000
 """Of one run. Lines that quote random text have a new form each."""
 TEXT_LIMIT = 300
@@ -40,7 +42,9 @@ _FATAL = re.compile(
     r"|mismatch|checksum|truncat|discard|diverg|roll(?:ed|ing)? ?back)"
     r"|(?-i:\w(?:Error|Exception)\b)"
 )
-_ERROR = re.compile(r"(?i)\b(?:err(?:or)?\b|fail|cannot|can't|could not|unable|denied|no space)")
+_ERROR = re.compile(
+    r"(?i)\b(?:err(?:or)?\b|fail|cannot|can't|could not|unable|denied|no space|read-only file)"
+)
 _ABSENT = re.compile(r"(?i)\bno\b.{1,40}\b(?:found|exists)|not (?:found|exist)|\bmissing|\bempty")
 _WARNING = re.compile(r"(?i)\b(?:warn|lost|ignor|skip|drop|stale|cancel|reject|conflict)")
 _UNREACHABLE = re.compile(
@@ -52,6 +56,9 @@ _WORD = re.compile(r"[^\W\d_]{3,}")
 _FRAME = re.compile(r'\s+(?:File "(?:.*/)?(.+)", line (\d+), in (\S+)|at (\S+))')
 _PART_OF_STACK = re.compile(r"\s|Traceback \(|goroutine \d|created by |[\w./*()\[\]-]+\(.*\)$")
 _LONG_ID = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{24,}\b")
+_OUR_MARK = "splitbrain: "
+"""The agent notes exits in the log. Reports tell those already."""
+_ERROR_ALARM = 2.0
 _DIGITS = str.maketrans("", "", "0123456789")
 
 
@@ -115,7 +122,8 @@ def unusual_lines(evidence: Evidence, window: Window, others: OtherRuns) -> Sequ
     for candidate in sorted(in_order, key=lambda one: -scores[one]):  # of equals, the earliest
         if scores[candidate] <= 0 or len(best) == SHOWN:
             break
-        if not any(_are_similar(candidate, better) for better in best):
+        is_too_calm = _is_calm(candidate) and sum(map(_is_calm, best)) == CALM_SHOWN
+        if not (is_too_calm or any(_are_similar(candidate, better) for better in best)):
             best.append(candidate)
     return [_clue(one, window, others.failing, origin_ns) for one in in_order if one in best]
 
@@ -168,7 +176,7 @@ def _messages(lines: Sequence[LogLine]) -> Iterator[LogLine]:
         if not line.is_dated and _PART_OF_STACK.match(line.text):
             if (frame := _FRAME.match(line.text)) and frame[1]:
                 python_frame = f"{frame[3]} ({frame[1]}:{frame[2]})"
-        elif line.text.strip():
+        elif line.text.strip() and not line.text.startswith(_OUR_MARK):
             java = following and _FRAME.match(following.text)
             place = python_frame or (java[4] if java else "")
             yield line._replace(text=f"{line.text}, in {place}") if place else line
@@ -182,7 +190,7 @@ def _score(candidate: _Candidate, window: Window, usual: LogForms, others: Other
     if candidate.is_of_first_start and not (usual.restarts or _ABSENT.search(line.text)):
         return 0  # it may be part of a banner
     is_unplaced = line.latest_ns == inf and line.earliest_ns == -inf and not others.passing.runs
-    if alarm < 2 and (is_unplaced or len(_WORD.findall(line.text)) < 2):
+    if alarm < _ERROR_ALARM and (is_unplaced or len(_WORD.findall(line.text)) < 2):
         return 0
     score = 1.0 + alarm
     if _is_within(line, window):
@@ -202,7 +210,11 @@ def _alarm(text: str) -> float:
         return -0.5
     if _ABSENT.search(text):
         return 2.5
-    return 2.0 if _ERROR.search(text) else 1.0 if _WARNING.search(text) else 0.0
+    return _ERROR_ALARM if _ERROR.search(text) else 1.0 if _WARNING.search(text) else 0.0
+
+
+def _is_calm(candidate: _Candidate) -> bool:
+    return _alarm(candidate.lines[0].text) < _ERROR_ALARM
 
 
 def _is_within(line: _Line, window: Window) -> bool:

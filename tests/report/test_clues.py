@@ -6,7 +6,7 @@ from splitbrain.core.clues import LogForms, OtherRuns
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.verdict import Anomaly
-from splitbrain.coverage.unusual_lines import SHOWN, log_forms
+from splitbrain.coverage.unusual_lines import CALM_SHOWN, SHOWN, log_forms
 from splitbrain.report.clues import clue_sections, clues_of
 from splitbrain.store.other_runs_file import OTHER_RUNS, add_other_runs
 
@@ -90,6 +90,12 @@ def test_an_undated_exception_is_one_line_with_its_frame():
 
 def test_a_log_without_any_time_shows_only_its_errors():
     assert texts(run("listening on port 1\ncannot read the index\n")) == ["cannot read the index"]
+
+
+def test_routine_lines_and_our_own_marks_do_not_fill_the_list():
+    routine = [f"{word} {word}ing begins" for word in ("vote", "sync", "lead", "ping", "scan")]
+    log = at(1, "up") + at(21, *routine) + "splitbrain: it ended by itself, and failed\n"
+    assert texts(run(log)) == routine[:CALM_SHOWN]
 
 
 def test_a_damaged_file_of_other_runs_is_ignored(tmp_path):
