@@ -127,7 +127,7 @@ grep -q '^sshd:' "$root/etc/passwd" ||
 [ -f "$root/etc/shadow" ] && sed -i 's/^root:[^:]*:/root:*:/' "$root/etc/shadow"
 [ ! -e "$root/etc/nologin" ] || rm "$root/etc/nologin"
 
-# Partitions match IPv4 addresses, so link-local IPv6 must not bypass them.
+# A link-local IPv6 address appears late, and a partition that began earlier would miss it.
 switch=/proc/sys/net/ipv6/conf/default/disable_ipv6
 [ -w "$switch" ] && echo 1 > "$switch"
 echo "plug $pid"
