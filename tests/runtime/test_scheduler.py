@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -95,6 +96,7 @@ class Stage:
         self.journal = JournalWriter(self.path)
         self.nemesis = FakeNemesis()
         self.primaries: Callable[[], tuple[str, ...]] | None = None
+        self.network: Any = None
         self.watches: list[Watch] = []
         self.watched: list[When] = []
         self.scheduler: Scheduler | None = None
@@ -104,6 +106,7 @@ class Stage:
             nodes=NODES,
             host=lambda node: cast("Any", None),
             daemons=cast("Daemons", None),
+            network=self.network,
             primaries=self.primaries,
         )
         options = {"nemeses": {"kill": self.nemesis}, "seed": 1, **options}
@@ -194,6 +197,14 @@ def test_what_it_resolved_to_is_in_the_journal_before_it_is_injected(stage: Stag
     assert resolved.fault == kill("a")
     active = next(e for e in stage.events() if e.state == "active")
     assert active.proof == {"dead": list(resolved.nodes)}
+
+
+def test_a_leak_that_shows_when_a_fault_is_healed_is_recorded(stage: Stage):
+    stage.network = SimpleNamespace(leak={"a": "packets got through"}.get)
+    stage.start(kill("a", duration_s=0.01))
+    stage.wait_for("a", "healed")
+    healed = next(e for e in stage.events() if e.state == "healed")
+    assert healed.proof == {"unproved": "packets got through", "bypassed": True}
 
 
 def test_an_injection_without_proof_is_recorded_as_unproved(stage: Stage):

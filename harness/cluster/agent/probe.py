@@ -36,16 +36,14 @@ def probe_all(targets: Iterable[str]) -> None:
 def reach(request: dict[str, Any]) -> dict[str, Any]:
     """Return which of "addresses" answer that the port is closed: {"reached": [...]}.
 
-    Behind a firewall that drops packets silently, an address counts as not reached. IPv4 addresses
-    are not probed, since a private one may be a stranger's beyond the default gateway: they count
-    as reached if another route leads there.
+    Behind a firewall that drops packets silently, an address counts as not reached.
     """
     waiting: dict[int, tuple[str, socket.socket]] = {}
-    reached = [item for item in request["addresses"] if ":" not in item and _has_own_route(item)]
+    reached: list[str] = []
     deadline = time.monotonic() + _REACH_LIMIT_S
     with contextlib.ExitStack() as stack:
         answers = select.poll()
-        for address in (item for item in request["addresses"] if ":" in item):
+        for address in request["addresses"]:
             with contextlib.suppress(OSError):
                 sender = stack.enter_context(_socket_to(address))
                 sender.send(b"splitbrain")
@@ -58,6 +56,17 @@ def reach(request: dict[str, Any]) -> dict[str, Any]:
                 if sender.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                     reached.append(address)
     return {"reached": reached}
+
+
+def reach_further(request: dict[str, Any]) -> dict[str, Any]:
+    """Like `reach`, for the further addresses of peers.
+
+    Those of IPv4 are not probed, since a private one may be a stranger's beyond the default
+    gateway. They count as reached if another route leads there.
+    """
+    four = [item for item in request["addresses"] if ":" not in item]
+    six = [item for item in request["addresses"] if ":" in item]
+    return {"reached": [*filter(_has_own_route, four), *reach({"addresses": six})["reached"]]}
 
 
 def _has_own_route(address: str) -> bool:

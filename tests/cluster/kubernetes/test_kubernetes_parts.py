@@ -148,15 +148,19 @@ def in_namespaces(code: str, folder: Path) -> None:
 
 
 EXPIRING = """
-import os
+import os, subprocess
 from splitbrain.cluster.agent import expiry, paths, probe
 from splitbrain.cluster.agent.faults import partition
 from splitbrain.cluster.agent.tool import wait_until
-os.system("ip link set lo up")
-def is_reached(): return bool(probe.reach({"addresses": ["127.0.0.1"]})["reached"])
+peer = subprocess.Popen(["unshare", "-n", "sh", "-c", "echo; exec sleep 200"], stdout=-1)
+peer.stdout.readline()
+os.system(f'''ip link add here type veth peer name there netns {peer.pid}
+ip address add 192.0.2.1/24 dev here; ip link set here up
+nsenter -t {peer.pid} -n sh -c "ip address add 192.0.2.2/24 dev there; ip link set there up" ''')
+def is_reached(): return bool(probe.reach({"addresses": ["192.0.2.2"]})["reached"])
 paths.make_folders()
 expiry.TIMEOUT_S = 1
-partition.cut({"layer": "cut", "addresses": ["127.0.0.1"]})
+partition.cut({"layer": "cut", "addresses": ["192.0.2.2"]})
 assert wait_until(is_reached, 60)
 expiry.TIMEOUT_S, expiry._RENEW_S = 600, 0
 expiry.renew()

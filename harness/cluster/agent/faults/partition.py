@@ -83,7 +83,7 @@ COMMANDS = {
     "cut": cut,
     "cut-felt": felt,
     "probe": probe.probe,
-    "reach": probe.reach,
+    "reach": probe.reach_further,
     "addresses": probe.addresses,
 }
 
