@@ -234,7 +234,7 @@ class Runner:
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
         for result in results:
-            if result.failure is not None:
+            if code_of(result) in (BAD_USAGE, FAILED):
                 what = "" if result.refused else "the harness failed: "
                 pytest.fail(f"{what}{result.failure}", pytrace=False)
             if result.interrupted:

@@ -1,14 +1,19 @@
-"""Handles Ctrl-C, SIGTERM and SIGHUP, and ends workers whose parent process has died."""
+"""Handles Ctrl-C, SIGTERM and SIGHUP, and ends processes that would otherwise stay."""
 
 from __future__ import annotations
 
+import atexit
 import os
 import signal
+import sys
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import NoReturn
+
+LEAVING_S = 2.0
+"""How long threads get to end once the program is done."""
 
 _noted: list[int] = []
 
@@ -109,3 +114,36 @@ def end_with_parent() -> None:
         os._exit(1)
 
     threading.Thread(target=watch, name="end with parent", daemon=True).start()
+
+
+def end_despite_threads(code: int) -> None:
+    """Let this process end with an exit code soon, even if threads still run.
+
+    Python waits at its exit for every thread that is no daemon thread, and client libraries start
+    such threads. Call this when the program is done; it returns at once.
+    """
+
+    def others() -> list[threading.Thread]:
+        main = threading.main_thread()
+        return [one for one in threading.enumerate() if not one.daemon and one is not main]
+
+    def end() -> None:
+        if not others():
+            return
+        try:
+            atexit._run_exitfuncs()  # noqa: SLF001 - Python calls them only after its wait
+            for stream in (sys.stdout, sys.stderr):
+                with suppress(OSError, ValueError):
+                    stream.flush()
+        finally:
+            os._exit(code)
+
+    def end_anyway() -> None:  # a library's exit function may wait for its thread too
+        if others():
+            os._exit(code)
+
+    if others():
+        for delay_s, act in ((LEAVING_S, end), (5 * LEAVING_S, end_anyway)):
+            timer = threading.Timer(delay_s, act)
+            timer.daemon = True
+            timer.start()

@@ -7,8 +7,12 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import cast
 
+from msgspec import json
+
+from splitbrain.core.crash import definition_location
 from splitbrain.core.effects import Effect, declared_effects
 from splitbrain.core.errors import ContractError
 from splitbrain.core.facets import Testbed
@@ -22,8 +26,9 @@ from splitbrain.core.fault import (
     ResolvedFault,
     SimpleNemesis,
 )
+from splitbrain.core.plugin_calls import Guarded
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.value import Value, require_value
+from splitbrain.core.value import require_value
 from splitbrain.nemeses.node_fault import nodes_of
 from splitbrain.nemeses.slots import slots
 
@@ -58,7 +63,9 @@ def complete(thing: object, name: str) -> Nemesis:
         message = f"{name}: `effects` must be a list of some of {', '.join(Effect)}"
         raise ContractError(message) from error
     whole = all(hasattr(made, method) for method in (*_ARGUMENTS, "kind"))
-    return cast("Nemesis", made) if whole else _Completed(cast("SimpleNemesis", made), kind)
+    if whole and not isinstance(made, Guarded):  # a user's proofs are checked in any case
+        return cast("Nemesis", made)
+    return _Completed(cast("SimpleNemesis", made), kind)
 
 
 class _Completed:
@@ -86,14 +93,18 @@ class _Completed:
         return ResolvedFault(fault=fault, nodes=nodes_of(fault, view))
 
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
-        """Inject the fault; the nemesis may return an Injection, only a proof, or nothing.
-
-        Raises: ContractError for a proof that is not JSON.
-        """
+        """Inject the fault; the nemesis may return an Injection, only a proof, or nothing."""
         result: object = self._simple.inject(testbed, resolved)
-        if isinstance(result, Injection):
-            return result
-        return Injection(resolved=resolved, proof=_proof(self.kind, result))
+        injection = result if isinstance(result, Injection) else Injection(resolved=resolved)
+        try:
+            if injection is result:
+                json.encode(injection.proof)
+                return injection
+            return replace(injection, proof=require_value(result))
+        except (TypeError, ValueError) as error:  # the fault was injected all the same
+            at = definition_location(self._simple.inject)
+            reason = f"its inject must return a proof in JSON: {error} ({at})"
+            return replace(injection, proof={"unproved": reason})
 
     def heal(self, testbed: Testbed, injection: Injection) -> None:
         self._simple.heal(testbed, injection)
@@ -119,11 +130,3 @@ def _require_arguments(made: object, name: str, method: str, count: int) -> None
         raise ContractError(message) from error
     except ValueError:
         return  # a builtin without a signature
-
-
-def _proof(kind: str, result: object) -> Value:
-    try:
-        return require_value(result)
-    except ValueError as error:
-        message = f"{kind}: inject must return an Injection or a proof in JSON: {error}"
-        raise ContractError(message) from error

@@ -6,9 +6,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from splitbrain.core.crash import located_error, own_frames
-from splitbrain.core.errors import CheckerError
+from splitbrain.core.crash import definition_location, located_error, own_frames
+from splitbrain.core.errors import CheckerError, PluginError
 from splitbrain.core.evidence import Evidence, Need
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.plugin_calls import USUAL_S, Supervision, guarded, is_users, supervised
 from splitbrain.core.resource_limits import Limits, within
 from splitbrain.core.value import Value, canonical, require_value
 from splitbrain.core.verdict import Checker, Verdict, unknown
@@ -35,17 +37,33 @@ def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
             return unknown(
                 *(f"there is no evidence of the kind {need.value!r}" for need in missing)
             )
-        verdict: object = checker.check(evidence)
+        verdict: object = guarded("checker", checker, "check")(evidence)
     except CheckerError as error:
         return unknown(str(error))
     except BaseException as error:  # also sys.exit and pytest.fail: other checkers still run
         if is_interruption(error):
             raise KeyboardInterrupt from error
+        if isinstance(error, PluginError):
+            if error.__cause__ is None:
+                return _failed(checker, str(error))
+            error = error.__cause__
         calls = [f"{at.filename}:{at.lineno} in {at.name}: {at.line}" for at in own_frames(error)]
-        return unknown(f"the checker crashed: {located_error(error)}", *reversed(calls))
+        return _failed(checker, f"the checker crashed: {located_error(error)}", *reversed(calls))
     if not isinstance(verdict, Verdict):
-        return unknown(f"the checker returned {type(verdict).__name__} instead of a verdict")
+        at = definition_location(_unlimited(checker).check)
+        problem = f"the checker returned {type(verdict).__name__} instead of a verdict ({at})"
+        return _failed(checker, problem)
     return _storable(verdict)
+
+
+def _failed(checker: Checker, reason: str, *details: str) -> Verdict:
+    """Return the verdict of a checker that did not work; a user's has made a mistake."""
+    gaps = [Gap(GapKind.FAILED_PLUGIN, reason)] if is_users(_unlimited(checker)) else []
+    return unknown(reason, *details).with_gaps(gaps)
+
+
+def _unlimited(checker: Checker) -> Checker:
+    return checker.checker if isinstance(checker, Limited) else checker
 
 
 def _storable(verdict: Verdict) -> Verdict:
@@ -103,10 +121,13 @@ class Limited:
         return parameters_of(self.checker)
 
     def check(self, evidence: Evidence) -> Verdict:
-        with within(self.limits):
-            return self.checker.check(evidence)
+        timeout_s = max(USUAL_S, self.limits.time_s or 0.0)
+        limited = Supervision(timeout_s=timeout_s, option="--time-limit")
+        with within(self.limits), supervised(limited):
+            verdict: Verdict = guarded("checker", self.checker, "check")(evidence)
+            return verdict
 
 
 def parameters_of(checker: Checker) -> Mapping[str, Value]:
     """Return the parameters from which a checker can be rebuilt. Some checkers have none."""
-    return checker.parameters() if hasattr(checker, "parameters") else {}
+    return guarded("checker", checker, "parameters")() if hasattr(checker, "parameters") else {}

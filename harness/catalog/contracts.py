@@ -20,6 +20,7 @@ from splitbrain.core.errors import ContractError, HarnessError, UsageError
 from splitbrain.core.evidence import Need
 from splitbrain.core.host import Topology
 from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin_calls import as_plugin_error
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,7 +161,9 @@ def plugin_code(source: str) -> Iterator[None]:
     except HarnessError:
         raise
     except Exception as error:
-        raise ContractError(f"{source}: {located_error(error)}") from error
+        raise as_plugin_error(error) or ContractError(
+            f"{source}: {located_error(error)}"
+        ) from error
 
 
 def _require_call(found: object, name: str, count: int) -> None:

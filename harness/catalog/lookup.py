@@ -7,12 +7,13 @@ Built-ins come first, then installed plug-ins; `package.module:Attribute` and
 from __future__ import annotations
 
 import contextlib
+import functools
 import importlib
 import inspect
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast, get_type_hints
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, cast, get_type_hints
 
 import msgspec
 
@@ -33,6 +34,7 @@ from splitbrain.catalog.plugins import (
     load_reference,
     looks_like_file,
     looks_like_reference,
+    missing_extra,
     references_into,
 )
 from splitbrain.core.abilities import abilities_of
@@ -41,6 +43,7 @@ from splitbrain.core.crash import located_error
 from splitbrain.core.errors import ContractError, HarnessError, UsageError
 from splitbrain.core.fault import FORMER_KINDS, Nemesis
 from splitbrain.core.names import did_you_mean
+from splitbrain.core.plugin_calls import Guarded, call_plugin, is_users
 from splitbrain.core.role_systems import WithRoleSystems
 from splitbrain.core.roles import split_aim
 from splitbrain.core.value import Value
@@ -51,6 +54,9 @@ if TYPE_CHECKING:
     from splitbrain.core.cluster import Cluster
     from splitbrain.core.system import System
     from splitbrain.core.workload import Workload
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 FILE_NAMES = 4
 """Number of classes suggested if only a file was named."""
@@ -88,6 +94,24 @@ The entry points of plug-ins are in groups with the same names, such as `splitbr
 """
 
 
+def _loading(role: str) -> Callable[[Callable[P, T]], Callable[P, T]]:
+    """Guard a function that imports or creates the plug-in which its first argument names."""
+
+    def decorate(load: Callable[P, T]) -> Callable[P, T]:
+        @functools.wraps(load)
+        def guarded_load(*arguments: P.args, **named: P.kwargs) -> T:
+            name = str(arguments[0] if arguments else named.get("name"))
+            act = functools.partial(load, *arguments, **named)
+            if is_builtin(role, name):
+                return act()
+            return call_plugin(f"loading the {role} {name!r}", act)
+
+        return guarded_load
+
+    return decorate
+
+
+@_loading("system")
 def system(name: str, options: Mapping[str, Value], *, seed: int) -> System:
     """Create a system.
 
@@ -107,6 +131,7 @@ def system(name: str, options: Mapping[str, Value], *, seed: int) -> System:
     return cast("System", built)
 
 
+@_loading("system")
 def system_defaults(name: str) -> Mapping[str, object]:
     """Return the default values of a system's options, as far as its signature shows them.
 
@@ -118,6 +143,7 @@ def system_defaults(name: str) -> Mapping[str, object]:
     return {item.name: item.default for item in parameters if item.default is not item.empty}
 
 
+@_loading("system")
 def is_subclass(name: str, base: str) -> bool:
     """Return whether a system is another one, or a subclass of it.
 
@@ -127,6 +153,7 @@ def is_subclass(name: str, base: str) -> bool:
     return isinstance(found, type) and isinstance(wanted, type) and issubclass(found, wanted)
 
 
+@_loading("workload")
 def workload(name: str) -> Workload:
     """Create a workload.
 
@@ -134,9 +161,10 @@ def workload(name: str) -> Workload:
     """
     built = _build("workload", name, {})
     contracts.require(built, name, contracts.WORKLOAD)
-    return cast("Workload", built)
+    return cast("Workload", Guarded("workload", built) if is_users(built) else built)
 
 
+@_loading("nemesis")
 def nemesis(name: str) -> Nemesis:
     """Create a nemesis; missing methods other than inject and heal are added.
 
@@ -150,9 +178,10 @@ def nemesis(name: str) -> Nemesis:
         raise UsageError(message)
     from splitbrain.nemeses.adapter import complete  # noqa: PLC0415
 
-    made = complete(_build("nemesis", name, {}), name)
+    built = _build("nemesis", name, {})
     if is_builtin("nemesis", name):
-        return made
+        return complete(built, name)
+    made = complete(Guarded("nemesis", built), name)
     from splitbrain.deprecated.testbed import with_former_testbed  # noqa: PLC0415
 
     return with_former_testbed(made)
@@ -172,6 +201,7 @@ def expanded(requested: Iterable[str]) -> tuple[tuple[str, ...], frozenset[str]]
     return tuple(wanted), frozenset(wanted) - named
 
 
+@_loading("checker")
 def checker(name: str, parameters: Mapping[str, Value]) -> Checker:
     """Create a checker.
 
@@ -185,6 +215,7 @@ def checker(name: str, parameters: Mapping[str, Value]) -> Checker:
     return cast("Checker", built)
 
 
+@_loading("model")
 def model(name: str) -> object:
     """Create a user-defined model; `linearizable` refuses objects that are not models.
 
@@ -362,8 +393,7 @@ def load_builtin(reference: str) -> object:
         if str(error.name).startswith("splitbrain"):
             raise
         name = attribute if ".protocols." in module else module.split(".")[-2]
-        message = f"{name} needs the Python package {error.name}"
-        raise UsageError(message, advice="pip install 'splitbrain[databases]'") from error
+        raise missing_extra(name, error) from error
     return found
 
 

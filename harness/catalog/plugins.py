@@ -6,12 +6,13 @@ import hashlib
 import importlib
 import importlib.util
 import sys
+import traceback
 from functools import cache
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING
 
-from splitbrain.core.crash import located_error
+from splitbrain.core.crash import is_harness_module, located_error
 from splitbrain.core.errors import UsageError
 
 if TYPE_CHECKING:
@@ -65,9 +66,7 @@ def load_installed(group: str, name: str) -> object | None:
             loaded: object = entry.load()
             return loaded
         except (Exception, SystemExit) as error:
-            raise UsageError(
-                f"the plug-in {name!r} ({entry.value}) cannot be imported: {located_error(error)}"
-            ) from error
+            raise _import_error(f"the plug-in {name!r} ({entry.value})", error) from error
     return None
 
 
@@ -108,9 +107,11 @@ def _load_file(path: Path) -> ModuleType:
     sys.modules[name] = module
     try:
         spec.loader.exec_module(module)
-    except (Exception, SystemExit) as error:
-        del sys.modules[name]
-        raise UsageError(f"{path} cannot be imported: {located_error(error)}") from error
+    except BaseException as error:
+        sys.modules.pop(name, None)
+        if not isinstance(error, (Exception, SystemExit)):
+            raise
+        raise _import_error(str(path), error) from error
     return module
 
 
@@ -121,8 +122,24 @@ def _load_module(name: str) -> ModuleType:
     try:
         return importlib.import_module(name)
     except (Exception, SystemExit) as error:
-        message = f"the module {name!r} cannot be imported: {located_error(error)}"
-        raise UsageError(message) from error
+        raise _import_error(f"the module {name!r}", error) from error
+
+
+def missing_extra(name: str, error: ModuleNotFoundError) -> UsageError:
+    """Return the error for a built-in whose library is not installed."""
+    message = f"{name} needs the Python package {error.name}"
+    return UsageError(message, advice="pip install 'splitbrain[databases]'")
+
+
+def _import_error(source: str, error: BaseException) -> UsageError:
+    """Return why a plug-in cannot be imported; a library that we need is not its mistake."""
+    if isinstance(error, ModuleNotFoundError) and not is_harness_module(str(error.name)):
+        frames = traceback.walk_tb(error.__traceback__)
+        modules = [str(frame.f_globals.get("__name__")) for frame, _ in frames]
+        importer = next(name for name in reversed(modules) if not name.startswith("importlib"))
+        if importer.startswith("splitbrain.system_under_test."):
+            return missing_extra(f"{source} uses a client of splitbrain that", error)
+    return UsageError(f"{source} cannot be imported: {located_error(error)}")
 
 
 def _see_working_directory() -> None:

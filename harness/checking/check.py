@@ -12,6 +12,7 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checking.chosen_model import has_own_state, require_model
+from splitbrain.checking.failed_plugins import with_failed_plugins
 from splitbrain.checking.final_reads import with_final_facts
 from splitbrain.checking.history_file import check_file
 from splitbrain.checking.judge import STREAMED, judge_all, overall, result_to_value
@@ -206,6 +207,8 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
     verdicts: Mapping[str, Verdict] = {**judge_all(checkers, evidence), **refused}
     if not options.checkers:
         verdicts = _with_lost_evidence(verdicts, stored, options)
+        shown = stored.result.get("failure") if isinstance(stored.result, dict) else None
+        verdicts = with_failed_plugins(verdicts, evidence, shown)
     result = _result(stored, verdicts)
     result = dataclasses.replace(result, evidence=dataclasses.replace(result.evidence, facts=facts))
     before = stored.result if isinstance(stored.result, dict) else _end_in_journal(stored)

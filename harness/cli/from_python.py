@@ -30,7 +30,7 @@ from splitbrain.core.fault import Schedule
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.run import RunResult
 from splitbrain.runs.replay import load_replay
-from splitbrain.signals import note_interruptions
+from splitbrain.signals import end_despite_threads, note_interruptions
 from splitbrain.store.run_directory import find_run
 
 _HEALING_S = 60
@@ -132,7 +132,8 @@ def call_main(module: str, file: Path, words: Sequence[str]) -> None:
     code = (
         f"import sys; sys.path[:] = {sys.path!r}\n"
         f"from {is_program_private.__module__} import enter_program_network\n"
-        f"enter_program_network(for_good=False)\nfrom {module} import main\nmain()"
+        f"enter_program_network(for_good=False)\nfrom {module} import main\nmain()\n"
+        f"from {end_despite_threads.__module__} import end_despite_threads\nend_despite_threads(0)"
     )
     child = subprocess.Popen((sys.executable, "-c", code, str(file), *words))
     try:

@@ -27,6 +27,7 @@ from splitbrain.cli.options import (
     CI_FILES,
     COMMANDS,
     DISK,
+    PLUGIN_TIMEOUT,
     PROGRAMS,
     STORE,
     TRUST,
@@ -103,6 +104,7 @@ _DRAWN = ("node_count", "time_limit_s", "rate_hz")
     "Operations per second of all clients together.  [default: varies]",
     metavar="HZ",
 )
+@PLUGIN_TIMEOUT
 @values_option("option", "Fix an option of the system; the others vary.")
 @values_option("parameter", "Set a parameter of the workloads.")
 @catalog_option("checker", "Additional checkers: names, or file.py:Name.", several=True)

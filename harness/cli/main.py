@@ -27,7 +27,7 @@ from splitbrain.cli.output import (
 from splitbrain.cluster.embedded.network_namespace import enter_program_network
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, UNKNOWN, VALID
-from splitbrain.signals import is_interruption, note_interruptions
+from splitbrain.signals import end_despite_threads, is_interruption, note_interruptions
 from splitbrain.version import __version__
 
 
@@ -38,6 +38,7 @@ def entry() -> NoReturn:
     enter_program_network(for_good=False)
     code = run_command(sys.argv[1:], context=OWN_PROCESS)
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # a late Ctrl-C may end the process at once
+    end_despite_threads(code)
     sys.exit(code)
 
 
@@ -67,6 +68,10 @@ def _report_error(error: BaseException) -> int:
         return say(usage_line(error), BAD_USAGE)
     if isinstance(error, HarnessError):
         return say(str(error), BAD_USAGE if isinstance(error, UsageError) else FAILED)
+    from splitbrain.core.plugin_calls import as_plugin_error  # noqa: PLC0415 - slow to import
+
+    if (mistake := as_plugin_error(error)) is not None:
+        return say(str(mistake), BAD_USAGE)
     return say(store_traceback(error), FAILED)
 
 

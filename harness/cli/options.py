@@ -236,12 +236,31 @@ def plan_option(name: str, field: str, text: str, *, metavar: str | None = None)
     return click.option(f"--{name}", type=Number(field), metavar=metavar, help=text)
 
 
+def _use_plugin_timeout(context: click.Context, _: object, timeout_s: float | None) -> float | None:
+    """Apply the limit to the whole command, which loads plug-ins before it has a plan."""
+    if timeout_s is not None:
+        from splitbrain.core.plugin_calls import with_timeout  # noqa: PLC0415 - slow to import
+
+        context.with_resource(with_timeout(timeout_s))
+    return timeout_s
+
+
+PLUGIN_TIMEOUT = click.option(
+    "--plugin-timeout",
+    type=Number("plugin_timeout_s"),
+    metavar="SECONDS",
+    callback=_use_plugin_timeout,
+    help="Time limit for each call into your own system, nemesis, workload or checker.  "
+    "[default: 60; 1800 for install, and while a call waits for a long command]",
+)
+
 PLAN_FIELDS = {
     "nodes": "node_count",
     "time_limit": "time_limit_s",
     "rate": "rate_hz",
     "interval": "interval_s",
     "operation_timeout": "operation_timeout_s",
+    "plugin_timeout": "plugin_timeout_s",
 }
 """The fields of a plan whose options have other names."""
 

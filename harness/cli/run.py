@@ -25,6 +25,7 @@ from splitbrain.cli.options import (
     CI_FILES,
     COMMANDS,
     DISK,
+    PLUGIN_TIMEOUT,
     PROGRAMS,
     STORE,
     TRUST,
@@ -45,7 +46,7 @@ from splitbrain.cli.output import (
     say,
 )
 from splitbrain.core.errors import FaultError, UsageError
-from splitbrain.core.exit_code import FAILED, UNKNOWN, worst_code
+from splitbrain.core.exit_code import BAD_USAGE, FAILED, UNKNOWN, code_after_mistake, worst_code
 from splitbrain.core.run import ALL_DRAWINGS
 
 if TYPE_CHECKING:
@@ -118,6 +119,7 @@ _HELD_S = 3600.0
     "Time after which the outcome of an operation is unknown.  [default: 2]",
     metavar="SECONDS",
 )
+@PLUGIN_TIMEOUT
 @plan_option(
     "interval",
     "interval_s",
@@ -436,6 +438,9 @@ def _run_seeds(  # noqa: PLR0917 - the options of `run`
     codes = [results.exit_code(campaign.run_results)]
     if campaign.interrupted:
         codes.append(UNKNOWN)
+    if campaign.mistake is not None:
+        say(campaign.mistake, BAD_USAGE)
+        codes = [code_after_mistake(campaign.run_results)]
     if campaign.error is not None:
         codes.append(say(campaign.error, FAILED))
     return worst_code(codes)

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from splitbrain.cli.keeping import Keeping
 from splitbrain.cli.output import Results, console, say
 from splitbrain.core.errors import InterruptedRunError
-from splitbrain.core.exit_code import FAILED, UNKNOWN, worst_code
+from splitbrain.core.exit_code import FAILED, UNKNOWN, code_after_mistake, worst_code
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.report.live import LiveReport
 from splitbrain.runs.attached_service import unfit_service
@@ -70,7 +70,7 @@ class RunSeries:
         return self._show(self._pooled(plans, workers, dask, quiet=results.as_json), results)
 
     def _show(self, series: AbstractContextManager[Sequence[_Run]], results: Results) -> int:
-        codes = []
+        codes, shown = [], []
         with series as runs:
             for run in runs:
                 with ExitStack() as up:
@@ -86,6 +86,10 @@ class RunSeries:
                         self.keeping.hold(result, hosts, code := results.finish())
                         return code
                 results.add(result)
+                shown.append(result.bare())
+                if result.mistake is not None and len(runs) > 1:
+                    results.finish()
+                    return worst_code([code_after_mistake(shown), *codes])
                 if is_interrupted or result.refused:
                     break
                 if run is not runs[-1] and (unfit := unfit_service(result)) is not None:

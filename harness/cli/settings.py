@@ -49,7 +49,7 @@ _HELP_GROUPS = {
     "Common options": "system workload nemesis cluster for nodes time-limit seed help",
     "System": "option release home mount attach disk bug finding",
     "Load and checks": "commands parameter rate concurrency client-processes operation-timeout "
-    "checker goal stop-on-violation",
+    "plugin-timeout checker goal stop-on-violation",
     "Faults": "interval drawing schedule resolved",
     "Many runs": "test-count require fail-fast no-shrink branches workers dask",
     "Repeating": "replay known accepted repetitions new-machine trust",

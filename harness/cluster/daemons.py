@@ -18,7 +18,13 @@ from splitbrain.cluster.agent_client import AgentHost, NodeRefusedError, ask
 from splitbrain.cluster.layers import DaemonLayers, Hold, Target
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.crash import located_error
-from splitbrain.core.errors import ContractError, DaemonStartError, HarnessError, SetupError
+from splitbrain.core.errors import (
+    ESCAPES,
+    ContractError,
+    DaemonStartError,
+    HarnessError,
+    SetupError,
+)
 from splitbrain.core.host import Host
 from splitbrain.core.polling import pause_after, wait_until
 from splitbrain.core.start_order import awaited_daemons
@@ -413,7 +419,7 @@ def _check_once(spec: DaemonSpec, host: Host, limit_s: float) -> str | None:
         assert spec.ready is not None
         try:
             answers.append(spec.ready(host))
-        except Exception as error:  # noqa: BLE001 - a starting system refuses connections
+        except ESCAPES as error:  # a starting system refuses connections
             answers.append(error)
 
     thread = threading.Thread(target=check, name=f"ready-{spec.name}", daemon=True)
@@ -422,7 +428,7 @@ def _check_once(spec: DaemonSpec, host: Host, limit_s: float) -> str | None:
     if not answers:
         return _SILENT
     answer = answers[0]
-    if isinstance(answer, Exception):
+    if isinstance(answer, BaseException):
         return str(answer) if isinstance(answer, HarnessError) else located_error(answer)
     if not isinstance(answer, bool):
         message = f"the daemon {spec.name}: its `ready` must return True or False, not {answer!r}"

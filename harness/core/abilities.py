@@ -19,6 +19,8 @@ from splitbrain.core.errors import ContractError, HarnessError
 from splitbrain.core.evidence import Trace
 from splitbrain.core.host import Topology
 from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin_calls import guarded
+from splitbrain.core.plugin_methods import METHODS
 from splitbrain.core.replica import Replica
 from splitbrain.core.roles import Role, Roles
 from splitbrain.core.system import AdminCommand, LogLines, ReleaseSource
@@ -160,6 +162,7 @@ def _read(identity: _Identity) -> Abilities:
     given = {name: value for name in _MEMBERS if (value := _member(system, name)) is not None}
     ignored = {name: value for name, value in given.items() if not _MEMBERS[name]["fits"](value)}
     usable = {name: value for name, value in given.items() if name not in ignored}
+    usable |= {name: guarded("system", system, name) for name in usable.keys() & METHODS["system"]}
     if complete := getattr(_member(system, "client"), "complete_abilities", None):
         usable = complete(usable, _member(system, "facts") or {})  # as that of a known protocol
     for name, member in _MEMBERS.items():

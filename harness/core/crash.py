@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import inspect
 import re
+import sys
 import sysconfig
 import traceback
 from collections.abc import Sequence
 from pathlib import Path
+from types import FrameType
 from typing import TYPE_CHECKING
 
 from splitbrain.core.former_names import former_names
@@ -79,7 +82,7 @@ def located_error(error: BaseException) -> str:
     frames = own_frames(error)
     if not frames or isinstance(error, SyntaxError):
         return error_text(error)
-    location = f"{Path(frames[-1].filename).name}, line {frames[-1].lineno}"
+    location = _location(frames[-1].filename, frames[-1].lineno)
     return f"{error_text(error)[:MESSAGE_LIMIT]} ({location})"
 
 
@@ -103,6 +106,51 @@ def own_frames(error: BaseException) -> Sequence[traceback.FrameSummary]:
     if not foreign:
         return [] if files[-1:] and files[-1].startswith("<") else summaries[-1:]
     return summaries[(own or foreign)[0] : (own or called)[-1] + 1]
+
+
+def is_harness_module(name: str) -> bool:
+    """Return whether a module is a part of splitbrain."""
+    return name.partition(".")[0] == _HARNESS
+
+
+def user_frames(stack: Sequence[FrameType]) -> Sequence[FrameType]:
+    """Return the frames of users' code, without those of the libraries that it calls.
+
+    stack: the outermost frame first. An installed plug-in is among the libraries; it is recognised
+    as the first file that is neither ours nor Python's.
+    """
+
+    def is_foreign(frame: FrameType) -> bool:
+        package = str(frame.f_globals.get("__name__", "")).partition(".")[0]
+        is_known = package == _HARNESS or package in sys.stdlib_module_names
+        return not is_known and not frame.f_code.co_filename.startswith("<")
+
+    foreign = [*filter(is_foreign, stack)]
+    own = [frame for frame in foreign if not frame.f_code.co_filename.startswith(_LIBRARIES)]
+    return own or [frame for frame in foreign if frame.f_globals is foreign[0].f_globals]
+
+
+def stack_location(stack: Sequence[FrameType]) -> str | None:
+    """Return the file and line at which users' code is now; None if the stack has none of it."""
+    frames = user_frames(stack)
+    return _location(frames[-1].f_code.co_filename, frames[-1].f_lineno) if frames else None
+
+
+def error_location(error: BaseException) -> str | None:
+    """Return the file and line of users' code that an error came through; None if there is none."""
+    lines = dict(traceback.walk_tb(error.__traceback__))
+    frames = user_frames([*lines])
+    return _location(frames[-1].f_code.co_filename, lines[frames[-1]]) if frames else None
+
+
+def definition_location(function: object) -> str | None:
+    """Return the file and line at which a function is defined; None for other objects."""
+    code = getattr(inspect.unwrap(function), "__code__", None) if callable(function) else None
+    return None if code is None else _location(code.co_filename, code.co_firstlineno)
+
+
+def _location(file: str, line: int | None) -> str:
+    return f"{Path(file).name}, line {line}"
 
 
 if not TYPE_CHECKING:

@@ -39,12 +39,31 @@ class ContractError(UsageError):
     """A plug-in lacks methods or attributes that its role requires."""
 
 
+class PluginError(ContractError):
+    """Users' code hung, exited, raised or returned the wrong type; the message names its line.
+
+    role: the kind of plug-in, such as "nemesis", if one of its methods was called.
+    """
+
+    def __init__(self, message: str, *, advice: str | None = None, role: str = "") -> None:
+        super().__init__(message, advice=advice)
+        self.role = role
+
+
+class PluginTimeoutError(PluginError):
+    """Users' code did not return within its time limit."""
+
+
 class SetupError(HarnessError):
     """The cluster or the system could not be brought up."""
 
 
 class DaemonStartError(SetupError, UsageError):
     """A daemon of the system did not come up: neither an anomaly nor a failure of the harness."""
+
+
+class PluginSetupError(SetupError, PluginError):
+    """The set-up of a user's system kept raising until its time was over."""
 
 
 class CheckerError(HarnessError):

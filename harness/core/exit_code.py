@@ -32,8 +32,16 @@ def code_by_policy(codes: Sequence[int], required: str) -> int:
     return VALID if good > (len(codes) / 2 if required == "most" else 0) else worst
 
 
+def code_after_mistake(results: Iterable[RunResult]) -> int:
+    """Return the exit code of several runs that ended because the user's own code failed."""
+    codes = {code_of(result) for result in results}
+    return next((code for code in (FAILED, INVALID) if code in codes), BAD_USAGE)
+
+
 def code_of(result: RunResult) -> int:
     """Return the exit code of one run or history."""
-    if result.failure is not None:
-        return BAD_USAGE if result.refused else FAILED
+    if result.failure is not None and not result.refused:
+        return FAILED
+    if result.failure is not None and result.status != "invalid":  # a mistake hides no anomaly
+        return BAD_USAGE
     return _OF_STATUS[result.status]

@@ -35,6 +35,7 @@ OPTIONAL_MEMBERS = (
     "invites_crash",
     "own_times",
     "mild",
+    "partial",
     "stops_cleanly",
     "at_file_operations",
 )

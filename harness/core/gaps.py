@@ -30,6 +30,7 @@ class GapKind(StrEnum):
     RESTARTED_DAEMON = "restarted-daemon"
     ENDED_DAEMON = "ended-daemon"
     DOWN_DAEMON = "down-daemon"
+    FAILED_PLUGIN = "failed-plugin"
 
 
 _WARNINGS = frozenset(

@@ -8,6 +8,7 @@ from typing import Any
 
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.host import Host, Topology
+from splitbrain.core.plugin_calls import guarded
 from splitbrain.core.roles import Roles
 from splitbrain.core.system import DaemonSpec, LogLines, System, recovery_bound_s
 
@@ -60,12 +61,12 @@ class WithRoleSystems:
 
     def install(self, host: Host, topology: Topology) -> None:
         system, seen = self._at(host.node, topology)
-        system.install(host, seen)
+        guarded("system", system, "install")(host, seen)
 
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         """Return the daemons of a node; the user's own start after those of the other systems."""
         system, seen = self._at(node, topology)
-        specs: Sequence[DaemonSpec] = system.daemons(node, seen)
+        specs: Sequence[DaemonSpec] = guarded("system", system, "daemons")(node, seen)
         if system is not self.__wrapped__:
             return specs
         firsts = [topology.of(role).nodes[0] for role in self.parts]

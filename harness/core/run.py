@@ -27,6 +27,7 @@ LIMITS: Mapping[str, tuple[float, float]] = {
     "rate_hz": (0.001, 1e6),
     "interval_s": (0.1, 7 * 24 * 3600.0),
     "operation_timeout_s": (0.01, 3600.0),
+    "plugin_timeout_s": (0.1, 7 * 24 * 3600.0),
 }
 """The minimum and maximum of a plan's numbers."""
 DRAWINGS = ("even", "mixed", "episodes", "events")
@@ -70,6 +71,8 @@ class Plan:
     """
     operation_timeout_s: float = 2.0
     """Time after which the outcome of an operation is unknown, on plain hardware."""
+    plugin_timeout_s: float | None = None
+    """Time limit for a call into your own code, on plain hardware; None for the usual ones."""
     patient_timeout_s: float | None = None
     """If set, one client of each node waits this long during the load, and so outwaits faults."""
     reader_timeout_s: float | None = None
@@ -180,6 +183,8 @@ class RunResult:
     """One line if the harness itself failed."""
     refused: bool = False
     """Whether the failure is a usage error: something unsupported was requested."""
+    mistake: str | None = None
+    """How the user's own code failed first, if it did. Further runs would only repeat that."""
     interrupted: bool = False
     notes: tuple[str, ...] = ()
     """Remarks, such as what was dropped, or what was assumed about a file."""

@@ -13,7 +13,7 @@ from multiprocessing.process import BaseProcess
 from typing import Any
 
 from splitbrain.executors.job import Executor, Job, WorkerDiedError, executed, failed
-from splitbrain.signals import end_with_parent, interrupts_blocked
+from splitbrain.signals import end_despite_threads, end_with_parent, interrupts_blocked
 
 CALLS_PER_WORKER = 500
 """After this many calls a process is replaced, to free its memory."""
@@ -152,3 +152,4 @@ def _work(calls: Connection, around: Callable[[], AbstractContextManager[object]
         end_with_parent()
         while True:
             calls.send_bytes(executed(calls.recv_bytes()))
+    end_despite_threads(0)

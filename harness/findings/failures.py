@@ -25,9 +25,15 @@ class UnknownReason:
     reason: str
 
 
+def has_failed(result: RunResult) -> bool:
+    """Return whether a run itself is the failure; mistakes in users' code are reported apart."""
+    return result.failure is not None and not (result.refused and result.mistake)
+
+
 def failures_of(result: RunResult) -> tuple[Failure, ...]:
     """Return the kinds of failure of a run, each once."""
-    if result.failure is not None:
+    if has_failed(result):
+        assert result.failure is not None
         what = NOT_RUN if result.refused else "the harness failed"
         return (Failure("", f"{what}: {result.failure.splitlines()[0]}"),)
     found = {Failure(name, anomaly.name) for name, anomaly in found_anomalies(result.verdicts)}
@@ -69,11 +75,16 @@ def _outage_first(item: tuple[str, Verdict]) -> bool:
     return item[1].stats.get("recovery_s", 0) is not None
 
 
+def without_numbers(text: str) -> str:
+    """Return a text in a form that is the same for other times, ids and counts."""
+    return _NUMBER.sub("0", text)
+
+
 def by_reason(unknown_reasons: Mapping[UnknownReason, Sequence[int]]) -> Sequence[UnknownGroup]:
     """Group seeds by reasons that differ only in numbers; the most frequent one comes first."""
     by_form: dict[tuple[str, str], list[tuple[int, str]]] = {}
     for unknown_reason, seeds in unknown_reasons.items():
-        form = unknown_reason.checker, _NUMBER.sub("0", unknown_reason.reason)
+        form = unknown_reason.checker, without_numbers(unknown_reason.reason)
         by_form.setdefault(form, []).extend((seed, unknown_reason.reason) for seed in seeds)
     groups = [
         UnknownGroup(checker=checker, reason=min(runs)[1], seeds=sorted(seed for seed, _ in runs))

@@ -24,7 +24,7 @@ from splitbrain.core.run import RunResult
 from splitbrain.core.suspects import described, earliest, likeliest, period_of
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
 from splitbrain.findings.explained import accepted_as
-from splitbrain.findings.failures import failures_of
+from splitbrain.findings.failures import failures_of, has_failed
 from splitbrain.findings.matching import is_telling, shared_triggers
 from splitbrain.findings.triggers import DAMAGE, rule_out_one_cause, triggers_of
 
@@ -54,7 +54,7 @@ class Incident:
 
 def incidents_of(run: RunResult, accepted: Sequence[KnownFinding] = ()) -> tuple[Incident, ...]:
     """Return the incidents of a run. Each of its anomalies belongs to one."""
-    if run.failure is not None:
+    if has_failed(run):
         return tuple(Incident(symptoms=(Symptom(*failure),)) for failure in failures_of(run))
     if not symptoms_of(run.verdicts):
         return ()

@@ -66,7 +66,14 @@ class Campaign(Search):
         return partial(_simulate, stop_on_violation=self.stop_on_violation)
 
     def plans(self) -> Iterator[Plan]:
-        return (replace(self.plan, seed=self.plan.seed + number) for number in range(self.seeds))
+        for number in range(self.seeds):
+            if self.mistake is not None or self._cannot_start:
+                return
+            yield replace(self.plan, seed=self.plan.seed + number)
+
+    @property
+    def _cannot_start(self) -> bool:
+        return bool(self.results) and all(self._run(seed).refused for seed in self.results)
 
     def handle(self, result: TrialResult, runner: Runner) -> bool:
         self.count(result)

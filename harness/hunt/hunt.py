@@ -28,7 +28,7 @@ from splitbrain.coverage.coverage import Coverage
 from splitbrain.coverage.summary import Tested
 from splitbrain.coverage.unusual_lines import log_forms
 from splitbrain.findings.earlier import EarlierFinding
-from splitbrain.findings.failures import NOT_RUN, UnknownReason, by_reason
+from splitbrain.findings.failures import NOT_RUN, UnknownReason, by_reason, without_numbers
 from splitbrain.findings.grouping import Finding, Findings, Occurrence
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.hunt.doubts import OpenOutages, lack_of_verdicts
@@ -109,6 +109,7 @@ class Hunt(Search):
     _wants_faults: bool = False
     _has_observed: bool = False
     _over: str | None = None
+    _refused: dict[str, TrialResult] = field(default_factory=dict)
     _real_s: list[float] = field(default_factory=list)
     """How long runs on real nodes took."""
 
@@ -132,7 +133,7 @@ class Hunt(Search):
         """Why the hunt ended, in a few words."""
         if self.unfit_service is not None and not self.error:
             return self.unfit_service.reason
-        return self.error or ("interrupted" if self.interrupted else self._over)
+        return self.error or ("interrupted" if self.interrupted else self.mistake or self._over)
 
     @property
     def failures(self) -> Sequence[Finding]:
@@ -146,7 +147,7 @@ class Hunt(Search):
         has_failed = self.error and not self.has_lost_workers
         if has_failed or not all(error.startswith(NOT_RUN) for error in errors):
             return FAILED
-        if errors:
+        if errors or (self.mistake and not self.failures):
             return BAD_USAGE
         if self.failures:
             return INVALID
@@ -273,7 +274,11 @@ class Hunt(Search):
         if error and result.overloaded and self.operations:  # other runs show that it can work
             reason = UnknownReason("", f"on an overloaded machine: {error}")
             if result.status is Status.UNKNOWN:
-                result = replace(result, failures=(), incidents=(), unknown_reason=reason)
+                result = replace(
+                    result, failures=(), incidents=(), unknown_reason=reason, mistake=None
+                )
+        elif result.run and result.run.refused and not result.mistake:
+            result = self._not_started(result)
         self.count(result)
         findings = [
             self.findings.add(Occurrence(incident, result.plan, result.path, result.log_forms))
@@ -281,6 +286,22 @@ class Hunt(Search):
         ]
         current = dict.fromkeys(map(self.findings.current, findings))
         return [finding for finding in current if finding.occurrences[0].plan is result.plan]
+
+    def _not_started(self, result: TrialResult) -> TrialResult:
+        """Return a refused run as a mistake, unless the system is known to work.
+
+        Else it is the same finding as earlier refusals that differ only in numbers, such as times.
+        """
+        assert result.run is not None
+        may_be_slow = result.overloaded and self.runs + 1 < FAILED_RUNS_LIMIT
+        if self.runs == self.counts[Status.UNKNOWN]:
+            reason = UnknownReason("", f"on an overloaded machine: {result.run.failure}")
+            mistake = None if may_be_slow else result.run.failure
+            return replace(
+                result, failures=(), incidents=(), unknown_reason=reason, mistake=mistake
+            )
+        first = self._refused.setdefault(without_numbers(str(result.run.failure)), result)
+        return replace(result, failures=first.failures, incidents=first.incidents)
 
     def handle(self, result: TrialResult, runner: Runner) -> bool:
         new_findings = self.take(result)

@@ -45,6 +45,8 @@ class Search(ABC):
     """Why the search could not go on, or its summary could not be written."""
     has_lost_workers: bool = False
     """Whether that is the error."""
+    mistake: str | None = None
+    """How the user's own code failed. The search ends then, since each run would only repeat it."""
     summary_path: Path | None = None
     """Set once the search is over."""
 
@@ -110,7 +112,9 @@ class Search(ABC):
     def count(self, result: TrialResult) -> None:
         """Count a run by its verdict."""
         self.counts[result.status] += 1
-        if result.unknown_reason is not None:
+        if result.mistake is not None:
+            self.mistake = self.mistake or result.mistake
+        elif result.unknown_reason is not None:
             self.unknown_reasons.setdefault(result.unknown_reason, []).append(result.plan.seed)
 
 

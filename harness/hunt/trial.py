@@ -19,7 +19,7 @@ from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
 from splitbrain.core.controller_pause import starved_s
 from splitbrain.core.effects import Effect
-from splitbrain.core.errors import HarnessError, UsageError
+from splitbrain.core.errors import HarnessError, PluginError, UsageError
 from splitbrain.core.evidence import VERSION, Evidence
 from splitbrain.core.fault import BRANCH
 from splitbrain.core.findings import Symptom
@@ -69,6 +69,8 @@ class TrialResult:
     reasons: Mapping[Failure, str] = field(default_factory=dict)
     """What proves each failure."""
     unknown_reason: UnknownReason | None = None
+    mistake: str | None = None
+    """How the user's own code failed, if it did."""
     # Only hunts need the rest, which takes time to compute.
     findings: Mapping[Failure, str] = field(default_factory=dict)
     """The known finding that explains a failure, for those that have one."""
@@ -179,6 +181,8 @@ def _on_kept_hosts(
 
 def not_started(plan: Plan, error: HarnessError) -> TrialResult:
     """Return the result of a plan that cannot be used."""
+    if isinstance(error, PluginError):
+        return TrialResult(plan=plan, status=Status.UNKNOWN, mistake=str(error))
     reason = UnknownReason("", str(error))
     return TrialResult(plan=plan, status=Status.UNKNOWN, unknown_reason=reason)
 
@@ -206,6 +210,7 @@ def trial_result(plan: Plan, result: RunResult) -> TrialResult:
         failures=tuple(sorted(failures_of(result), key=lambda failure: failure.rank)),
         reasons=reasons_of(result),
         unknown_reason=unknown_reason_of(result),
+        mistake=result.mistake,
     )
 
 

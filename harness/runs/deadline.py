@@ -22,3 +22,8 @@ def stopping_runs_when(is_late: Callable[[], bool]) -> Iterator[None]:
 def time_is_up() -> bool:
     """Return whether runs are to stop."""
     return _IS_LATE.get()()
+
+
+def lateness() -> Callable[[], bool]:
+    """Return `time_is_up` of this thread, as a function that any thread may call."""
+    return _IS_LATE.get()

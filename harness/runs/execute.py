@@ -15,12 +15,14 @@ from pathlib import Path
 
 import msgspec
 
+from splitbrain.checking.failed_plugins import first_mistake, with_failed_plugins
 from splitbrain.checking.judge import judge_run, overall, result_to_value
 from splitbrain.checking.warnings import warnings_of
 from splitbrain.core.crash import located_error
 from splitbrain.core.errors import HarnessError, StoreError, UsageError
 from splitbrain.core.evidence import MACHINE, Evidence
 from splitbrain.core.journal import INTERRUPTED, Phase
+from splitbrain.core.plugin_calls import with_timeout
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.core.verdict import Status
@@ -34,7 +36,7 @@ from splitbrain.runs.kept_hosts import on_kept_hosts
 from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.run_log import logging_to
 from splitbrain.runtime.completion import one_line
-from splitbrain.runtime.control import Control
+from splitbrain.runtime.control import SIGNALLED, Control
 from splitbrain.runtime.experiment import Experiment, RunOutcome
 from splitbrain.runtime.hosts import FreshHosts, RunHosts
 from splitbrain.runtime.lifecycle import Lifecycle
@@ -97,7 +99,9 @@ def judged(ready: Prepared, run: RunDirectory | MemoryRun, outcome: RunOutcome) 
     """Judge the evidence of a run, and return its result."""
     experiment = ready.experiment
     cluster = experiment.cluster
-    verdicts = judge_run(ready.checkers, outcome.evidence)
+    with with_timeout(experiment.plan.plugin_timeout_s):
+        verdicts = judge_run(ready.checkers, outcome.evidence)
+    verdicts = with_failed_plugins(verdicts, outcome.evidence, outcome.failure)
     trace_hash = (
         cluster.fingerprint(run.journal_bytes()) if cluster.cluster_kind.reproducible else None
     )
@@ -112,6 +116,7 @@ def judged(ready: Prepared, run: RunDirectory | MemoryRun, outcome: RunOutcome) 
         schedule=outcome.schedule,
         failure=outcome.failure,
         refused=outcome.refused,
+        mistake=first_mistake(verdicts, outcome.evidence),
         interrupted=outcome.interrupted,
         trace_hash=trace_hash,
         warnings=warnings_of(outcome.evidence, verdicts.values()),
@@ -201,7 +206,7 @@ def _wait(
                 control.abandon()
             else:
                 say("stopping: healing faults, then checking the history; Ctrl-C again tears down")
-                control.stop("Ctrl-C")
+                control.stop(SIGNALLED)
 
 
 def _stored(run: RunDirectory, outcome: RunOutcome) -> RunOutcome:

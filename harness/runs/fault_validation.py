@@ -27,6 +27,7 @@ from splitbrain.core.fault import (
 )
 from splitbrain.core.host import Topology
 from splitbrain.core.names import did_you_mean
+from splitbrain.core.plugin_calls import guarded
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.simulated import SimulatedCluster, require_simulated
 from splitbrain.core.system import DaemonSpec, System
@@ -147,7 +148,8 @@ def _daemons(system: System, cluster: Cluster, seed: int) -> Mapping[str, Sequen
             # A system may tell its nodes apart by their addresses.
             addresses = {node: f"127.0.0.{number}" for number, node in enumerate(nodes, 1)}
             topology = Topology(addresses=addresses, roles=cluster.topology.roles)
-            specs = {node: system.daemons(node, topology) for node in nodes}
+            daemons = guarded("system", system, "daemons")
+            specs = {node: daemons(node, topology) for node in nodes}
     return {node: [spec.name for spec in items] for node, items in specs.items()}
 
 

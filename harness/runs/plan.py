@@ -11,8 +11,9 @@ from types import MappingProxyType
 
 from splitbrain import catalog
 from splitbrain.core.abilities import abilities_of
-from splitbrain.core.errors import HarnessError, UsageError
+from splitbrain.core.errors import HarnessError, PluginTimeoutError, UsageError
 from splitbrain.core.fault import At, DrawContext, Fault, Schedule
+from splitbrain.core.plugin_calls import with_timeout
 from splitbrain.core.roles import node_count
 from splitbrain.core.run import FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.schedule_validation import require_startable
@@ -47,6 +48,7 @@ class PlanOptions:
     interval_s: float | None = None
     drawing: str | None = None
     operation_timeout_s: float | None = None
+    plugin_timeout_s: float | None = None
     seed: int | None = None
     checkers: tuple[str, ...] = ()
     options: Mapping[str, Value] = field(default_factory=dict)
@@ -65,6 +67,11 @@ def make_plan(options: PlanOptions, base: Plan | None = None) -> Plan:
     finding, which replaces the defaults.
     Raises: UsageError for names that do not exist, or for options that cannot be combined.
     """
+    with with_timeout(options.plugin_timeout_s or (base.plugin_timeout_s if base else None)):
+        return _plan(options, base)
+
+
+def _plan(options: PlanOptions, base: Plan | None) -> Plan:
     _require_cluster_options(options)
     plan = _defaults(options) if base is None else _repeated(base, options)
     plain = {*LIMITS, "seed", "drawing"} - {"concurrency"}
@@ -124,6 +131,8 @@ def _has_own_times(name: str, plan: Plan) -> bool:
             commands=tuple(abilities_of(system).admin_commands),
         )
         return draws_timetable(nemesis, context)
+    except PluginTimeoutError:
+        raise
     except HarnessError:
         return True  # preparing the run reports what is wrong with it
 

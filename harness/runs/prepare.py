@@ -24,7 +24,7 @@ from splitbrain.core.cluster import (
 )
 from splitbrain.core.effects import STOPPING, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
-from splitbrain.core.errors import ESCAPES, ContractError, UsageError
+from splitbrain.core.errors import ESCAPES, ContractError, PluginError, UsageError
 from splitbrain.core.evidence import PLAN_WARNINGS, Evidence
 from splitbrain.core.fault import (
     BRANCH,
@@ -38,6 +38,7 @@ from splitbrain.core.fault import (
 )
 from splitbrain.core.guarantee import FACT, UNPROMISED
 from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin_calls import guarded, is_users, with_timeout
 from splitbrain.core.role_systems import leading_roles
 from splitbrain.core.roles import ROLES, assigned, named, split_aim
 from splitbrain.core.run import ALL_DRAWINGS, CATCH_UP, DRAWINGS, FOR_FAILOVER, LIMITS, Plan
@@ -94,11 +95,17 @@ def prepare(plan: Plan) -> Prepared:
     Raises: UsageError or ContractError for the first name or number that cannot be used.
     """
     _require_limits(plan)
+    with with_timeout(plan.plugin_timeout_s):
+        return _prepared(plan)
+
+
+def _prepared(plan: Plan) -> Prepared:
     _require_planted(plan)
     system = catalog.system(plan.system, plan.options, seed=plan.seed)
     plan = with_release(plan, system)
     use_home(system, plan.home)
     workload = catalog.workload(plan.workload)
+    has_users_workload = is_users(workload)
     own_clients = workload if isinstance(workload, BringsClients) else None
     cluster = cluster_for_systems(
         plan.cluster, plan.node_count, plan.cluster_options, system, guesses_leader=plan.observes
@@ -154,6 +161,7 @@ def prepare(plan: Plan) -> Prepared:
         cluster=cluster,
         system=system,
         workload=workload,
+        has_users_workload=has_users_workload,
         own_clients=own_clients,
         vocabulary=vocabulary,
         load=load,
@@ -260,8 +268,8 @@ def vocabulary_of(workload: Workload, system: System, cluster: Cluster) -> Vocab
     less = whole.without(spare)
     try:
         _require_client(system, cluster, whole)
-    except UsageError:
-        if less == whole:
+    except UsageError as error:
+        if less == whole or isinstance(error, PluginError):
             raise
         _require_client(system, cluster, less)
         return less
@@ -293,12 +301,14 @@ def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) ->
     """
     if isinstance(cluster, SimulatedCluster):
         with plugin_code(system.name):
-            require_simulated(system).client_core(vocabulary, cluster.topology)
+            guarded("system", require_simulated(system), "client_core")(
+                vocabulary, cluster.topology
+            )
         return
     if not hasattr(system, "client"):
         raise ContractError(f"{system.name} has no `client`", advice="write one, or add --commands")
     try:
-        system.client(vocabulary, cluster.topology)
+        guarded("system", system, "client")(vocabulary, cluster.topology)
     except UsageError:
         raise
     except ESCAPES:
@@ -590,5 +600,5 @@ def _has_logs(system: System, cluster: Cluster) -> bool:
 def _recipe(checker: Checker) -> Value:
     has_parameters = hasattr(checker, "parameters")  # a minimal plug-in may have none
     with plugin_code(f"the checker {checker.name!r}: parameters"):
-        parameters = checker.parameters() if has_parameters else {}
+        parameters = guarded("checker", checker, "parameters")() if has_parameters else {}
         return {"name": checker.name, "parameters": require_value(dict(parameters))}

@@ -14,9 +14,11 @@ from splitbrain import catalog
 from splitbrain.core.crash import located_error
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
+from splitbrain.core.plugin_calls import Supervision, supervised, supervision
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.deadline import lateness
 from splitbrain.runs.early_stop import early_stop, require_streamed
 from splitbrain.runs.execute import judged
 from splitbrain.runs.prepare import Prepared, prepare
@@ -56,7 +58,8 @@ def simulate(
         require_streamed(ready.checkers)
         control = early_stop(experiment, run, NullMonitor().message)
     try:
-        with reporting_stalls(world, say) if say else nullcontext():
+        ending = Supervision(timeout_s=supervision().timeout_s, is_stopped=lateness())
+        with supervised(ending), reporting_stalls(world, say) if say else nullcontext():
             outcome = Lifecycle(experiment, run, NullMonitor(), control or Control()).perform()
     except Exception as error:  # noqa: BLE001 - of a plug-in, or of ours: the seeds after it go on
         outcome = RunOutcome(evidence=Evidence(), schedule=None, failure=located_error(error))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
@@ -12,7 +13,10 @@ T = TypeVar("T")
 
 
 def in_background(act: Callable[[], T], name: str) -> Future[T]:
-    """Call a function in a daemon thread, which the end of the program does not wait for."""
+    """Call a function in a daemon thread, which the end of the program does not wait for.
+
+    The thread gets a copy of the caller's context variables.
+    """
     future: Future[T] = Future()
 
     def run() -> None:
@@ -21,7 +25,8 @@ def in_background(act: Callable[[], T], name: str) -> Future[T]:
         except BaseException as error:  # noqa: BLE001 - raised again for whoever waits
             future.set_exception(error)
 
-    threading.Thread(target=run, name=name, daemon=True).start()
+    context = contextvars.copy_context()
+    threading.Thread(target=context.run, args=(run,), name=name, daemon=True).start()
     return future
 
 

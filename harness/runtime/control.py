@@ -14,6 +14,8 @@ from splitbrain.core.errors import HarnessError, InterruptedRunError
 from splitbrain.runtime.background import in_background
 
 T = TypeVar("T")
+SIGNALLED = "Ctrl-C"
+"""The reason of a stop by any signal."""
 _POLL_S = 0.05
 
 
@@ -45,6 +47,11 @@ class Control:
     @property
     def abandoned(self) -> bool:
         return self._abandon.is_set()
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether a person or a signal has stopped the run, and so waits for its end."""
+        return self.reason == SIGNALLED or self.abandoned
 
     def wait(self, timeout_s: float) -> bool:
         return self._stop.wait(timeout_s)

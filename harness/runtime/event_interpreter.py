@@ -7,13 +7,14 @@ situation.
 
 from __future__ import annotations
 
+import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final
+from typing import Any, Final
 
 from splitbrain.core.client import ABSENT, READS
-from splitbrain.core.crash import located_error
-from splitbrain.core.errors import ContractError, HarnessError, UsageError
+from splitbrain.core.crash import definition_location, located_error
+from splitbrain.core.errors import ESCAPES, ContractError, HarnessError, PluginError, UsageError
 from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
 from splitbrain.core.journal import LATE_REPLY, Complete, Invoke, Note, encode
 from splitbrain.core.operation import Outcome
@@ -27,6 +28,7 @@ OPEN_PAUSE_S = 0.05
 GOES_ON_NS = 100_000_000
 
 _SCALARS: Final = (type(None), bool, int, str)
+_thread: Final = threading.get_ident
 _OUTCOMES: Final = {outcome.value: outcome for outcome in Outcome}
 
 
@@ -126,6 +128,10 @@ class EventInterpreter(ABC):
         self._counts = {"ok": 0, "fail": 0, "info": 0}
         self._keys: dict[object, Value] = {}
         self._generator: Generator | None = None
+        self._asking: tuple[int, Context] | None = None
+        """The thread that is in the generator now, and what it has asked."""
+        self._is_abandoned = False
+        """Whether that thread was given up. It has lost the journal's lock, and must not go on."""
         self._is_cut = True
         self._began_ns = 0
         self._phase = 0
@@ -214,12 +220,14 @@ class EventInterpreter(ABC):
         if generator is None:
             return None
         context = Context(now, worker.number, worker.process, self._concurrency, self._holding)
+        answer = self._ask(generator, context)
         try:
-            step, self._generator = generator.step(context)
-        except HarnessError:
-            raise
-        except Exception as error:
-            raise _broken(generator, error) from error
+            step, following = answer
+        except (TypeError, ValueError):
+            following = None
+        if not hasattr(following, "step"):
+            raise _wrong(generator.step, answer, "a step and the next generator")
+        self._generator = following
         if type(step) is Invocation:
             worker.held = step
             self._holding += 1
@@ -230,8 +238,22 @@ class EventInterpreter(ABC):
             self._end_phase(cut=False)
         elif not isinstance(step, Pending):
             message = f"the generator gave {step!r}, which is neither Invocation, Pending nor None"
-            raise ContractError(message)
+            raise PluginError(f"{message} ({definition_location(generator.step)})")
         return step
+
+    def _ask(self, generator: Generator, context: Context, event: Event | None = None) -> Any:  # noqa: ANN401
+        """Call the generator's `step`, or with an event its `update`, visibly for the watchdog."""
+        self._asking = _thread(), context
+        try:
+            return generator.step(context) if event is None else generator.update(context, event)
+        except HarnessError:
+            raise
+        except ESCAPES as error:
+            raise _broken(generator, error) from error
+        finally:
+            if self._is_abandoned:
+                threading.Event().wait()
+            self._asking = None
 
     def _invoke(self, worker: Worker, held: Invocation, now: int) -> bytes:
         """Journal the start of an operation, and return the record's bytes."""
@@ -298,12 +320,10 @@ class EventInterpreter(ABC):
             )
             now = self._now() - self._began_ns
             context = Context(now, worker.number, worker.process, self._concurrency, self._holding)
-            try:
-                self._generator = generator.update(context, event)
-            except HarnessError:
-                raise
-            except Exception as error:
-                raise _broken(generator, error) from error
+            following = self._ask(generator, context, event)
+            if following is not generator and not hasattr(following, "step"):
+                raise _wrong(generator.update, following, "the next generator")
+            self._generator = following
         if self._waiting:
             self._notify()
 
@@ -430,7 +450,12 @@ def _unusable(held: Invocation, error: Exception) -> ContractError:
     return ContractError(f"the generator gave an operation {held.f!r} that is not JSON: {error}")
 
 
-def _broken(generator: Generator, error: Exception) -> ContractError:
-    return ContractError(
+def _wrong(method: object, result: object, expected: str) -> PluginError:
+    name, at = getattr(method, "__qualname__", "the generator"), definition_location(method)
+    return PluginError(f"{name} returned {result!r:.80}, but must return {expected} ({at})")
+
+
+def _broken(generator: Generator, error: BaseException) -> PluginError:
+    return PluginError(
         f"the generator {type(generator).__name__} failed: {one_line(located_error(error))}"
     )

@@ -35,6 +35,8 @@ class Experiment:
     cluster: Cluster
     system: System
     workload: Workload
+    has_users_workload: bool = False
+    """Whether the workload is not built in, so that its generators are watched."""
     own_clients: BringsClients | None = None
     """The workload, if it does not use the clients of the system."""
     vocabulary: Vocabulary

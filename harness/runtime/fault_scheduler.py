@@ -39,10 +39,12 @@ from splitbrain.core.crash import located_error
 from splitbrain.core.effects import Effect, declared_effects
 from splitbrain.core.errors import (
     HarnessError,
+    InterruptedRunError,
     NobodyToHitError,
     NotHealedYetError,
     NotInjectedYetError,
     NotReadyYetError,
+    PluginError,
     StillInjectingError,
     StoreError,
 )
@@ -62,6 +64,7 @@ from splitbrain.core.fault import (
     resolved_by,
 )
 from splitbrain.core.journal import FaultEvent, FaultState, Note
+from splitbrain.core.plugin_calls import as_plugin_error, supervision
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.runtime.completion import one_line
@@ -82,6 +85,18 @@ INJECT_PATIENCE_S = 15.0
 RETRY_S = 0.1
 
 
+_LAYERED = (
+    "network",
+    "clocks",
+    "stress",
+    "disks",
+    "dns",
+    "resets",
+    "cancels",
+    "data_files",
+    "daemons",
+)
+"""The facets that keep a layer for each fault; daemons start best when all else is healed."""
 _UNHEALED = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 
 
@@ -112,6 +127,9 @@ class ScheduledFault:
     is_missed: bool = False
     """It never became active and never will, though a partial injection may still have to be
     healed."""
+    is_broken: bool = False
+    """Its `heal` hung or exited, and is not called again."""
+    heal_error: str | None = None
     nodes: tuple[str, ...] = ()
     is_directed: bool = False
     """A `Director` decides when it is healed, and its duration is recorded then."""
@@ -173,6 +191,11 @@ class ActiveSchedule:
     """The indices of the others, until they are over: a step looks at a few of thousands."""
     _ended: bool = False
     _started_ns: int = 0
+
+    @property
+    def failure(self) -> BaseException | None:
+        """The error that has ended its thread, so that no further fault is injected or healed."""
+        return None
 
     def begin(self) -> None:
         """Start; times of the schedule count from now."""
@@ -382,7 +405,7 @@ class ActiveSchedule:
             if enough is not None:
                 self._give_up(entry, enough)
         except HarnessError as error:
-            self._give_up(entry, str(error))
+            self._give_up(entry, one_line(error))
         except Exception as error:  # noqa: BLE001 - nemeses are third-party code
             self._note("error", f"nemesis {entry.fault.kind} failed", data=traceback.format_exc())
             self._give_up(entry, _crashed(error))
@@ -485,13 +508,16 @@ class ActiveSchedule:
         """Heal a fault; return the reason if it is not healed, with the next try in `heal_at_s`."""
         assert entry.injection is not None
         assert entry.recorder is not None
+        if entry.is_broken:
+            entry.heal_at_s = None
+            return entry.heal_error
         nemesis = self.nemeses[entry.fault.kind]
         goes_on = entry.state == FaultState.HEALING and entry.heal_at_s is not None
         entry.state = FaultState.HEALING
         if not goes_on:
             self._write(entry, FaultState.HEALING, resolved=entry.ended(self.elapsed_s()))
         entry.is_starting = False
-        error = "?"
+        failure: Exception | None = None
         for _ in range(HEAL_ATTEMPTS):
             try:
                 ignored = [NotReadyYetError] if self.hurried() else []
@@ -505,16 +531,36 @@ class ActiveSchedule:
                         self.elapsed_s()
                     )  # faults that follow it should meet the restart
                 return str(later)
-            except Exception as failure:  # noqa: BLE001 - retried, then reported
-                error = str(failure) if isinstance(failure, HarnessError) else _crashed(failure)
+            except (PluginError, InterruptedRunError) as raised:
+                failure, entry.is_broken = raised, True
+                break
+            except Exception as raised:  # noqa: BLE001 - retried, then reported
+                failure = raised
             else:
                 entry.state = FaultState.HEALED
                 entry.healed_s = entry.healed_s or self.elapsed_s()
                 self._write(entry, FaultState.HEALED, proof=self._leak(entry))
                 return None
-        entry.heal_at_s = None
+        assert failure is not None
+        return self._not_healed(entry, failure)
+
+    def _not_healed(self, entry: ScheduledFault, failure: Exception) -> str:
+        """Record that healing has failed, and return the reason."""
+        error = one_line(failure) if isinstance(failure, HarnessError) else _crashed(failure)
+        if (mistake := as_plugin_error(failure)) is not None and mistake is not failure:
+            supervision().report(mistake)
+        if mistake is not None or entry.is_broken:
+            self._remove_layer(entry.fault.id)
+        entry.heal_at_s, entry.heal_error = None, error
         self._write(entry, FaultState.HEALING, error=error)
         return error
+
+    def _remove_layer(self, layer: str) -> None:
+        """Undo what a user's nemesis did through facets, since its own `heal` does not work."""
+        for name in _LAYERED:
+            if (facet := getattr(self.testbed, name)) is not None:
+                with contextlib.suppress(Exception):  # the fault counts as not healed anyway
+                    facet.heal(layer)
 
     def _leak(self, entry: ScheduledFault) -> Value:
         """Return what takes back the proof of a healed partition, if packets got around it."""
@@ -561,4 +607,4 @@ class ActiveSchedule:
 
 
 def _crashed(error: Exception) -> str:
-    return one_line(f"the nemesis crashed: {located_error(error)}")
+    return one_line(as_plugin_error(error) or f"the nemesis crashed: {located_error(error)}")

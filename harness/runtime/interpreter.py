@@ -18,6 +18,7 @@ from splitbrain.core.client import ClientFactory
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Complete, Note, Observe
+from splitbrain.core.watchdog import Step
 from splitbrain.runtime.cancellations import Cancellations
 from splitbrain.runtime.client_thread import Alarm, ClientThreads
 from splitbrain.runtime.event_interpreter import EventInterpreter, Worker
@@ -140,6 +141,22 @@ class RealTimeInterpreter(EventInterpreter):
             self._end_early()
             raise
 
+    def generator_step(self) -> Step | None:
+        """Return the call of the generator that is in progress, if any; for another thread."""
+        asking = self._asking
+        return None if asking is None else Step(asking[1], thread=asking[0])
+
+    def abandon_generator(self) -> None:
+        """End the phase if a thread is stuck in the generator, and free the lock that it holds.
+
+        Without that lock no fault could be healed. Operations in flight are still recorded.
+        """
+        if self._asking is None:
+            return
+        self._is_abandoned = True
+        self._generator, self._is_cut, self._working, self._asking = None, True, 0, None
+        self._lock.release()
+
     def _end_phase(self, *, cut: bool) -> None:
         self.own_timeouts = {}
         super()._end_phase(cut=cut)
@@ -165,7 +182,7 @@ class RealTimeInterpreter(EventInterpreter):
         while True:
             with self._lock:
                 pause_s = self._timers.act(WATCH_S)
-            if not self._working:
+            if self._working <= 0:
                 return
             self._receive(pause_s)
             now = time.monotonic_ns()

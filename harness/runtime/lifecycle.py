@@ -42,6 +42,14 @@ from splitbrain.core.journal import (
     Phase,
 )
 from splitbrain.core.observed import OBSERVED
+from splitbrain.core.plugin_calls import (
+    Supervision,
+    as_plugin_error,
+    call_plugin,
+    guarded,
+    supervised,
+    supervision,
+)
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.scenario import PLAYED, Played
 from splitbrain.core.schedule_validation import without_kinds
@@ -66,6 +74,7 @@ from splitbrain.runtime.leader_watch import LeaderWatch
 from splitbrain.runtime.observer import Observer
 from splitbrain.runtime.own_logs import OwnLogs
 from splitbrain.runtime.pacer import Pacer
+from splitbrain.runtime.plugin_failures import PluginFailures
 from splitbrain.runtime.progress import ProgressReporter
 from splitbrain.runtime.replica_reader import ReplicaReader
 from splitbrain.runtime.run_journal import RunJournal
@@ -111,9 +120,12 @@ class Lifecycle:
         self._run = run
         self._monitor = monitor
         self._control = control
-        self._timing = timing_of(experiment.cluster)
+        self._timing = timing_of(experiment)
         self._journal = run.create_journal()
         self._records = RunJournal(self._journal, self._timing, control)
+        self._plugins = PluginFailures(
+            records=self._records, say=monitor.message, has_load=lambda: self._scheduler is not None
+        )
         self._schedule: Schedule | None = None
         self._scheduler: ActiveSchedule | None = None
         self._interpreter: Workers | None = None
@@ -164,6 +176,18 @@ class Lifecycle:
 
         Call it in a thread of its own: Ctrl-C reaches the main thread, which has the control.
         """
+        outer = supervision()
+        own = Supervision(
+            timeout_s=self._plan.plugin_timeout_s or outer.timeout_s,
+            pace=lambda: self._cluster.topology.pace,
+            is_stopped=lambda: self._control.stopped or outer.is_stopped(),
+            is_interrupted=lambda: self._control.is_interrupted,
+            report=self._plugins.add,
+        )
+        with supervised(own):
+            return self._supervised()
+
+    def _supervised(self) -> RunOutcome:
         self._records.append(self._timing.header(self._run.path.name, self._plan.seed))
         interrupted = False
         extra = Evidence()
@@ -180,12 +204,14 @@ class Lifecycle:
                 finally:
                     self._tear_down()
         finally:
+            self._plugins.close()
             self._phase("done", reason=self._cut_short())
             self._journal.close()
-        return self._outcome(extra, self._failure or self._records.failure, interrupted=interrupted)
+        failure = self._failure or self._plugins.refusal or self._records.failure
+        return self._outcome(extra, failure, interrupted=interrupted)
 
     def _cut_short(self) -> str | None:
-        failure = self._failure or self._records.failure
+        failure = self._failure or self._plugins.fatal or self._records.failure
         if failure is not None:
             return one_line(failure)
         return INTERRUPTED if self._control.stopped else None
@@ -197,8 +223,7 @@ class Lifecycle:
                 self._provision()
                 self._load()
             except InterruptedRunError as error:
-                logger.info("interrupted: %s", error)
-                self._records.note("warning", f"interrupted: {error}")
+                self._note_interruption(error)
                 return True
         return self._failure is None and self._control.stopped
 
@@ -207,12 +232,23 @@ class Lifecycle:
         """Record the first failure and continue, so that the evidence so far is still checked."""
         try:
             yield
-        except HarnessError as error:
-            logger.exception("the run failed")
-            self._fail(error)
-        except ESCAPES as error:  # from a plug-in or from the harness
-            logger.exception("the harness failed")
-            self._fail(HarnessError(one_line(located_error(error))))
+        except InterruptedRunError as error:  # a call into users' code was given up
+            self._note_interruption(error)
+        except ESCAPES as error:
+            if (mistake := as_plugin_error(error)) is not None:
+                self._plugins.add(mistake, is_fatal=True)
+            elif isinstance(error, HarnessError):
+                logger.exception("the run failed")
+                self._fail(error)
+            else:
+                logger.exception("the harness failed")
+                self._fail(HarnessError(one_line(located_error(error))))
+
+    def _note_interruption(self, error: InterruptedRunError) -> None:
+        logger.info("interrupted: %s", error)
+        self._records.note("warning", f"interrupted: {error}")
+        if str(error) != self._control.reason:
+            self._monitor.message(str(error))
 
     def _fail(self, error: HarnessError) -> None:
         self._failure = self._failure or error
@@ -258,7 +294,8 @@ class Lifecycle:
         limit_s, wait_for = self._settler().settle_limit_s(), self._progress.wait_for
         start = StartUp(self._cluster, self._hosts, self._control, limit_s, wait_for, starting)
         ready_s = self._interruptibly(
-            lambda: start.perform(self._system, specs), grace_s=STEP_GRACE_S
+            lambda: self._timing.run_nodes(lambda: start.perform(self._system, specs)),
+            grace_s=STEP_GRACE_S,
         )
         if ready_s:
             self._measured[READY] = {node: round(taken_s, 1) for node, taken_s in ready_s.items()}
@@ -304,6 +341,7 @@ class Lifecycle:
         self._run.write_json("facts.json", self._facts())
         self._settler().settle("the system has not come up")
         self._record_version()
+        self._plugins.check()
         self._perform(self._workload.setup(self._experiment.load), SETUP_LIMIT_S)
         self._control.check()
         if self._before_load is not None:
@@ -320,6 +358,7 @@ class Lifecycle:
             record=self._records.gap,
         )
         load = replace(load, time_limit_s=load.time_limit_s + self._main(load))
+        self._plugins.check()
         if self._control.stopped:
             return
         self._require_no_leftover()
@@ -405,7 +444,12 @@ class Lifecycle:
             if pacer is not None:
                 generator = without_time_limit(generator, load.time_limit_s)
                 self._interpreter.goes_on = lambda: pacer.goes_on(scheduler.elapsed_s())
-            self._perform(generator, load.time_limit_s, lambda: bool(pacer and pacer.has_given_up))
+
+            def ends() -> bool:
+                is_broken = self._plugins.ends_load or scheduler.failure is not None
+                return is_broken or bool(pacer and pacer.has_given_up)
+
+            self._perform(generator, load.time_limit_s, ends)
         finally:
             self._is_loading, self._interpreter.goes_on = False, None
             scheduler.stop()
@@ -414,6 +458,8 @@ class Lifecycle:
             self._healed_s = self._now_s()
             if pacer is not None:
                 self._record_pacing(pacer, played, scheduler.faults())
+        if scheduler.failure is not None:
+            raise scheduler.failure
         return 0.0 if pacer is None else pacer.overtime_s
 
     def _fixed_faults(self) -> Schedule:
@@ -452,12 +498,18 @@ class Lifecycle:
     def _scenario_player(self, pacer: Pacer, played: Played) -> ScenarioPlayer:
         overtime, facts = self._experiment.overtime, self._system.facts
         primaries, topology = self._abilities.primaries, self._cluster.topology
+
+        def leaders() -> tuple[str, ...]:
+            with suppress(Exception):  # a fault that needs the leader is missed, and says why
+                return primaries(topology) if primaries else ()
+            return ()
+
         return ScenarioPlayer(
             scenarios=self._plan.scenarios,
             pacer=pacer,
             failover_s=failover_s(facts, recovery_bound_s(facts)),
             floor=overtime.floor if overtime else None,
-            leaders=self._timing.leaders(lambda: primaries(topology)) if primaries else tuple,
+            leaders=self._timing.leaders(leaders) if primaries else tuple,
             has_exited_daemon=self._daemons.has_exited if self._daemons else bool,
             played=played,
         )
@@ -479,8 +531,8 @@ class Lifecycle:
         self, generator: Generator | None, limit_s: float, ends: Callable[[], bool] = bool
     ) -> None:
         if generator is not None and self._interpreter is not None:
-            self._interpreter.run(
-                generator, limit_s=limit_s, stopped=lambda: self._control.stopped or ends()
+            self._timing.run_phase(
+                self._interpreter, generator, limit_s, lambda: self._control.stopped or ends()
             )
 
     def _heal(self) -> None:
@@ -528,10 +580,12 @@ class Lifecycle:
     def _cannot_cancel(self) -> str | None:
         if self._experiment.own_clients is None:
             with suppress(Exception):  # most clients cannot tell, and some need the daemons
-                client: Any = self._system.client(
-                    self._experiment.vocabulary, self._cluster.topology
-                )()
-                return cast("str | None", client.cannot_cancel())
+                clients = guarded("system", self._system, "client")
+                factory = clients(self._experiment.vocabulary, self._cluster.topology)
+                reason: str | None = call_plugin(
+                    "creating a client", lambda: _cannot_cancel(factory)
+                )
+                return reason
         return None
 
     def _require_no_leftover(self) -> None:
@@ -567,7 +621,9 @@ class Lifecycle:
             warn=partial(self._records.note, "warning"),
             surviving=self._surviving,
             check_daemons=self._check_daemons,
-            stop=partial(self._hosts.stop, self._cluster, self._specs),
+            stop=partial(
+                self._timing.run_nodes, partial(self._hosts.stop, self._cluster, self._specs)
+            ),
             fetcher=self._fetcher,
             own_logs=self._own_logs,
             record_gap=self._records.gap,
@@ -591,6 +647,7 @@ class Lifecycle:
 
     def _tear_down(self) -> None:
         self._phase("down")
+        self._plugins.warn_of_unfinished_calls()
         with self._surviving(), self._of_clients:
             if self._interpreter is not None:
                 self._interpreter.close()
@@ -605,6 +662,8 @@ class Lifecycle:
                 self._monitor.message(f"teardown: {error}")
 
     def _clean_end(self) -> CleanEnd | None:
+        if self._plugins.has_any:
+            return None
         if self._cut_short() is not None or not self._is_sound or self._scheduler is None:
             return None
         return CleanEnd(self._specs, self._scheduler.effects())
@@ -667,3 +726,9 @@ class Lifecycle:
 
     def _now_s(self) -> float:
         return self._timing.now_ns() / 1e9
+
+
+def _cannot_cancel(factory: Callable[[], Any]) -> str | None:
+    with suppress(*ESCAPES):  # most clients cannot tell, and some need the daemons
+        return cast("str | None", factory().cannot_cancel())
+    return None

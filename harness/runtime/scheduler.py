@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import threading
 import time
 from collections.abc import Callable
@@ -13,6 +14,8 @@ from splitbrain.core.fault import When
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.runtime.background import in_background
 from splitbrain.runtime.fault_scheduler import POLL_S, RETRY_S, ActiveSchedule
+
+logger = logging.getLogger(__name__)
 
 ANSWER_S = 0.5
 """How long to wait for an answer to a query for the leaders."""
@@ -64,7 +67,7 @@ class Scheduler(ActiveSchedule):
     """Runs one schedule in a thread; `idle` runs in another one, so that no fault waits for it."""
 
     _stop: threading.Event = field(default_factory=threading.Event)
-    _threads: list[threading.Thread] = field(default_factory=list)
+    _threads: list[Future[None]] = field(default_factory=list)
     _leaders: LeaderQueries | None = None
 
     def start(self) -> None:
@@ -85,9 +88,12 @@ class Scheduler(ActiveSchedule):
         """Stop injecting, and wait until the steps in progress have ended."""
         self.end()
         self._stop.set()
-        for thread in self._threads:
-            thread.join()
+        wait(self._threads)
         self.finish()
+
+    @property
+    def failure(self) -> BaseException | None:
+        return self._threads[0].exception() if self._threads and self._threads[0].done() else None
 
     def _run(self, name: str, step: Callable[[], float]) -> None:
         """Call `step` in a thread until `stop`; it returns the seconds until the next call."""
@@ -96,9 +102,8 @@ class Scheduler(ActiveSchedule):
             while not self._stop.is_set():
                 self._stop.wait(step())
 
-        thread = threading.Thread(target=run, name=name, daemon=True)
-        self._threads.append(thread)
-        thread.start()
+        self._threads.append(thread := in_background(run, name))
+        thread.add_done_callback(_log_failure)
 
     def _primaries(self) -> tuple[str, ...]:
         return () if self._leaders is None else self._leaders()
@@ -120,6 +125,11 @@ class Scheduler(ActiveSchedule):
 
     def _rest(self) -> None:
         time.sleep(RETRY_S)
+
+
+def _log_failure(thread: Future[None]) -> None:
+    if (error := thread.exception()) is not None:
+        logger.error("a thread of the scheduler failed", exc_info=error)
 
 
 @dataclass(slots=True)

@@ -10,6 +10,7 @@ from itertools import count
 from splitbrain.core.abilities import Abilities
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin_calls import allowing
 from splitbrain.core.polling import pause_after
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
@@ -72,7 +73,8 @@ class Settler:
         deadline, bound_s = self.now_s() + limit_s, self.now_s() + self.bound_s
         while True:
             began_s = self.now_s()
-            reason = self.abilities.unsettled(self._topology)
+            with allowing(limit_s):
+                reason = self.abilities.unsettled(self._topology)
             self.wait_for(f"the system to settle: {reason}" if reason else "")
             if reason is None or self.control.stopped:
                 return reason is None, reason or late
@@ -203,5 +205,7 @@ class Settler:
             return workers.has_lost_key or (is_stuck and self.has_down_daemon())
 
         if final is not None:
-            workers.run(final, limit_s=limit_s, stopped=lambda: self.control.stopped or is_futile())
+            self.timing.run_phase(
+                workers, final, limit_s, lambda: self.control.stopped or is_futile()
+            )
         return final is not None

@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
 
 from splitbrain.core.abilities import abilities_of
-from splitbrain.core.cluster import Cluster
+from splitbrain.core.cluster import Cluster, can_mount
 from splitbrain.core.crash import step_error_text
-from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
+from splitbrain.core.errors import (
+    DaemonStartError,
+    HarnessError,
+    PluginSetupError,
+    RemoteError,
+    SetupError,
+    UsageError,
+)
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin_calls import allowing, as_plugin_error
 from splitbrain.core.role_systems import parts_of
 from splitbrain.core.start_order import awaited_daemons
 from splitbrain.core.system import System
@@ -20,6 +32,7 @@ from splitbrain.runtime.control import Control
 from splitbrain.runtime.hosts import RunHosts, Specs
 
 _PAUSE_S = 0.5
+_PATH = re.compile(r"(?<![\w/])(?:/[\w.+-]*\w){2,}")
 _FINAL = (HarnessError, AttributeError, ImportError, NameError, TypeError)
 """Errors that waiting does not cure: deliberate ones, and mistakes in a system's code."""
 
@@ -51,7 +64,7 @@ class StartUp:
             # Daemons that run already are named again: the cluster leaves them as they are.
             due = {n: [spec for spec in specs[n] if (n, spec.name) not in left] for n in specs}
             self.starting(due)
-            passed_s, taken_s = time.monotonic() - began_s, self.hosts.start(due) or {}
+            passed_s, taken_s = time.monotonic() - began_s, self._start(due) or {}
             ready_s |= {node: passed_s + taken_s[node] for node, _ in group if node in taken_s}
             for role in parts.keys() - {topology.role_of(node) for node, _ in left}:
                 abilities = abilities_of(parts.pop(role))
@@ -59,6 +72,27 @@ class StartUp:
                 self._repeat(role, abilities.unsettled, topology.of(role), gives_reason=True)
         self._repeat("after_start", abilities_of(system).after_start, topology)
         return {node: ready_s[node] for node in specs if node in ready_s}
+
+    def _start(self, specs: Specs) -> Mapping[str, float] | None:
+        try:
+            return self.hosts.start(specs)
+        except DaemonStartError as error:
+            if error.advice is not None or (path := self._unmounted(str(error))) is None:
+                raise
+            advice = f"{path} is on this machine, but not on the nodes: add --mount {path}"
+            raise DaemonStartError(str(error), advice=advice) from error
+
+    def _unmounted(self, message: str) -> str | None:
+        """Return a path in a daemon's last words that this machine has and its node lacks."""
+        if not can_mount(self.cluster) or "--mount" in message:
+            return None
+        node = message.partition(":")[0]
+        for path in _PATH.findall(message) if node in self.cluster.topology.nodes else ():
+            with suppress(HarnessError, OSError):
+                test = partial(self.cluster.host(node).run, ("test", "-e", path), check=False)
+                if Path(path).exists() and test().exit_status == 1:
+                    return str(path)
+        return None
 
     def _repeat(
         self,
@@ -74,14 +108,18 @@ class StartUp:
         while step is not None:
             self.control.check()
             try:
-                if (reason := step(topology)) is None or not gives_reason:
+                with allowing(self.limit_s):
+                    reason, is_mistake = step(topology), False
+                if reason is None or not gives_reason:
                     return
             except Exception as error:
                 if isinstance(error, _FINAL) and not isinstance(error, RemoteError):
                     raise
                 reason = one_line(step_error_text(error))
+                is_mistake = as_plugin_error(error) is not None
             if time.monotonic() > deadline_s:
-                raise SetupError(f"waited {self.limit_s:g} s for {name}: {reason}")
+                kind = PluginSetupError if is_mistake else SetupError
+                raise kind(f"waited {self.limit_s:g} s for {name}: {reason}")
             self.wait_for(f"{name}: {reason}")
             self.control.wait(_PAUSE_S)
 

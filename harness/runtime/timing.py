@@ -10,22 +10,26 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from contextvars import copy_context
 from functools import partial
-from typing import TypeAlias
+from typing import TypeAlias, TypeVar
 
 from splitbrain.core.client import ClientFactory
-from splitbrain.core.cluster import Cluster, daemons_of
+from splitbrain.core.cluster import daemons_of
 from splitbrain.core.evidence import Message
 from splitbrain.core.facets import CallLater
+from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Header, Note
+from splitbrain.core.plugin_calls import call_plugin, guarded, is_users
 from splitbrain.core.simulated import WALL_NS, SimulatedCluster, require_simulated
+from splitbrain.core.watchdog import Step
 from splitbrain.deprecated.clients import with_exchange
 from splitbrain.runtime.client_process import Assignment
 from splitbrain.runtime.client_processes import ClientProgram
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.experiment import Experiment
 from splitbrain.runtime.hosts import Specs
-from splitbrain.runtime.interpreter import GRACE_S, Interpreter
+from splitbrain.runtime.interpreter import GRACE_S, Interpreter, RealTimeInterpreter
 from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.runtime.scheduler import LeaderQueries, Scheduler, VirtualScheduler
 from splitbrain.runtime.stall_detector import detecting_overload, detecting_pauses
@@ -35,6 +39,7 @@ from splitbrain.store.journal_file import Journal
 Workers: TypeAlias = Interpreter | MultiprocessInterpreter | VirtualInterpreter
 """The interpreters, which perform the phases of a workload."""
 
+T = TypeVar("T")
 INSTALL_WIDTH = 16
 CLOCK_SAMPLE_S = 5.0
 
@@ -44,6 +49,9 @@ class Timing:
 
     later: CallLater | None = None
 
+    def __init__(self, *, has_users_workload: bool = False) -> None:
+        self._has_users_workload = has_users_workload
+
     def now_ns(self) -> int:
         return time.monotonic_ns()
 
@@ -52,6 +60,23 @@ class Timing:
 
     def wait(self, control: Control, s: float) -> None:
         control.wait(s)
+
+    def run_nodes(self, act: Callable[[], T]) -> T:
+        """Call a function that starts or stops the nodes."""
+        return act()
+
+    def run_phase(
+        self, workers: Workers, generator: Generator, limit_s: float, stopped: Callable[[], bool]
+    ) -> None:
+        """Perform a phase of the workload. Raises: PluginError if a user's generator hangs."""
+        assert isinstance(workers, RealTimeInterpreter)
+        run = partial(workers.run, generator, limit_s=limit_s, stopped=stopped)
+        if not self._has_users_workload:
+            run()
+            return
+        call_plugin(
+            "the generator", run, step=workers.generator_step, give_up=workers.abandon_generator
+        )
 
     def clock_sample_s(self, nodes: int) -> float:
         """Return how often the clocks are measured: a node a second at most, since it takes SSH."""
@@ -70,10 +95,12 @@ class Timing:
         system, cluster = experiment.system, experiment.cluster
         topology = cluster.topology
         nodes = () if cluster.is_attached else topology.nodes
+
+        def install(node: str) -> None:
+            guarded("system", system, "install")(cluster.host(node), topology)
+
         with ThreadPoolExecutor(max_workers=INSTALL_WIDTH) as pool:
-            for done in [
-                pool.submit(system.install, cluster.host(node), topology) for node in nodes
-            ]:
+            for done in [pool.submit(copy_context().run, install, node) for node in nodes]:
                 done.result()
         return daemons_of(system, cluster)
 
@@ -84,9 +111,12 @@ class Timing:
         plan, topology = experiment.plan, experiment.cluster.topology
         nodes, timeout_s = topology.client_nodes, plan.operation_timeout_s * topology.pace
         if plan.client_processes == 1:
+            if clients is None:
+                client = guarded("system", experiment.system, "client")
+                clients = client(experiment.vocabulary, topology)
             return Interpreter(
                 journal=journal,
-                client_factory=clients or experiment.system.client(experiment.vocabulary, topology),
+                client_factory=clients,
                 nodes=nodes,
                 concurrency=plan.concurrency,
                 operation_timeout_s=timeout_s,
@@ -127,8 +157,10 @@ class Timing:
 class VirtualTiming(Timing):
     """The virtual time of a simulated world."""
 
-    def __init__(self, world: SimulatedCluster) -> None:
+    def __init__(self, world: SimulatedCluster, *, has_users_code: bool = False) -> None:
+        super().__init__()
         self._world = world
+        self._has_users_code = has_users_code
         self.later: CallLater | None = self._later
 
     def now_ns(self) -> int:
@@ -139,7 +171,27 @@ class VirtualTiming(Timing):
         return Header(run=f"sim-{seed}", wall_s=(WALL_NS + now_ns) / 1e9, time_ns=now_ns)
 
     def wait(self, control: Control, s: float) -> None:
-        self._world.run_until(lambda: control.stopped, self._world.now_ns + int(s * 1e9))
+        until_ns = self._world.now_ns + int(s * 1e9)
+        self.run_nodes(lambda: self._world.run_until(lambda: control.stopped, until_ns))
+
+    def run_nodes(self, act: Callable[[], T]) -> T:
+        """Call a function that runs the simulation.
+
+        That enters users' nodes, clients and generators too often to watch each call. So the time
+        limit applies to each moment of virtual time.
+        """
+        if not self._has_users_code:
+            return act()
+        return call_plugin("code in the simulator", act, step=lambda: Step(self._world.now_ns))
+
+    def run_phase(
+        self, workers: Workers, generator: Generator, limit_s: float, stopped: Callable[[], bool]
+    ) -> None:
+        try:
+            self.run_nodes(partial(workers.run, generator, limit_s=limit_s, stopped=stopped))
+        except BaseException:
+            workers.close()  # or the generator would be asked again while the faults are healed
+            raise
 
     def clock_sample_s(self, nodes: int) -> float:
         return CLOCK_SAMPLE_S
@@ -161,10 +213,11 @@ class VirtualTiming(Timing):
         self, experiment: Experiment, journal: Journal, clients: ClientFactory | None
     ) -> Workers:
         system, topology = require_simulated(experiment.system), experiment.cluster.topology
+        client_core = guarded("system", system, "client_core")
         return VirtualInterpreter(
             world=self._world,
             journal=journal,
-            core_factory=with_exchange(system.client_core(experiment.vocabulary, topology)),
+            core_factory=with_exchange(client_core(experiment.vocabulary, topology)),
             nodes=topology.client_nodes,
             concurrency=experiment.plan.concurrency,
             operation_timeout_s=experiment.plan.operation_timeout_s * topology.pace,
@@ -184,6 +237,10 @@ class VirtualTiming(Timing):
         self._world.after(int(s * 1e9), act)
 
 
-def timing_of(cluster: Cluster) -> Timing:
-    """Return the timing for a cluster: virtual for a simulated one, else real."""
-    return VirtualTiming(cluster) if isinstance(cluster, SimulatedCluster) else Timing()
+def timing_of(experiment: Experiment) -> Timing:
+    """Return the timing for a run: virtual on a simulated cluster, else real."""
+    if not isinstance(experiment.cluster, SimulatedCluster):
+        return Timing(has_users_workload=experiment.has_users_workload)
+    others = (experiment.system, *experiment.nemeses.values())
+    has_users_code = experiment.has_users_workload or any(map(is_users, others))
+    return VirtualTiming(experiment.cluster, has_users_code=has_users_code)

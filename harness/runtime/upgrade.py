@@ -11,6 +11,7 @@ from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import ESCAPES
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin_calls import guarded
 from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
@@ -45,7 +46,7 @@ class Upgrades:
         """
         topology, daemons = self.cluster.topology, self.cluster.daemons
         assert isinstance(daemons, ReplacesDaemons)
-        specs = release.daemons(node, topology)
+        specs = guarded("system", release, "daemons")(node, topology)
         before = _version(release, topology, node, limit_s=0.0)
         daemons.terminate(layer, [node])
         replaced = daemons.replace(layer, node, specs)

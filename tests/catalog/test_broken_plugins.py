@@ -230,8 +230,8 @@ NEMESES = {
     "DrawsNumbers": "the nemesis 'odd' drew 1, which is not a Fault",
     "DrawsOthers": "the nemesis 'odd' drew a fault of the kind 'even'",
     "DrawsObjects": "the nemesis 'odd' drew a fault that cannot be stored",
-    "DrawCrashes": "the nemesis 'odd' cannot draw: ZeroDivisionError",
-    "ResolveCrashes": "the fault 'odd-1': AttributeError",
+    "DrawCrashes": "DrawCrashes.draw raised ZeroDivisionError",
+    "ResolveCrashes": "ResolveCrashes.resolve raised AttributeError",
     "number": "broken.py:number is not a nemesis: it lacks inject and heal",
     "makes_nothing": "is not a nemesis: it lacks inject and heal",
 }
@@ -245,7 +245,7 @@ CHECKERS = {
     "NeedsText": "'needs' must be a set of Need.HISTORY, ",
     "NeedsNumber": "'needs' must be a set of Need.HISTORY, ",
     "OddParameters": "the checker 'good': parameters: ValueError: object is not",
-    "ParametersCrash": "the checker 'good': parameters: ZeroDivisionError",
+    "ParametersCrash": "ParametersCrash.parameters raised ZeroDivisionError",
     "makes_nothing": "broken.py:makes_nothing is not a checker: it lacks name, check",
 }
 CASES = [

@@ -115,12 +115,13 @@ def test_a_broken_contract_is_named():
         complete(Numbered, "x")
 
 
-def test_a_proof_that_is_no_json_is_refused():
+def test_a_proof_that_is_no_json_leaves_the_fault_unproved():
     class Odd(Dns):
         def inject(self, testbed, resolved):
             return object()
 
     nemesis = complete(Odd, "odd")
     resolved = ResolvedFault(fault=Fault(id="odd-1", kind="odd", start=At(1.0)), nodes=("n1",))
-    with pytest.raises(ContractError, match="proof in JSON"):
-        nemesis.inject(BED, resolved)
+    reason = nemesis.inject(BED, resolved).proof["unproved"]
+    assert "proof in JSON" in reason
+    assert "(test_complete.py, line " in reason

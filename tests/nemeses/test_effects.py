@@ -49,6 +49,8 @@ def willing_testbed() -> Testbed:
     )
     daemons = Mock(spec=["kill", "terminate", "pause", "heal", "running"])
     daemons.running.return_value = {"server": False}
+    for act in (daemons.kill, daemons.terminate, daemons.pause, facets["disks"].corrupt):
+        act.return_value = {"n2": {"done": True}}
     members = {*NODES}
     return Testbed(
         nodes=NODES,

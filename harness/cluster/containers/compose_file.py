@@ -24,7 +24,7 @@ from splitbrain.cluster.containers.services import (
     usual_nodes,
 )
 from splitbrain.cluster.programs import run_program, run_tool, try_tool
-from splitbrain.core.errors import SetupError, UsageError
+from splitbrain.core.errors import DaemonStartError, SetupError, UsageError
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.roles import Roles, roles_from
 from splitbrain.core.text_files import read_settings
@@ -178,14 +178,14 @@ def compose_program() -> tuple[str, ...]:
 def run_compose(socket: str, *arguments: str) -> None:
     """Run Docker Compose with the engine that has this socket.
 
-    Raises: SetupError if it fails, InterruptedRunError if the run is stopped.
+    Raises: DaemonStartError if it fails, InterruptedRunError if the run is stopped.
     """
     environment = {**os.environ, "DOCKER_HOST": f"unix://{socket}"}
     argv, lines = (*compose_program(), *arguments), [""]
     try:
         run_program(argv, limit_s=_UP_LIMIT_S, environment=environment, on_line=lines.append)
     except SetupError as error:
-        raise SetupError(f"Docker Compose failed: {lines[-1] or error}") from error
+        raise DaemonStartError(f"Docker Compose failed: {lines[-1] or error}") from error
 
 
 def restart_policy(service: Mapping[str, Any]) -> RestartPolicy:

@@ -1,0 +1,314 @@
+"""Calls users' code, so that it can neither hang a run nor end it silently.
+
+`guarded` returns a method of a system, nemesis, workload or checker. If the object is built in,
+that is the method itself. If it is a user's, each call has a time limit (`watchdog.py`) and its
+result is checked (`plugin_methods.py`). A call that hangs, exits, raises or returns the wrong type
+becomes a `PluginError`, which names the file and line.
+
+Many callers go on after an error, as the fault scheduler must. So each `PluginError` is also
+reported to the current `Supervision`, and the run learns of it whoever catches it.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import itertools
+import reprlib
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field, replace
+from typing import Any, TypeVar, cast
+
+from splitbrain.core.crash import (
+    definition_location,
+    error_location,
+    is_harness_module,
+    located_error,
+)
+from splitbrain.core.errors import (
+    HarnessError,
+    InterruptedRunError,
+    PluginError,
+    PluginTimeoutError,
+    RemoteError,
+)
+from splitbrain.core.plugin_methods import METHODS, Duration, Method
+from splitbrain.core.watchdog import Abandoned, OverdueError, Step, TimeLimits, watched
+from splitbrain.signals import is_interruption
+
+T = TypeVar("T")
+
+USUAL_S = 60.0
+LONG_S = 1800.0
+AFTER_A_HANG_SHARE = 0.25
+"""What is left of the usual limit once a call has hung: the next one often waits for the same."""
+STOP_GRACE_S = 3.0
+HEAL_GRACE_S = 6.0
+_RECORDS_PER_CALL = 10_000
+_CULPRIT = "_splitbrain_plugin_call"
+"""The attribute of an exception that names the call from which it came."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Supervision:
+    """The time limits for users' code, and who is told when that code fails."""
+
+    timeout_s: float | None = None
+    """As the user has set it."""
+    option: str = "--plugin-timeout"
+    """The option that sets it."""
+    pace: Callable[[], float] = lambda: 1.0
+    is_stopped: Callable[[], bool] = bool
+    """Returns whether the run is to end; calls then get `STOP_GRACE_S`, except those that heal."""
+    is_interrupted: Callable[[], bool] = bool
+    """Returns whether a signal has asked for that; healing then gets `HEAL_GRACE_S`."""
+    report: Callable[[PluginError], None] = lambda _: None
+    has_hung: bool = False
+    in_progress: list[tuple[str, object, float]] = field(default_factory=list)
+    """The name, function and start of each call that has not returned."""
+
+    def limits(self, method: Method, least_s: float = 0.0) -> TimeLimits:
+        """Return the limits of a call. A timeout below the usual one shortens the long one too."""
+        pace, timeout_s = max(1.0, self.pace()), self.timeout_s or USUAL_S
+        is_lowered = timeout_s < USUAL_S
+        idle_s = timeout_s * pace if is_lowered else max(timeout_s * pace, least_s)
+        total_s = idle_s if is_lowered else max(idle_s, LONG_S * pace)
+        if self.has_hung and not is_lowered:
+            idle_s *= AFTER_A_HANG_SHARE
+
+        def hurried_s() -> float | None:
+            if method.undoes_faults:
+                return HEAL_GRACE_S * pace if self.is_interrupted() else None
+            return STOP_GRACE_S * pace if self.is_stopped() else None
+
+        return TimeLimits(
+            idle_s=total_s if method.duration is Duration.LONG else idle_s,
+            total_s=total_s,
+            hurried_s=hurried_s,
+            may_compute=method.duration is Duration.WHILE_COMPUTING,
+        )
+
+
+_SUPERVISION: ContextVar[Supervision | None] = ContextVar("supervision", default=None)
+_LEAST_S: ContextVar[float] = ContextVar("least_s", default=0.0)
+
+
+def supervision() -> Supervision:
+    """Return the current supervision; outside of any, one with the usual limits."""
+    return _SUPERVISION.get() or Supervision()
+
+
+@contextmanager
+def supervised(by: Supervision) -> Iterator[None]:
+    """Supervise the calls of this thread, and of threads that are given a copy of its context."""
+    token = _SUPERVISION.set(by)
+    try:
+        yield
+    finally:
+        _SUPERVISION.reset(token)
+
+
+def with_timeout(timeout_s: float | None) -> AbstractContextManager[None]:
+    """Return a context with this time limit for users' code; None keeps the current one."""
+    return supervised(Supervision(timeout_s=timeout_s or supervision().timeout_s))
+
+
+@contextmanager
+def allowing(least_s: float) -> Iterator[None]:
+    """Give calls at least this long, since the system has declared that it may need it."""
+    token = _LEAST_S.set(least_s)
+    try:
+        yield
+    finally:
+        _LEAST_S.reset(token)
+
+
+def is_users(plugin: object) -> bool:
+    """Return whether an object, or what it wraps, is not built in."""
+    if not is_harness_module(type(plugin).__module__):
+        return True
+    inner = getattr(plugin, "__wrapped__", None)
+    return inner is not None and is_users(inner)
+
+
+def guarded(role: str, plugin: object, name: str) -> Callable[..., Any]:
+    """Return a method of a plug-in; that of a user's is called as the module describes."""
+    function: Callable[..., Any] = getattr(plugin, name)
+    if is_harness_module(type(plugin).__module__):
+        is_forwarded = is_users(plugin) and inspect.getattr_static(plugin, name, None) is None
+        return guarded(role, vars(plugin)["__wrapped__"], name) if is_forwarded else function
+    what, method = f"{type(plugin).__name__}.{name}", METHODS[role][name]
+
+    @functools.wraps(function)
+    def call(*arguments: object, **named: object) -> object:
+        result = _Call(what, function, method, role).make(lambda: function(*arguments, **named))
+        if name == "read_trace_pieces":
+            return _in_batches(_Call(what, function, method, role), iter(result))
+        if name == "clients":
+            return _GuardedContext(_Call(what, function, Method(), role), result)
+        return result
+
+    return call
+
+
+class Guarded:
+    """A user's workload or nemesis whose methods are all guarded."""
+
+    def __init__(self, role: str, plugin: object) -> None:
+        self.__wrapped__ = plugin
+        for name in METHODS[role]:
+            if callable(getattr(plugin, name, None)):
+                setattr(self, name, guarded(role, plugin, name))
+        # From Python 3.12 on, `isinstance` with a protocol does not use `__getattr__`.
+        for name in ("optional", "level_parameter", "drawable_parameters", "params"):
+            if hasattr(plugin, name):
+                setattr(self, name, getattr(plugin, name))
+
+    def __getattr__(self, name: str) -> Any:  # noqa: ANN401
+        return getattr(self.__dict__.get("__wrapped__"), name)
+
+
+def call_plugin(
+    what: str,
+    act: Callable[[], T],
+    *,
+    step: Callable[[], Step | None] | None = None,
+    give_up: Callable[[], object] = bool,
+) -> T:
+    """Call other code of users than a method, such as an import. what: begins the messages.
+
+    step: as for `watchdog.watched`. Most code of such a call is ours, so its exceptions stay as
+        they are.
+    give_up: frees what the code holds if it hangs, before that is reported.
+    Raises: PluginError if the code hangs, exits or raises.
+    """
+    result: T = _Call(what, None, Method(may_raise=step is not None), "", step, give_up).make(act)
+    return result
+
+
+def as_plugin_error(error: BaseException) -> PluginError | None:
+    """Return an exception that no caller expected as the mistake of a plug-in, if it is one."""
+    if isinstance(error, PluginError):
+        return error
+    call: _Call | None = vars(error).get(_CULPRIT)
+    return None if call is None else call.raised(error)
+
+
+@dataclass(frozen=True, slots=True)
+class _Call:
+    what: str
+    function: object
+    method: Method
+    role: str
+    step: Callable[[], Step | None] | None = None
+    give_up: Callable[[], object] = bool
+
+    def make(self, act: Callable[[], object]) -> Any:  # noqa: ANN401
+        current, entry = supervision(), (self.what, self.function, time.monotonic())
+        current.in_progress.append(entry)
+        try:
+            limits = current.limits(self.method, _LEAST_S.get())
+            result = watched(lambda: self._whole(act()), limits, self.step)
+        except OverdueError as overdue:
+            self.give_up()
+            failure = self._overdue(overdue, current)
+        except BaseException as error:
+            if not self._is_mistake(error):
+                raise
+            if isinstance(error, Exception) and self.method.may_raise:
+                if self.function is not None:
+                    vars(error).setdefault(_CULPRIT, self)
+                raise
+            failure = self.raised(error)
+        else:
+            if (failure := self._wrong(result)) is None:  # type: ignore[assignment]
+                return result
+        finally:
+            current.in_progress.remove(entry)
+        current.report(failure)
+        raise failure
+
+    def _whole(self, result: object) -> object:
+        return list(result) if self.method.is_list and isinstance(result, Iterator) else result
+
+    def _is_mistake(self, error: BaseException) -> bool:
+        """Return whether users' code is to blame, and did not raise it to tell the harness."""
+        is_main = threading.current_thread() is threading.main_thread()
+        if isinstance(error, Abandoned) or (is_main and is_interruption(error)):
+            return False
+        if isinstance(error, RemoteError):  # commands of a nemesis fail when other faults hit
+            return self.role != "nemesis" and error_location(error) is not None
+        return not isinstance(error, HarnessError)
+
+    def raised(self, error: BaseException) -> PluginError:
+        if isinstance(error, RemoteError):
+            problem = f"failed: {error} ({error_location(error)})"
+        else:
+            problem = f"{'raised' if isinstance(error, Exception) else 'exited with'} "
+            problem += located_error(error)
+        failure = PluginError(f"{self.what} {problem}", role=self.role)
+        failure.__cause__ = error
+        return failure
+
+    def _overdue(self, overdue: OverdueError, current: Supervision) -> PluginError:
+        """Raises: InterruptedRunError if the call was only given up because the run is stopped."""
+        location = overdue.location or definition_location(self.function)
+        at = f" ({location})" if location else ""
+        if overdue.was_hurried:
+            raise InterruptedRunError(f"{self.what} had not returned when the run was stopped{at}")
+        current.has_hung = True
+        message = f"{self.what} did not return within {overdue.after_s:g} s{at}"
+        advice = f"if it needs longer, raise {current.option}"
+        return PluginTimeoutError(message, advice=advice, role=self.role)
+
+    def _wrong(self, result: object) -> PluginError | None:
+        if inspect.iscoroutine(result):
+            result.close()
+            problem = "is `async`, so its code was never run"
+        elif inspect.isgenerator(result) and self.method.returns == Method().returns:
+            problem = "contains `yield`, so its code was never run"
+        elif not self.method.fits(result):
+            shown = " ".join(reprlib.repr(result).split())
+            problem = f"returned {shown}, but must return {self.method.returns}"
+        else:
+            return None
+        location = definition_location(self.function)
+        at = f" ({location})" if location else ""
+        return PluginError(f"{self.what} {problem}{at}", role=self.role)
+
+
+def _in_batches(call: _Call, records: Iterator[T]) -> Iterator[T]:
+    """Yield what a user's iterator yields, with one guarded call for many records."""
+    batch: list[T] = []
+
+    def read() -> list[T]:
+        batch.extend(itertools.islice(records, _RECORDS_PER_CALL))
+        return batch
+
+    while True:
+        batch.clear()
+        try:
+            call.make(read)
+        finally:
+            yield from batch.copy()  # also those before a failure
+        if len(batch) < _RECORDS_PER_CALL:
+            return
+
+
+@dataclass(frozen=True, slots=True)
+class _GuardedContext:
+    """The context in which a user's workload provides its clients."""
+
+    call: _Call
+    context: AbstractContextManager[object]
+
+    def __enter__(self) -> object:
+        factory = replace(METHODS["system"]["client"], may_raise=False)
+        return replace(self.call, method=factory).make(self.context.__enter__)
+
+    def __exit__(self, *error: object) -> bool:
+        return cast("bool", self.call.make(lambda: self.context.__exit__(*error)))
