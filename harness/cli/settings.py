@@ -17,7 +17,7 @@ from click.core import ParameterSource
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
-from splitbrain.core.text_files import decoded, read_settings
+from splitbrain.core.text_files import decoded, parsed_toml, read_settings
 
 OWN_FILE = "splitbrain.toml"
 SHARED_FILE = "pyproject.toml"
@@ -180,10 +180,8 @@ def _read(folder: Path) -> tuple[str, Mapping[str, object]]:
 
 
 def _parsed(file: Path) -> Mapping[str, object]:
-    import tomllib  # noqa: PLC0415 - most directories have no settings
-
     try:
-        return tomllib.loads(decoded(read_settings(file)))
+        return parsed_toml(decoded(read_settings(file)))
     except OSError as error:
         raise UsageError(f"{file.name} cannot be read: {error.strerror}") from error
     except (ValueError, RecursionError) as error:

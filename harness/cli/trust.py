@@ -25,6 +25,7 @@ from splitbrain.store.seal import is_sealed, is_unsealed_run, seal
 _PLAIN = re.compile(r"[\w-]*|[\w.-]+=(on|off|\d+)|v?\d+(\.\d[\w+-]*)+", re.ASCII)
 """A name in the catalogue, a switch such as fsync=off, or a version: no path, host or command."""
 _SHOWN = 500
+_REVIEW = "review it, then add --trust to use it"
 _ANSWERED = "_SPLITBRAIN_ANSWERED"
 """The variable that keeps answers when the command is executed again, as root of a namespace."""
 
@@ -120,15 +121,17 @@ def _require(source: Path, used: Iterable[str], own: Collection[str], *, trust: 
 
 
 def _confirm(source: Path, foreign: Collection[str]) -> None:
-    reason = (
-        "has no seal (an earlier release or someone else created it)"
-        if is_unsealed_run(source)
-        else "was not created here by you,"
-    )
+    if source.is_file():  # only runs are sealed, so it may well be the user's own
+        reason = "cannot show who wrote it,"
+    elif is_unsealed_run(source):
+        reason = "has no seal (an earlier release or someone else created it)"
+    else:
+        reason = "was not created here by you,"
     used = ", ".join(UNICODE.text(item, _SHOWN) for item in foreign)
     message = f"{source} {reason} and uses {used}"
     if sys.stdin.isatty() and sys.stderr.isatty():
         click.echo(f"{message}, which would run with your permissions.", err=True)
         if click.confirm("Go on?", default=False, err=True):
             return
-    raise UsageError(message, advice="review it, then add --trust to use it")
+    advice = "if it is yours or you have reviewed it, add --trust"
+    raise UsageError(message, advice=advice if source.is_file() else _REVIEW)

@@ -5,7 +5,11 @@ from __future__ import annotations
 import codecs
 import errno
 import json
+import math
+import re
+import unicodedata
 from pathlib import Path
+from typing import Any
 
 SETTINGS_LIMIT_MB = 4
 
@@ -14,6 +18,16 @@ _MARKS = {
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
+_REPLACEMENTS = {
+    "Zs": "replace it with a plain space",
+    "Cf": "it is invisible, so type the line again",
+    "Pd": "replace it with a plain hyphen",
+    **dict.fromkeys(("Pi", "Pf", "Ps"), 'replace it with a plain "'),
+}
+"""What to do about a character, by its category in Unicode."""
+_STRING_OR_NUMBER = re.compile(
+    r'"(?:[^"\\]|\\.)*+"|NaN|-?Infinity|-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?'
+)
 
 
 def read_settings(path: Path) -> bytes:
@@ -37,6 +51,42 @@ def decoded(data: bytes) -> str:
     return data.decode(encoding)
 
 
+def parsed_toml(text: str) -> dict[str, Any]:
+    """Parse TOML. Raises: ValueError with the line, RecursionError."""
+    import tomllib  # noqa: PLC0415 - most commands read none
+
+    try:
+        return tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        at = re.search(r"at line (\d+), column (\d+)", str(error))
+        if at is None or (odd := _odd_character(text, int(at[1]), int(at[2]))) is None:
+            raise
+        raise ValueError(odd) from error
+
+
+def _odd_character(text: str, line: int, column: int) -> str | None:
+    """Name the character at an error if it only looks right, as those copied from web pages do."""
+    character = text.split("\n")[line - 1][column - 1 : column]
+    if character.isascii():
+        return None
+    category = unicodedata.category(character)
+    if category not in _REPLACEMENTS:
+        return None
+    name = unicodedata.name(character, "").lower()
+    found = f"the character U+{ord(character):04X} ({name})"
+    return f"line {line}, column {column} has {found}: {_REPLACEMENTS[category]}"
+
+
+def _invalid_number(text: str) -> str | None:
+    """Name the first number outside strings that Python reads, but JSON does not have."""
+    for token in _STRING_OR_NUMBER.finditer(text):
+        word = token[0]
+        if not word.startswith('"') and not math.isfinite(float(word)):
+            line = text.count("\n", 0, token.start()) + 1
+            return f"line {line}: {word:.20} is not a number that JSON can hold"
+    return None
+
+
 def why_no_json(text: str) -> str:
     """Return why a text is not JSON, with the line."""
     try:
@@ -49,7 +99,8 @@ def why_no_json(text: str) -> str:
             return f"line {error.lineno}: JSON has no comments"
         if "'" in line[:2] or line.startswith(("None", "True", "False")):
             return f"line {error.lineno}: JSON has double quotes, null, true and false"
-        return f"line {error.lineno}, column {error.colno}: {error.msg}"
-    except RecursionError:
+        odd = _odd_character(text, error.lineno, error.colno)
+        return odd or f"line {error.lineno}, column {error.colno}: {error.msg}"
+    except (RecursionError, ValueError):  # the latter for an integer with thousands of digits
         pass
-    return "it is nested too deep, or has an invalid number"
+    return _invalid_number(text) or "it is nested too deep, or has an invalid number"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import tomllib
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -13,7 +12,7 @@ from splitbrain.core.bug import KnownFinding
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Trigger
-from splitbrain.core.text_files import decoded, read_settings
+from splitbrain.core.text_files import decoded, parsed_toml, read_settings
 from splitbrain.core.verdict import Failure, Severity, severity_of
 from splitbrain.report.output import write_text
 from splitbrain.system_under_test.databases.shared.known_finding import LOST_OR_STALE, UNSYNCED
@@ -132,7 +131,7 @@ def _text_of(file: Path) -> str:
 
 def _parsed(text: str, file: Path) -> Sequence[AcceptedFinding]:
     try:
-        return msgspec.convert(tomllib.loads(text), _File).finding
+        return msgspec.convert(parsed_toml(text), _File).finding
     except (msgspec.ValidationError, ValueError, RecursionError) as error:
         advice = "correct it, or delete the finding and use `splitbrain accept` again"
         raise UsageError(f"{file}: {error}", advice=advice) from error

@@ -94,7 +94,7 @@ def test_missing_go_is_reported_with_advice(empty_cache, monkeypatch, tmp_path):
 
 
 def test_go_next_to_the_interpreter_comes_before_that_on_the_path(
-    empty_cache, monkeypatch, tmp_path
+    empty_cache, monkeypatch, tmp_path, capsys
 ):
     program = script(
         tmp_path / "bin" / "go",
@@ -106,6 +106,7 @@ def test_go_next_to_the_interpreter_comes_before_that_on_the_path(
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(sys, "executable", str(program.parent / "python"))
     assert ensure_helper().read_text() == "a program"
+    assert "compiling the Porcupine helper" in capsys.readouterr().err
 
 
 def test_broken_go_is_named(empty_cache, monkeypatch, tmp_path):

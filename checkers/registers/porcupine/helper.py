@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import hashlib
 import importlib.resources
+import logging
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
@@ -98,6 +101,7 @@ def _go() -> Path:
 
 def _compile(sources: Mapping[str, bytes], program: Path) -> None:
     go = _go()
+    _say("compiling the Porcupine helper; this happens once, and may take a minute")
     try:
         program.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix="build-", dir=program.parent) as folder:
@@ -114,6 +118,16 @@ def _compile(sources: Mapping[str, bytes], program: Path) -> None:
     except OSError as error:
         message = f"the Porcupine helper cannot be put into {program.parent}: {error.strerror}"
         raise CheckerError(message) from error
+
+
+def _say(line: str) -> None:
+    """Show a line among the progress of a run, or else on standard error."""
+    progress = logging.getLogger("splitbrain.progress")
+    if progress.handlers:
+        progress.info(line)
+    else:
+        with contextlib.suppress(OSError):
+            sys.stderr.write(f"splitbrain: {line}\n")
 
 
 def _run(argv: list[str], folder: Path, timeout_s: float) -> str | None:

@@ -9,7 +9,6 @@ import contextlib
 import functools
 import ipaddress
 import re
-import tomllib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -29,7 +28,7 @@ from splitbrain.cluster.ssh.known_hosts import known_keys
 from splitbrain.cluster.ssh.login import Login, public_key
 from splitbrain.cluster.ssh.passwords import Sudo, secret
 from splitbrain.core.errors import UsageError
-from splitbrain.core.text_files import decoded, read_settings
+from splitbrain.core.text_files import decoded, parsed_toml, read_settings
 
 NODE_LIMIT = 50
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
@@ -205,7 +204,7 @@ def _parsed(path: Path) -> dict[str, Any]:
     with errors_as(UsageError, f"the hosts in {path} cannot be read"):
         data = read_settings(path)
     with errors_as(UsageError, f"{path} is not TOML", (ValueError, RecursionError)):
-        return tomllib.loads(decoded(data))
+        return parsed_toml(decoded(data))
 
 
 def _checked_names(path: Path, nodes: Mapping[str, Any]) -> tuple[str, ...]:
