@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from splitbrain.core.effects import EFFECTS, Effect
+from splitbrain.core.effects import EFFECTS, OF_OLDER_RUNS, Effect
 from splitbrain.core.effects import Trigger as Trigger  # noqa: PLC0414 - findings are named by it
 from splitbrain.core.verdict import Anomaly, Failure, Verdict, found_anomalies
 
@@ -114,7 +114,8 @@ class NeededFault(msgspec.Struct, frozen=True):
     """Those nodes in words, such as "the leader" or "all nodes"."""
 
     def __str__(self) -> str:
-        row = EFFECTS[self.effect]
+        # A user's fault keeps its name: "a partition" would name a fault that was never planned.
+        row = EFFECTS[self.effect if self.kind in OF_OLDER_RUNS else Effect.UNKNOWN]
         name = row.noun or f"the fault {self.kind}"
         return f"{name} {row.preposition} {self.target}" if self.target else name
 

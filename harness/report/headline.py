@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 from splitbrain.core.effects import OF_OLDER_RUNS
 from splitbrain.core.evidence import MACHINE, OVERTIME, READY, VERSION
@@ -178,11 +179,11 @@ def _kinds(plan: Plan, result: RunResult) -> Sequence[str]:
     if plan.resolved is not None:
         return Schedule(tuple(item.fault for item in plan.resolved)).kinds
     if plan.schedule is not None:
-        return plan.schedule.kinds
-    # A user's nemesis is given as file.py:Name, and only its faults show its kind.
-    named = [name for name in plan.nemeses if ".py:" not in name]
+        return [kind.rpartition(":")[2].rpartition("/")[2] for kind in plan.schedule.kinds]
+    # A user's nemesis is given as file.py or file.py:Name, and only its faults show its kind.
+    named = [name for name in plan.nemeses if ":" not in name and not name.endswith(".py")]
     if len(named) == len(plan.nemeses):
         return named
     occurred = {event.kind for _, event in result.evidence.faults or () if event.resolved}
-    classes = [name.rpartition(":")[2] for name in plan.nemeses if name not in named]
+    classes = [Path(name.rpartition(":")[2]).stem for name in plan.nemeses if name not in named]
     return [*named, *(sorted(occurred - {*named, *OF_OLDER_RUNS}) or classes)]

@@ -28,7 +28,7 @@ from splitbrain.runtime.lifecycle import Lifecycle
 from splitbrain.runtime.stall_detector import reporting_stalls
 from splitbrain.store.run_directory import MemoryRun
 
-logging.getLogger(Lifecycle.__module__).addHandler(logging.NullHandler())
+logging.getLogger("splitbrain.runtime").addHandler(logging.NullHandler())
 """A run without a directory has no log: its failure is reported only in its result."""
 
 

@@ -26,7 +26,6 @@ from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.run_journal import RunJournal
 
 logger = logging.getLogger(__name__)
-logger.addHandler(logging.NullHandler())  # a run without a directory has no log
 
 UNFINISHED_S = 2.0
 """A call that is older than this at the end of a run is not just the last query for a leader."""

@@ -160,7 +160,7 @@ class Settler:
         workers.renew_clients([nodes.index(node) for node in due])
         tries = until_ok(limit(repeat(once(read.f, read.key, read.argument)), PROBE_TRIES))
         reads = reserve(*((1, tries if node in due else DONE) for node in nodes), rest=DONE)
-        workers.run(reads, limit_s=limit_s, stopped=lambda: self.control.stopped)
+        self.timing.run_phase(workers, reads, limit_s, lambda: self.control.stopped)
 
     def read_missing_again(
         self, workers: Workers, load: Load, limit_s: float, *, healed_s: float

@@ -1,0 +1,133 @@
+"""What the commands do about mistakes in the user's code: they say it once, and end."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from splitbrain import catalog
+from splitbrain.core.errors import UsageError
+from splitbrain.core.plugin_calls import with_timeout
+from splitbrain.core.polling import wait_until
+
+DEADLINE_S = 180
+OWN = """
+import pathlib, sys, threading
+from splitbrain.core.simulated import NodeDied
+from splitbrain.system_under_test.reference.raft.system import RaftSystem
+
+
+class Raises(RaftSystem):
+    def after_start(self, topology):
+        {}.missing
+
+
+class Dies(RaftSystem):
+    def boot(self, *_):
+        raise NodeDied("no licence")
+
+
+class Driver(RaftSystem):
+    def after_start(self, topology):
+        threading.Thread(target=threading.Event().wait, daemon=False).start()
+
+
+class Hangs(RaftSystem):
+    def after_end(self, topology):
+        pathlib.Path("hangs").touch()
+        threading.Event().wait()
+
+
+class Exits:
+    def inject(self, testbed, resolved):
+        sys.exit("not healthy")
+
+    def heal(self, testbed, injection): ...
+"""
+SHORT = ("--cluster", "sim", "--time-limit", "3", "--nodes", "3", "--seed", "1")
+
+
+@pytest.fixture(autouse=True)
+def own_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "own.py").write_text(OWN)
+    monkeypatch.chdir(tmp_path)
+
+
+def started(*words: str) -> subprocess.Popen[str]:
+    argv = [sys.executable, "-m", "splitbrain", *words, *SHORT, "--store", "store"]
+    return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def ending(program: subprocess.Popen[str]) -> tuple[int, str]:
+    try:
+        output, _ = program.communicate(timeout=DEADLINE_S)
+    finally:
+        program.kill()
+    return program.returncode, " ".join(output.split())
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "command", [("hunt", "--for", "1h"), ("run", "--test-count", "10000")], ids=["hunt", "count"]
+)
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (("--system", "own.py:Raises"), "Raises.after_start raised AttributeError"),
+        (("--system", "own.py:Dies"), "no licence"),
+        (("--system", "raft", "--nemesis", "own.py:Exits"), "SystemExit: not healthy (own.py, "),
+    ],
+)
+def test_many_runs_end_at_a_mistake_and_name_it_once(
+    command: tuple[str, ...], words: tuple[str, ...], message: str
+) -> None:
+    code, output = ending(started(*command, *words, "--workers", "1"))
+    assert code == 254, output
+    assert output.count(message) == 1, output
+    assert "harness" not in output
+    assert "1 finding" not in output
+
+
+@pytest.mark.thorough
+def test_the_thread_of_a_driver_does_not_keep_the_command_alive() -> None:
+    code, output = ending(started("run", "--system", "own.py:Driver", "--nemesis", "none"))
+    assert code == 0, output
+    assert "VALID" in output
+
+
+@pytest.mark.thorough
+def test_sigterm_ends_a_call_that_hangs() -> None:
+    program = started("run", "--system", "own.py:Hangs", "--plugin-timeout", "3600")
+    assert wait_until(lambda: None if Path("hangs").exists() else "no hang", DEADLINE_S) is None
+    program.send_signal(signal.SIGTERM)
+    code, output = ending(program)
+    assert code == 2, output
+    assert "Hangs.after_end had not returned when the run was stopped (own.py, line" in output
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "import threading\nthreading.Event().wait()\nclass Slow: ...\n",
+        "class Slow:\n    def __init__(self): __import__('threading').Event().wait()\n",
+    ],
+    ids=["import", "constructor"],
+)
+def test_loading_a_plugin_has_a_time_limit(code: str) -> None:
+    Path("slow.py").write_text(code)
+    with with_timeout(0.3), pytest.raises(UsageError, match=r"within 0.3 s \(slow.py, line 2\)"):
+        catalog.workload("slow.py:Slow")
+
+
+def test_a_missing_extra_is_not_blamed_on_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in [*sys.modules]:
+        if name.startswith("splitbrain.system_under_test.") and "redis" in name:
+            monkeypatch.delitem(sys.modules, name)
+    monkeypatch.setitem(sys.modules, "redis", None)
+    Path("kv.py").write_text("import splitbrain.system_under_test.protocols.redis\n")
+    with pytest.raises(UsageError, match=r"package redis; pip install 'splitbrain\[databases\]'"):
+        catalog.system("kv.py:Kv", {}, seed=0)
