@@ -47,6 +47,7 @@ def _noted(anomaly: Anomaly, history: History) -> Anomaly:
     later &= np.isin(keys, keys[history.invoke_index == wrong.invoke_index])
     later &= history.invoke_index > write.complete_index
     misses, missed, others = _misses_like(wrong, write), 0, 0
+    is_node_sound = False
     for row in np.flatnonzero(later).tolist():
         read = history[row]
         if read.process == wrong.process:
@@ -55,7 +56,9 @@ def _noted(anomaly: Anomaly, history: History) -> Anomaly:
             return anomaly
         else:
             others += 1
-    if missed < LEAST_READS:
+            is_node_sound |= read.node == wrong.node
+    # If no other client of its node saw the write, a stale read may be that node's fault.
+    if missed < LEAST_READS or (anomaly.name == "stale-read" and not is_node_sound):
         return anomaly
     text = f"; only one connection saw this: process {wrong.process}, in {missed:,} reads"
     text += f", and none of the {others:,} reads of other clients" if others else ""

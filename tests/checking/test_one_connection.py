@@ -20,7 +20,8 @@ def explanation(checker: str, *reads: tuple[int, bool]) -> str:
     steps = [(0, f, 7, None), *((at, "read", None, found if has else missed) for at, has in reads)]
     history = History.of(
         Operation(
-            process=process, session=process, f=name, key="k", argument=argument, result=result,
+            process=process, session=process, f=name, key="k",
+            node=f"n{process % 2}", argument=argument, result=result,
             outcome=Outcome.OK, invoke_index=2 * at + 2, complete_index=2 * at + 3,
             start_ns=2 * at, end_ns=2 * at + 1,
         )
@@ -37,3 +38,10 @@ def test_only_repeated_misses_of_a_single_process_are_pointed_out(checker):
     assert alone.endswith("process 3, in 2 reads, and none of the 2 reads of other clients")
     assert "only one" not in explanation(checker, (1, True), (3, False), (2, False), (3, False))
     assert "only one" not in explanation(checker, (1, True), (3, False))
+
+
+@pytest.mark.parametrize("checker", KINDS)
+def test_the_only_reader_of_a_stale_node_is_not_blamed(checker):
+    misses = (3, False), (3, False)
+    assert "only one" not in explanation(checker, (2, True), *misses, (2, True))
+    assert "only one" in explanation(checker, (1, True), *misses, (2, True))
