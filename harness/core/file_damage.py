@@ -35,10 +35,10 @@ def file_damage(evidence: Evidence, faults: Sequence[FaultLife]) -> Sequence[Clu
                 similar.setdefault(key, []).append((node, text))
         told.update(similar)
         time_ns = None if fault.active_ns is None else fault.active_ns - (evidence.origin_ns or 0)
-        clues += [
-            Clue(time_ns=time_ns, nodes=tuple(node for node, _ in group), text=group[0][1])
-            for group in similar.values()
-        ]
+        for group in similar.values():
+            nodes, texts = zip(*group, strict=True)
+            remark = f"the sizes are those of {nodes[0]}" if len(set(texts)) > 1 else ""
+            clues.append(Clue(time_ns=time_ns, nodes=nodes, text=texts[0], remark=remark))
     return sorted(clues[:SHOWN], key=lambda clue: clue.time_ns or 0)
 
 

@@ -195,8 +195,8 @@ def _score(candidate: _Candidate, window: Window, usual: LogForms, others: Other
     score = 1.0 + alarm
     if _is_within(line, window):
         score += 2.0 + 0.5 * (line.node in window.nodes)
-    elif line.earliest_ns > window.until_ns:
-        score -= 2.0  # it may be a consequence, but no cause
+    else:
+        score -= 2.0  # at other times only errors are worth showing
     if others.failing.runs > 1:
         score += 4.0 * (others.failing.later.get(line.form, 1) / others.failing.runs - 1)
     return score

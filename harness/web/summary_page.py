@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from splitbrain.checking.check import show_path
 from splitbrain.core.errors import HarnessError
+from splitbrain.core.suspects import SUSPECTS
 from splitbrain.coverage.summary import Tested
 from splitbrain.findings.quoted import quoted_anomaly
 from splitbrain.report.account import Account
@@ -136,12 +137,14 @@ def _finding(finding: HuntedFailure, runs: int, store: _Store) -> dict[str, obje
     commands = {"to replay it:": entry.command} if entry.command else {}
     commands |= next_steps(finding, store.path) if is_new else {}
     address = run and store.address(run)
+    lines = entry.lines
+    if drawn:  # a card has the explanation, the suspects and the evidence itself
+        lines = [line for line in lines[1:] if not line.startswith(SUSPECTS)]
     return {
         "name": UNICODE.text(entry.title, TEXT_LIMIT),
         "is_finding": True,
         "is_failure": finding.accepted is None,
-        # A card has the explanation and the evidence itself.
-        "lines": [UNICODE.text(line, REASON_LIMIT) for line in entry.lines[bool(drawn) :]],
+        "lines": [UNICODE.text(line, REASON_LIMIT) for line in lines],
         "card": drawn,
         "sections": [
             (heading, [UNICODE.text(line, REASON_LIMIT) for line in lines])

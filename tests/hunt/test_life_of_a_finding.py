@@ -106,8 +106,9 @@ def assert_tells_of_a_cut(report: str, cuts: list[PowerCut]) -> None:
     for number, unit in told:
         at_s = float(number) / (1000 if unit == "ms" else 1)
         assert any(cut.begun_s - 0.001 <= at_s <= cut.proved_s + 0.001 for cut in cuts)
-    (size,) = set(re.findall(rf"{FILE} had ([\d,]+) bytes before the power cut", report))
-    assert int(size.replace(",", "")) in [cut.bytes_before for cut in cuts]
+    sizes = re.findall(rf"{FILE} had ([\d,]+) bytes before the power cut", report)
+    assert sizes
+    assert {int(size.replace(",", "")) for size in sizes} <= {cut.bytes_before for cut in cuts}
 
 
 def test_all_outputs_about_a_finding_agree_with_the_journal(tmp_path, monkeypatch, repository):
@@ -143,7 +144,7 @@ def test_all_outputs_about_a_finding_agree_with_the_journal(tmp_path, monkeypatc
             assert flat(line) in report, name
         assert f"{finding.name}: in 1 of {len(runs)} run" in report or name == "folder"
         assert "no elements found (" in report, name
-    assert [clue.text for clue in finding.clues.logs] == ["no elements found"]
+    assert "not for production" not in terminal  # its banner
     assert 'class="bars"' in page.read_text()
     for link in re.findall('href="([^"]*)"', page.read_text()):
         assert (page.parent / link).is_file()

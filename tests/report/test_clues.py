@@ -98,6 +98,12 @@ def test_routine_lines_and_our_own_marks_do_not_fill_the_list():
     assert texts(run(log)) == routine[:CALM_SHOWN]
 
 
+def test_long_before_the_fault_only_errors_count(tmp_path):
+    add_other_runs(tmp_path, OtherRuns(passing=log_forms(run(at(1, "up")))))
+    log = at(1, "up") + at(8, "a peer was lost", "cannot write the log")
+    assert texts(run(log), tmp_path) == ["cannot write the log"]
+
+
 def test_a_damaged_file_of_other_runs_is_ignored(tmp_path):
     (tmp_path / OTHER_RUNS).write_text('{"passing": 3}')
     assert texts(run(at(1, "up") + at(21, "cannot go on")), tmp_path) == ["cannot go on"]
@@ -110,7 +116,10 @@ def test_files_that_a_power_cut_emptied_come_first():
     (_, rows), *_ = clue_sections(clues_of(run("", proof), OUTAGE))
     assert [*map(str, rows)] == [
         "15 s n1: the power cut came at the system call fsync on log",
-        "15 s n1 n2: /db/nodes.conf had 1,147 bytes before the power cut, and has 0 after it",
+        (
+            "15 s n1 n2: /db/nodes.conf had 1,147 bytes before the power cut, and has 0 after it "
+            "(the sizes are those of n1)"
+        ),
         "15 s n1: /db/new had 5 bytes before the power cut, and is gone after it",
         "15 s n1: /db/log had 9,000 bytes before the power cut, and has 4,096 after it",
     ]
