@@ -13,6 +13,7 @@ APART = (
     "cli/",
     "demos/",
     "web/",
+    "manual_files/",
     "cluster/vagrant/",
     "vagrant_files/",
 )

@@ -25,8 +25,9 @@ from pathlib import Path
 import pytest
 
 REPOSITORY = Path(__file__).parent.parent
-_FOLDERS = ("harness", "checkers", "nemeses", "system_under_test", "tools", "workloads", "vagrant")
-_FILES = ("pyproject.toml", "README.md", "LICENSE")
+_SOURCES = ("harness", "checkers", "nemeses", "system_under_test", "tools", "workloads", "vagrant")
+_FOLDERS = (*_SOURCES, "docs", "benchmarks", "decisions", "examples")
+_FILES = ("pyproject.toml", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "LICENSE")
 # What trying an example inside the checkout leaves there.
 _LEFTOVERS = ("__pycache__", "store", "build", "*.egg-info", ".vagrant", ".venv", "venv")
 

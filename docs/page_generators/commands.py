@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator, Sequence
 
 import click
 
 from page_generators.markers import filled
-from splitbrain.cli.main import commands
+from splitbrain.cli.main import TASKS, commands
+from splitbrain.cli.manual import find_page, folder
 from splitbrain.core.run import LIMITS
 
 DEFAULT = re.compile(r"\s*\[default: (.*)\]$")
@@ -16,7 +18,8 @@ DEFAULT = re.compile(r"\s*\[default: (.*)\]$")
 
 def page() -> str:
     """Return the page in Markdown."""
-    found = sorted(_leaves(commands, "splitbrain"), key=lambda pair: pair[0] != "splitbrain run")
+    names = [name for task in TASKS.values() for name in task]
+    found = [it for name in names for it in _leaves(commands.commands[name], f"splitbrain {name}")]
     first_in: dict[str, str] = {}
     sections = [_section(name, item, first_in) for name, item in found]
     return filled("reference/commands.md", commands="\n".join(sections))
@@ -24,10 +27,9 @@ def page() -> str:
 
 def _leaves(command: click.Command, name: str) -> Iterator[tuple[str, click.Command]]:
     """Yield each command with its full name, and groups before their commands."""
-    if name != "splitbrain":
-        yield name, command
+    yield name, command
     if isinstance(command, click.Group):
-        for part, item in sorted(command.commands.items()):
+        for part, item in command.commands.items():
             yield from _leaves(item, f"{name} {part}")
 
 
@@ -103,13 +105,12 @@ def _plain(number: float) -> str:
 def _cell(text: str) -> str:
     """Return a text for Markdown: links to pages of the manual are links here."""
     text = text.replace("|", "\\|")
-    return re.sub(r"docs/((?:[\w-]+/)*)([\w-]+)\.md", _link, text)
+    return re.sub(r"`splitbrain manual ([\w/-]+)`", _link, text)
 
 
-def _link(path: re.Match[str]) -> str:
-    folder, page = path.groups()
-    name = folder.rstrip("/") if page == "README" else page
-    return f"[{name}]({f'../{folder}'.removeprefix('../reference/')}{page}.md)"
+def _link(cited: re.Match[str]) -> str:
+    path = os.path.relpath(find_page(cited[1]), folder() / "reference")
+    return f"[{cited[1].rpartition('/')[2]}]({path})"
 
 
 def _anchor(name: str) -> str:

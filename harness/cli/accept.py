@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from splitbrain.cli.examples import examples
 from splitbrain.cli.options import ACCEPTED, ACCEPTED_FILE, STORE
 from splitbrain.core.effects import Effect, gravest
 from splitbrain.core.errors import UsageError
@@ -16,7 +17,7 @@ from splitbrain.findings.mistakes import too_wide
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary, read_summary
 
 
-@click.command()
+@click.command(epilog=examples('accept lost-write-power-cut --reason "Known: fsync is off."'))
 @click.argument("name")
 @click.option(
     "--reason",

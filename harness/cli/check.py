@@ -13,6 +13,7 @@ import click
 from click.core import ParameterSource
 
 from splitbrain.cli import completion
+from splitbrain.cli.examples import examples
 from splitbrain.cli.options import (
     CI_FILES,
     STORE,
@@ -51,7 +52,9 @@ _FAILED_CAS = click.option(
 )
 
 
-@click.command()
+@click.command(
+    epilog=examples("check history.edn", "check store/latest --checker mychecker.py:MyChecker")
+)
 @click.argument("paths", nargs=-1, required=True, type=click.Path(path_type=Path))
 @catalog_option("checker", "Use only these checkers: names, or file.py:Name.", several=True)
 @click.option(
@@ -193,7 +196,7 @@ def check(
     return results.finish()
 
 
-@click.command()
+@click.command(epilog=examples("export latest --to history.edn"))
 @click.argument("source", metavar="RUN|FILE", type=click.Path(path_type=Path))
 @click.option(
     "--to",
@@ -244,7 +247,7 @@ def export(
     return VALID
 
 
-@click.command()
+@click.command(epilog=examples("show", "show latest --verbose", "show history.edn --html"))
 @click.argument("run", metavar="[RUN|FILE]", required=False, shell_complete=completion.runs)
 @STORE
 @click.option("--verbose", is_flag=True, help="Show every anomaly, all of its evidence, and logs.")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from splitbrain.cli.examples import examples
 from splitbrain.cluster.embedded.network_namespace import leave_program_network
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.exit_code import VALID
@@ -21,7 +22,7 @@ _NODES = click.option(
 )
 
 
-@click.group()
+@click.group(epilog=examples("cluster up --nodes 3", "cluster destroy"))
 def cluster() -> None:
     """Manage the virtual machines of --cluster vagrant.
 
@@ -32,7 +33,7 @@ def cluster() -> None:
     leave_program_network()
 
 
-@cluster.command()
+@cluster.command(epilog=examples("cluster up --nodes 5"))
 @_NODES
 def up(nodes: int) -> int:
     """Create and start the machines."""
@@ -45,7 +46,7 @@ def up(nodes: int) -> int:
     return VALID
 
 
-@cluster.command()
+@cluster.command(epilog=examples("cluster status"))
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 def status(*, as_json: bool) -> int:
     """List the machines and their state, also those of the Vagrantfile in this folder."""
@@ -101,7 +102,10 @@ def _say_outcome(line: str, *, vagrant_command: str) -> None:
     click.echo(f"the machines of the Vagrantfile in this folder stay as they are; use: {command}")
 
 
-@cluster.command(context_settings={"ignore_unknown_options": True})
+@cluster.command(
+    context_settings={"ignore_unknown_options": True},
+    epilog=examples("cluster ssh n1", "cluster ssh n1 uptime"),
+)
 @click.argument("node")
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 def ssh(node: str, command: tuple[str, ...]) -> int:
@@ -130,7 +134,7 @@ def ssh(node: str, command: tuple[str, ...]) -> int:
     os.execvp(argv[0], list(argv))
 
 
-@cluster.command()
+@cluster.command(epilog=examples("cluster halt"))
 def halt() -> int:
     """Shut the machines down; `up` starts them again with their data."""
     fleet = _fleet(1)
@@ -143,7 +147,7 @@ def halt() -> int:
     return VALID
 
 
-@cluster.command()
+@cluster.command(epilog=examples("cluster destroy --box"))
 @click.option("--box", is_flag=True, help="Also delete the box that was built.")
 def destroy(*, box: bool) -> int:
     """Delete the machines, their disks and their network."""
@@ -159,7 +163,7 @@ def destroy(*, box: bool) -> int:
     return VALID
 
 
-@cluster.command("add-box")
+@cluster.command("add-box", epilog=examples("cluster add-box"))
 def add_box() -> int:
     """Add the built box to Vagrant as splitbrain-debian, for your own Vagrantfile."""
     from splitbrain.cluster.vagrant import installation  # noqa: PLC0415 - slow to import
@@ -168,7 +172,9 @@ def add_box() -> int:
     return VALID
 
 
-@cluster.command(context_settings={"allow_interspersed_args": False})
+@cluster.command(
+    context_settings={"allow_interspersed_args": False}, epilog=examples("cluster vagrant up")
+)
 @click.argument("arguments", nargs=-1, required=True, type=click.UNPROCESSED)
 def vagrant(arguments: tuple[str, ...]) -> int:
     """Run Vagrant for the Vagrantfile in this folder, also where libvirt is a private one."""

@@ -15,6 +15,7 @@ import click
 from splitbrain import catalog
 from splitbrain.checkers.registers.porcupine.helper import ensure_helper, helper_status
 from splitbrain.cli import completion
+from splitbrain.cli.examples import examples
 from splitbrain.cli.options import STORE, Names, cluster_values
 from splitbrain.cli.output import console, ignoring_closed_pipe
 from splitbrain.cluster.embedded import cluster as embedded
@@ -132,7 +133,9 @@ def install_missing(
         say(str(error))
 
 
-@click.command()
+@click.command(
+    epilog=examples("doctor", "doctor --fix --system etcd", "doctor --cluster hosts.toml")
+)
 @click.option(
     "--fix",
     is_flag=True,
@@ -176,7 +179,7 @@ def doctor(*, fix: bool, systems: tuple[str, ...], cluster: str | None, as_json:
     return VALID if usable else INVALID
 
 
-@click.command()
+@click.command(epilog=examples("cleanup", "cleanup --cluster hosts.toml"))
 @click.option(
     "--cluster",
     shell_complete=completion.files,

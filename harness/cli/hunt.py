@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from splitbrain.cli import completion, settings
+from splitbrain.cli.examples import examples
 from splitbrain.cli.machine import (
     enter_network,
     fetch_releases,
@@ -56,7 +57,10 @@ _DRAWN = ("node_count", "time_limit_s", "rate_hz")
 """Options that vary from run to run unless they are given."""
 
 
-@click.command(cls=settings.SettableCommand)
+@click.command(
+    cls=settings.SettableCommand,
+    epilog=examples("hunt --system postgres --for 10m", "hunt --system etcd --known --for 1h"),
+)
 @click.option(
     "--system",
     metavar="NAME",

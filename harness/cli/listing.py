@@ -11,6 +11,7 @@ from pathlib import Path
 import click
 
 from splitbrain import catalog
+from splitbrain.cli.examples import examples
 from splitbrain.cli.options import STORE, named_values, values_option
 from splitbrain.cli.output import console, ignoring_closed_pipe
 from splitbrain.cluster.embedded.network_namespace import machine_network
@@ -43,7 +44,7 @@ class _Lists(click.Choice[str]):
         return super().convert(plural if plural in self.choices else value, param, ctx)
 
 
-@click.command("list")
+@click.command("list", epilog=examples("list nemeses", "list runs verdict:invalid"))
 @click.argument("what", type=_Lists([*_ROLES, "bugs", "findings", "releases", "runs"]))
 @click.argument("search", nargs=-1)
 @STORE
@@ -62,7 +63,7 @@ def list_names(
     """List stored runs, and the available systems, workloads, nemeses and so on.
 
     SEARCH selects runs by words, as in verdict:invalid, and by what happened in them, as in
-    saw:"trace lead" not:"client write ok" (docs/guides/reports.md).
+    saw:"trace lead" not:"client write ok" (`splitbrain manual reports`).
     """
     rows: list[dict[str, Value]]
     if what == "runs":

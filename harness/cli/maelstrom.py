@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS
+from splitbrain.cli.examples import examples
 from splitbrain.cli.hunt import hunt
 from splitbrain.cli.machine import kind_of
 from splitbrain.cli.options import Decorator, Number, adding, plan_option
@@ -102,14 +103,18 @@ class _Command(click.Command):
         return super().parse_args(ctx, [word.replace("\N{EN DASH}-", "--", 1) for word in args])
 
 
-@click.group()
+@click.group(epilog=examples("maelstrom test -w echo --bin ./echo.py"))
 @click.pass_context
 def maelstrom(context: click.Context) -> None:
     """Test a node that is written for Maelstrom, with the options of Maelstrom."""
     context.default_map = dict.fromkeys(("test", "hunt", "serve"), context.default_map)
 
 
-@maelstrom.command("test", cls=_Command)
+@maelstrom.command(
+    "test",
+    cls=_Command,
+    epilog=examples("maelstrom test -w lin-kv --bin ./node.py --nemesis partition"),
+)
 @_OPTIONS
 @plan_option(
     "time-limit", "time_limit_s", "Duration of the load.  [default: 60]", metavar="SECONDS"
@@ -147,7 +152,9 @@ def run_test(**given: Any) -> int:  # noqa: ANN401
     return _invoke(run, given)
 
 
-@maelstrom.command("hunt", cls=_Command)
+@maelstrom.command(
+    "hunt", cls=_Command, epilog=examples("maelstrom hunt -w lin-kv --bin ./node.py --for 5m")
+)
 @_OPTIONS
 @plan_option("rate", "rate_hz", "Operations per second in all.  [default: 100]", metavar="HZ")
 def run_hunt(**given: Any) -> int:  # noqa: ANN401

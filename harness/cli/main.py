@@ -16,6 +16,7 @@ from typing import NoReturn
 import click
 
 from splitbrain.cli import settings
+from splitbrain.cli.examples import examples
 from splitbrain.cli.output import (
     OWN_PROCESS,
     close_output,
@@ -94,6 +95,7 @@ SUMMARIES = {
     "hunt": "Search for failures with many random runs, and shrink each one found.",
     "list": "List stored runs, and the available systems, workloads, nemeses and so on.",
     "maelstrom": "Test a node that is written for Maelstrom, with the options of Maelstrom.",
+    "manual": "Show a page of the manual, or list the pages.",
     "new": "Create a working example of a system, workload, nemesis or checker, with a test.",
     "run": "Start a cluster, run clients while faults are injected, and check the history.",
     "serve": "Serve the store as web pages: all runs, active runs live, and two runs compared.",
@@ -102,6 +104,14 @@ SUMMARIES = {
     "shrink": "Reduce a failing run to the fewest faults, operations and nodes that still fail.",
 }
 """The first sentence of each command's help, so that `splitbrain --help` imports none of them."""
+
+TASKS = {
+    "Test a system": ("run", "hunt", "maelstrom", "check"),
+    "Study a result": ("show", "shrink", "shell", "serve", "export", "accept"),
+    "Learn, and write your own": ("manual", "list", "new"),
+    "Set up and clean up": ("doctor", "cluster", "cleanup"),
+}
+"""The commands as `splitbrain --help` lists them."""
 
 _FUNCTIONS = {
     "cleanup": "doctor:cleanup",
@@ -163,9 +173,16 @@ class _Group(click.Group):
             raise click.UsageError(message, ctx) from error
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the commands without importing them."""
-        with formatter.section("Commands"):
-            formatter.write_dl(list(SUMMARIES.items()))
+        """List the commands by task, without importing them."""
+        width = max(map(len, SUMMARIES))
+        for task, names in TASKS.items():
+            with formatter.section(task):
+                formatter.write_dl([(name.ljust(width), SUMMARIES[name]) for name in names])
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands before the options."""
+        self.format_commands(ctx, formatter)
+        click.Command.format_options(self, ctx, formatter)
 
 
 @click.group(
@@ -173,6 +190,7 @@ class _Group(click.Group):
     commands=_Commands(),
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     invoke_without_command=True,
+    epilog=examples("run --bug stale-read", "run --help", "manual tutorial"),
 )
 @click.version_option(__version__, prog_name="splitbrain")
 @click.pass_context

@@ -13,6 +13,7 @@ from typing import Any
 import click
 
 from splitbrain.cli import completion
+from splitbrain.cli.examples import examples
 from splitbrain.cli.options import STORE, TRUST
 from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import VALID
@@ -40,7 +41,7 @@ _TRY = {
 }
 
 
-@click.command()
+@click.command(epilog=examples("new system mydb", "new checker mychecker", "new test store/latest"))
 @click.argument("role", type=click.Choice([*_TRY, "test"]))
 @click.argument("name", required=False)
 @click.option(

@@ -81,7 +81,7 @@ PROGRAMS = adding(
         type=click.Path(path_type=Path, exists=True),
         metavar="PATH",
         help="Test the database that is there instead of the installed one: a program, or a "
-        "directory with bin (docs/databases/README.md).",
+        "directory with bin (`splitbrain manual databases`).",
     ),
     click.option(
         "--release",
@@ -102,8 +102,8 @@ COMMANDS = click.option(
     "--commands",
     type=click.Path(path_type=Path, resolve_path=True),
     metavar="DIR",
-    help="Run your own executables in DIR as the workload (docs/extend/commands.md); makes 60 the "
-    "default of --operation-timeout.",
+    help="Run your own executables in DIR as the workload (`splitbrain manual extend/commands`); "
+    "makes 60 the default of --operation-timeout.",
 )
 TRUST = adding(
     click.option(
@@ -339,7 +339,7 @@ def parallel_options(default: str) -> Decorator:
         click.option(
             "--dask",
             metavar="ADDRESS",
-            help="Use the workers of this Dask scheduler (docs/guides/many-machines.md).",
+            help="Use the workers of this Dask scheduler (`splitbrain manual many-machines`).",
         ),
     )
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from splitbrain.cli import completion, settings
+from splitbrain.cli.examples import examples
 from splitbrain.cli.machine import (
     enter_network,
     fetch_releases,
@@ -57,7 +58,14 @@ if TYPE_CHECKING:
 _HELD_S = 3600.0
 
 
-@click.command(cls=settings.SettableCommand)
+@click.command(
+    cls=settings.SettableCommand,
+    epilog=examples(
+        "run --bug stale-read",
+        "run --system etcd --nemesis partition,kill,clock",
+        "run --cluster sim --test-count 20",
+    ),
+)
 @catalog_option("system", "System to test: a name, or file.py:Name.  [default: raft]")
 @catalog_option(
     "workload",
@@ -81,7 +89,7 @@ _HELD_S = 3600.0
     metavar="NAME",
     shell_complete=completion.findings,
     help="Reproduce a finding of a hunt in the store, or a known anomaly of a real database "
-    "(docs/findings.md).",
+    "(`splitbrain manual findings`).",
 )
 @catalog_option("cluster", f"Where nodes run: {cluster_values()}.  [default: embedded]")
 @DISK
@@ -130,7 +138,7 @@ _HELD_S = 3600.0
     "--drawing",
     type=click.Choice(ALL_DRAWINGS),
     help="How random faults are drawn, such as all kinds equally often, or one after the other and "
-    "long enough for a failover (docs/reference/schedules.md).  "
+    "long enough for a failover (`splitbrain manual schedules`).  "
     "[default: failover on real hosts, else even]",
 )
 @click.option(
@@ -143,7 +151,7 @@ _HELD_S = 3600.0
     "--schedule",
     type=click.Path(path_type=Path),
     metavar="FILE|RUN",
-    help="Take the faults from a schedule file (docs/reference/schedules.md) or a stored run.",
+    help="Take the faults from a schedule file (`splitbrain manual schedules`) or a stored run.",
 )
 @click.option(
     "--resolved",

@@ -7,13 +7,14 @@ from pathlib import Path
 
 import click
 
+from splitbrain.cli.examples import examples
 from splitbrain.cli.options import STORE
 from splitbrain.cluster.embedded.network_namespace import leave_program_network
 from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import VALID
 
 
-@click.command()
+@click.command(epilog=examples("serve --port 8400"))
 @STORE
 @click.option(
     "--port",

@@ -95,7 +95,7 @@ class SettableCommand(click.Command):
                     formatter.write_dl(rows)
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Describe the sources of defaults, and list the ones that are set."""
+        """Describe the sources of defaults, list the ones that are set, and show the examples."""
         found = [f"Set by {source}: {', '.join(names)}" for source, names in _set_here(self, ctx)]
         sources = (
             "Defaults: each option has a variable, such as SPLITBRAIN_TIME_LIMIT, and a setting, "
@@ -104,6 +104,7 @@ class SettableCommand(click.Command):
         for line in (sources, *found):
             formatter.write_paragraph()
             formatter.write_text(line)
+        super().format_epilog(ctx, formatter)
 
 
 def variable_of(option: click.Option) -> str:

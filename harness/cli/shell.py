@@ -10,6 +10,7 @@ from pathlib import Path
 import click
 
 from splitbrain.cli import completion
+from splitbrain.cli.examples import examples
 from splitbrain.cli.options import STORE, TRUST, seconds_of
 from splitbrain.cli.output import say
 from splitbrain.core.errors import UsageError
@@ -30,7 +31,7 @@ class _Command(click.Command):
         return super().parse_args(ctx, args)
 
 
-@click.command(cls=_Command)
+@click.command(cls=_Command, epilog=examples("shell n1", "shell n1 ps ax"))
 @click.argument("node", default=CLIENTS)
 @click.argument("command", nargs=-1)
 @click.option(

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from splitbrain.cli import completion
+from splitbrain.cli.examples import examples
 from splitbrain.cli.machine import enter_network, kind_of, usable_workers
 from splitbrain.cli.options import STORE, TRUST, catalog_option
 from splitbrain.cli.output import console, ignoring_closed_pipe, say
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from splitbrain.core.run import Plan
 
 
-@click.command()
+@click.command(epilog=examples("shrink store/latest", "shrink store/latest --anomaly stale-read"))
 @click.argument("run", metavar="RUN", shell_complete=completion.runs)
 @catalog_option(
     "checker",

@@ -164,7 +164,7 @@ def require_simulated(system: object) -> Simulated:
         name = getattr(system, "name", type(system).__name__)
         raise UsageError(
             f"the system {name!r} cannot run in the simulator: it has no nodes and clients without "
-            "I/O (docs/clusters/simulator.md says what that takes)"
+            "I/O (`splitbrain manual simulator` says what that takes)"
         )
     return system
 

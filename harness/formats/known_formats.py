@@ -140,7 +140,7 @@ EXCEL = Format(
 )
 PARQUET = Format(
     name="parquet",
-    description="Parquet: one operation a row, its columns named as in docs/guides/histories.md",
+    description="Parquet: one operation a row, with the columns of `splitbrain manual histories`",
     suffixes=(".parquet",),
     imported="parquet:parquet_history",
 )

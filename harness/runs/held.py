@@ -99,7 +99,8 @@ def _session(cluster: Cluster, request: Request) -> AbstractContextManager[Sessi
         entry = host.entry_command(request.argv, is_terminal=request.terminal is not None)
         return contextlib.nullcontext(LocalSession(request.on_terminal(entry)))
     message = f"the hosts of the cluster {cluster.name} cannot be entered"
-    raise UsageError(message, advice="give them a method `entry_command` (docs/extend/cluster.md)")
+    advice = "give them a method `entry_command` (`splitbrain manual extend/cluster`)"
+    raise UsageError(message, advice=advice)
 
 
 def require_node(node: str, nodes: tuple[str, ...]) -> None:

@@ -3,10 +3,49 @@
 from __future__ import annotations
 
 import re
+import shlex
 
+import click
 import pytest
 
-from splitbrain.cli.main import commands, run_command
+from splitbrain.cli.main import SUMMARIES, commands, run_command
+
+SUBCOMMANDS = [
+    f"{name} {part}"
+    for name in ("cluster", "maelstrom")
+    for part in commands.commands[name].commands
+]
+
+
+def parse(words: list[str]) -> list[click.Command]:
+    """Parse a command line without running it; return its command, after the groups above it."""
+    path = [commands]
+    while isinstance(path[-1], click.Group):
+        path.append(path[-1].commands[words.pop(0)])
+    path[-1].make_context("example", [word for word in words if word != "--help"])
+    return path
+
+
+def test_the_commands_are_listed_by_task_and_run_comes_first(capsys):
+    assert run_command(["--help"]) == 0
+    listing = capsys.readouterr().out.partition("\nTest a system:\n")[2].partition("\nOptions:")[0]
+    shown = re.findall(r"^  (\w+) ", listing, re.MULTILINE)
+    assert shown[0] == "run"
+    assert sorted(shown) == sorted(SUMMARIES)
+
+
+@pytest.mark.parametrize("name", ["", *SUMMARIES, *SUBCOMMANDS])
+def test_the_help_ends_with_examples_of_the_command_that_parse(name, capsys):
+    assert run_command([*name.split(), "--help"]) == 0
+    lines = re.split(r"\n +Examples?:\n", capsys.readouterr().out)[1].splitlines()
+    command = commands
+    for part in name.split():
+        command = command.commands[part]
+    assert lines
+    for line in lines:
+        program, *words = shlex.split(line)
+        assert program == "splitbrain"
+        assert command in parse(words), line
 
 
 @pytest.mark.parametrize("name", ["run", "hunt"])

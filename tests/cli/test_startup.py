@@ -43,6 +43,7 @@ def test_help_imports_no_command_and_no_large_library(tmp_path: Path) -> None:
     modules = imported("--help", cwd=tmp_path)
     assert modules.isdisjoint(LIBRARIES)
     assert {name for name in modules if name.startswith("splitbrain.cli.")} == {
+        "splitbrain.cli.examples",
         "splitbrain.cli.main",
         "splitbrain.cli.output",
         "splitbrain.cli.settings",

@@ -82,6 +82,20 @@ def test_the_wheel_holds_every_source_file(wheel: Path, repository: Path) -> Non
 
 
 @pytest.mark.wheel
+def test_the_installed_wheel_shows_the_manual_with_its_examples(
+    wheel_project, repository: Path
+) -> None:
+    docs = Path(wheel_project.run("splitbrain", "manual", "--path").stdout.strip())
+    assert docs.is_relative_to(wheel_project.environment.resolve())
+    assert {page.relative_to(docs) for page in docs.rglob("*.md")} == {
+        page.relative_to(repository / "docs") for page in (repository / "docs").rglob("*.md")
+    }
+    script = (repository / "examples/nightly/hunt.sh").read_text()
+    assert script in wheel_project.run("splitbrain", "manual", "guides/ci").stdout
+    assert (docs.parent / "examples/nightly/sessions.py").is_file()
+
+
+@pytest.mark.wheel
 def test_a_project_with_its_own_checkers_folder_uses_the_installed_wheel(wheel_project) -> None:
     project = wheel_project.folder
     (project / "checkers").mkdir()

@@ -1,0 +1,127 @@
+"""The command `manual`: the pages of the manual, in a checkout as well as from the wheel."""
+
+from __future__ import annotations
+
+import re
+import sys
+from pathlib import Path
+
+import click
+
+from splitbrain.cli.examples import examples
+from splitbrain.cli.output import console, ignoring_closed_pipe
+from splitbrain.core.errors import UsageError
+from splitbrain.core.exit_code import VALID
+
+_LINK = re.compile(r"\[([^\]]+)\]\(([^):#\s]*)(?:#[^)]*)?\)")
+"""A link to a file of the manual: its text, and its path without the heading."""
+_EXAMPLE_FILE = re.compile(r"(?<=\n\n)\[`[^`]+`\]\(((?:\.\./)+examples/[^)]+)\)\n(?=\n|\Z)")
+"""A link that stands alone in its paragraph, in place of the example that it leads to."""
+_CODE_BLOCK = re.compile(r"(^```.*?^```)", re.MULTILINE | re.DOTALL)
+
+
+def folder() -> Path:
+    """Return the directory `docs`: the copy in the wheel, or that of the checkout."""
+    package = Path(__file__).resolve().parents[1]  # an editable install consists of links
+    shipped = package / "manual_files" / "docs"
+    return shipped if shipped.is_dir() else package.parent / "docs"
+
+
+def pages() -> dict[str, Path]:
+    """Return the file of each page by its name, such as guides/hunting or databases."""
+    docs = folder()
+    found = {_name(file.relative_to(docs).as_posix()): file for file in docs.rglob("*.md")}
+    return dict(sorted(found.items()))
+
+
+def find_page(wanted: str) -> Path:
+    """Return the file of the page that has this name, or whose name ends with it.
+
+    Raises: UsageError if there is no such page, or more than one.
+    """
+    known, name = pages(), _name(wanted.removeprefix("docs/"))
+    if name in known:
+        return known[name]
+    matching = [page for page in known if page.endswith(f"/{name}")]
+    if len(matching) == 1:
+        return known[matching[0]]
+    if matching:
+        message = f"several pages of the manual are called {wanted!r}"
+        raise UsageError(message, advice=f"choose {' or '.join(matching)}")
+    message = f"the manual has no page {wanted!r}"
+    raise UsageError(message, advice="`splitbrain manual` lists the pages")
+
+
+@click.command(epilog=examples("manual", "manual tutorial", "manual reference/faults --path"))
+@click.argument("page", required=False)
+@click.option(
+    "--path",
+    "wants_path",
+    is_flag=True,
+    help="Print the path of the page's Markdown file, or without PAGE that of the whole manual.",
+)
+def manual(page: str | None, *, wants_path: bool) -> int:
+    """Show a page of the manual, or list the pages.
+
+    PAGE is a name from that list, or its last part.
+    """
+    with ignoring_closed_pipe():
+        if wants_path:
+            click.echo(folder() if page is None else find_page(page))
+        elif page is None:
+            click.echo(_contents())
+        else:
+            _show(find_page(page))
+    return VALID
+
+
+def _name(path: str) -> str:
+    """Return the name of the page at a path below `docs`; a README has that of its directory."""
+    return path.removesuffix(".md").removesuffix("/README")
+
+
+def _contents() -> str:
+    """Return the names and titles of the pages: those of the table of contents, then the rest."""
+    known = pages()
+    listed = [_name(path) for _, path in _LINK.findall(known.pop("README").read_text("utf-8"))]
+    titles = {
+        name: known[name].read_text("utf-8").partition("\n")[0].removeprefix("# ")
+        for name in (*listed, *known)
+        if name in known
+    }
+    formatter = click.HelpFormatter(max_width=100)
+    formatter.write_dl(list(titles.items()))
+    return f"{formatter.getvalue()}\nTo begin: splitbrain manual tutorial"
+
+
+def _show(page: Path) -> None:
+    """Print a page: formatted and in a pager on a terminal, otherwise as Markdown."""
+    text = _for_terminal(page)
+    if not sys.stdout.isatty():
+        click.echo(text, nl=False)
+        return
+    from rich.markdown import Markdown  # noqa: PLC0415 - slow to import
+
+    terminal = console()
+    with terminal.capture() as formatted:
+        terminal.print(Markdown(text, code_theme="ansi_dark"))
+    click.echo_via_pager(formatted.get())
+
+
+def _for_terminal(page: Path) -> str:
+    """Return a page with its example files in place, and the names of the pages it links to."""
+    names = {file: name for name, file in pages().items()}
+
+    def example(link: re.Match[str]) -> str:
+        file = page.parent / link[1]
+        return f"{link[0]}\n```{file.suffix[1:]}\n{file.read_text('utf-8')}```\n"
+
+    def reference(link: re.Match[str]) -> str:
+        if not link[2]:
+            return link[1]  # a heading of the same page
+        file = (page.parent / link[2]).resolve()
+        return f"{link[1]} (see {names.get(file, file)})"
+
+    parts = _CODE_BLOCK.split(_EXAMPLE_FILE.sub(example, page.read_text("utf-8")))
+    parts[::2] = [_LINK.sub(reference, prose) for prose in parts[::2]]
+    return "".join(parts)
