@@ -25,12 +25,18 @@ def with_logged_signatures(verdicts: Mapping[str, Verdict]) -> Mapping[str, Verd
     anomalies = []
     for anomaly in verdicts["recovery"].anomalies:
         match anomaly.evidence:
-            case [{"node": str(node), "daemon": str(daemon)} as where] if (node, daemon) in crashes:
-                crash = crashes[node, daemon]
-                where = {key: value for key, value in where.items() if key != FORMER_SIGNATURE}
-                if former := former_signature(crash):
-                    where[FORMER_SIGNATURE] = former
-                anomalies.append(replace(anomaly, signature=crash.signature, evidence=(where,)))
+            case [{"node": str(node), "daemon": str(daemon)}] if (node, daemon) in crashes:
+                anomalies.append(_signed_as(crashes[node, daemon], anomaly))
             case _:
                 anomalies.append(anomaly)
     return {**verdicts, "recovery": replace(verdicts["recovery"], anomalies=tuple(anomalies))}
+
+
+def _signed_as(crash: Anomaly, anomaly: Anomaly) -> Anomaly:
+    """Return an anomaly with the signature of a crash, and with its former one."""
+    [where] = anomaly.evidence
+    assert isinstance(where, dict)
+    where = {key: value for key, value in where.items() if key != FORMER_SIGNATURE}
+    if former := former_signature(crash):
+        where[FORMER_SIGNATURE] = former
+    return replace(anomaly, signature=crash.signature, evidence=(where,))

@@ -21,10 +21,12 @@ from failing_runs import (
 )
 
 from splitbrain.core.findings import FORMER_SIGNATURE, Needs, Symptom, Tally, Trigger
+from splitbrain.findings.earlier import earlier_findings
 from splitbrain.findings.grouping import Findings, Occurrence
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.matching import has_frames, is_same, shows_again
 from splitbrain.findings.stored_failure import StoredFailure
+from splitbrain.hunt.experiments import Experiments
 from splitbrain.report.safe_text import escape_markdown
 from splitbrain.shrinking.attempts import attempt_of, triggers_in
 
@@ -261,3 +263,18 @@ def test_findings_come_worst_first_and_a_crash_before_an_outage():
 
 def test_a_summary_for_github_has_no_formula_strikethrough_or_mention():
     assert escape_markdown("$x$ ~~y~~ @z") == r"\$x\$ \~\~y\~\~ \@z"
+
+
+def test_a_hunt_reports_and_remembers_what_it_finds_while_shrinking(tmp_path, monkeypatch):
+    killed = run([("kill", ALL, 12, 20)], missed("lost-write", 10, 22))
+    kept = replace(shrunk("lost / power-cut"), other_failures=(Path("killed"),))
+    monkeypatch.setattr("splitbrain.hunt.experiments.shrink_stored", lambda *_: kept)
+    monkeypatch.setattr("splitbrain.hunt.hunt.show_path", {Path("killed"): killed}.get)
+    hunt = hunted([run(POWER, missed("lost-write", 10, 22))], tmp_path)
+    Experiments(hunt).shrink_worst()
+    assert {entry.name: [*entry.stored.values()] for entry in hunt.summary().failures} == {
+        "lost-write-power-cut": ["small"],
+        "lost-write-full-crash": ["killed"],
+    }
+    remembered = {earlier.triggers for earlier in earlier_findings(tmp_path, PLAN.system)}
+    assert remembered == {(Trigger.POWER_CUT,), (Trigger.FULL_CRASH,)}
