@@ -223,7 +223,7 @@ def hunt(
     coverage = Coverage(_goals(plans[0], goals))
     in_turn = Branches(lambda seed: plan_in_turn(plans, seed, fixed), branches)
     avoided = {effect for finding in accepted_findings for effect in finding.avoid}
-    found = Hunt(
+    search = Hunt(
         chooser=in_turn
         if kind.reproducible
         else Planner(plans, store, fixed, limit_s, avoided, has_accepted=bool(accepted_findings)),
@@ -237,20 +237,20 @@ def hunt(
         known=earlier,
         accepted=[finding.as_known_finding() for finding in accepted_findings],
     )
-    runner = _runner(found, plans, workers, dask)
+    runner = _runner(search, plans, workers, dask)
     slow = "a new emulated machine takes minutes to make, and to set each system up"
     context = click.get_current_context()
     notices = [f"hunting {system} on {cluster}", *settings.settings_in_use(context)]
     notice = "; ".join(notices + [slow] * kind.emulated)
-    show_search(found, runner, quiet=as_json, notice=notice, shows_coverage=shows_coverage)
+    show_search(search, runner, quiet=as_json, notice=notice, shows_coverage=shows_coverage)
     caller = context.find_object(CollectedSummaries)
     if caller is not None:
-        caller.append(found.to_value())
+        caller.append(search.to_value())
     elif as_json:
         with ignoring_closed_pipe():
-            click.echo(json.dumps(found.to_value()))
-    write_ci_files(found.summary(), system, markdown=summary, junit=junit)
-    return found.exit_code
+            click.echo(json.dumps(search.to_value()))
+    write_ci_files(search.summary(), system, markdown=summary, junit=junit)
+    return search.exit_code
 
 
 def _accepted_findings(file: Path | None, system: str) -> Sequence[AcceptedFinding]:
@@ -285,7 +285,7 @@ def _to_recheck(
     return waiting
 
 
-def _runner(found: Hunt, plans: Sequence[Plan], workers: int | None, dask: str | None) -> Runner:
+def _runner(search: Hunt, plans: Sequence[Plan], workers: int | None, dask: str | None) -> Runner:
     """Return what performs the runs of a hunt on the cluster of its plans."""
     from splitbrain import catalog  # noqa: PLC0415
     from splitbrain.executors import open_executor  # noqa: PLC0415
@@ -294,21 +294,21 @@ def _runner(found: Hunt, plans: Sequence[Plan], workers: int | None, dask: str |
     from splitbrain.workers.pool import Pool  # noqa: PLC0415
 
     kind = catalog.cluster_kind(plans[0].cluster)
-    every = (*plans, *(known.plan for known in found.known))
+    every = (*plans, *(known.plan for known in search.known))
     if kind.is_simulated:
         names = sorted({name for plan in every for name in plan.names()})
-        return ExecutorRunner(open_executor(workers=workers, dask=dask, names=names), found.trial)
+        return ExecutorRunner(open_executor(workers=workers, dask=dask, names=names), search.trial)
     if workers == 1 and not (dask or kind.is_local):
-        return in_this_process(found.trial)
-    goals = found.coverage.goals
+        return in_this_process(search.trial)
+    goals = search.coverage.goals
     call = partial(
         call_of,
-        store=found.store,
+        store=search.store,
         goals=goals,
-        patience_s=found.patience_s,
-        accepted=found.accepted,
+        patience_s=search.patience_s,
+        accepted=search.accepted,
     )
-    return PoolRunner(Pool(every, found.store, workers, dask), call)
+    return PoolRunner(Pool(every, search.store, workers, dask), call)
 
 
 def _goals(plan: Plan, requested: Sequence[str]) -> Sequence[Goal]:

@@ -17,7 +17,7 @@ from splitbrain.workers.pool import Pool
 
 
 def show_search(
-    found: Search,
+    series: Search,
     runner: Runner,
     *,
     quiet: bool,
@@ -29,20 +29,20 @@ def show_search(
         ProgressLine(console(stderr=quiet), quiet=quiet) as line,
         collected_interrupts() as pressed,
     ):
-        found.say = line.say
+        series.say = line.say
         if isinstance(runner, PoolRunner):
-            show_clusters(runner.pool, line, found.progress)
+            show_clusters(runner.pool, line, series.progress)
         elif isinstance(runner, ExecutorRunner):
-            runner.on_progress = partial(line.update, found.progress)
+            runner.on_progress = partial(line.update, series.progress)
         if notice is not None:
             line.say(notice)
-        search(found, runner, pressed=pressed, on_progress=lambda: line.update(found.progress))
-    if isinstance(found, Hunt) and found.summary_path is not None and len(pressed) <= 1:
-        _write_page(found.summary_path)
+        search(series, runner, pressed=pressed, on_progress=lambda: line.update(series.progress))
+    if isinstance(series, Hunt) and series.summary_path is not None and len(pressed) <= 1:
+        _write_page(series.summary_path)
     if not quiet:
         with ignoring_closed_pipe():
             show_many_runs(
-                console(), found.summary(), found.summary_path, shows_coverage=shows_coverage
+                console(), series.summary(), series.summary_path, shows_coverage=shows_coverage
             )
 
 

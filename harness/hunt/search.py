@@ -119,7 +119,7 @@ class Search(ABC):
 
 
 def search(
-    found: Search,
+    series: Search,
     runner: Runner,
     *,
     pressed: Sequence[int] = (),
@@ -129,47 +129,47 @@ def search(
 
     pressed: the list of `signals.collected_interrupts`. The first Ctrl-C ends the search after the
     current runs, the second one at once. on_progress: called a few times a second.
-    Raises: UsageError for a store or a plan that cannot be used. Other errors are `found.error`,
+    Raises: UsageError for a store or a plan that cannot be used. Other errors are `series.error`,
     since the results so far are still wanted.
     """
-    require_store(found.store, found.stored_as)
-    file = SummaryFile(found.store, found.stored_as)
+    require_store(series.store, series.stored_as)
+    file = SummaryFile(series.store, series.stored_as)
     with keeping_hosts(), ExitStack() as workers:
         try:
             workers.enter_context(runner)
-            with stopping_runs_when(lambda: bool(pressed) or found.stops_runs()):
-                found.begin(runner)
+            with stopping_runs_when(lambda: bool(pressed) or series.stops_runs()):
+                series.begin(runner)
                 lost = None
-                for ended in keep_busy(runner, runner.start, found.plans(), pressed, found.say):
-                    kept = [found.handle(result, runner) for result in ended]
-                    found.interrupted |= bool(pressed)
+                for ended in keep_busy(runner, runner.start, series.plans(), pressed, series.say):
+                    kept = [series.handle(result, runner) for result in ended]
+                    series.interrupted |= bool(pressed)
                     on_progress()
-                    file.write_periodically(found.summary, is_due=any(kept))
-                    lost = _watch_workers(found, runner, lost)
+                    file.write_periodically(series.summary, is_due=any(kept))
+                    lost = _watch_workers(series, runner, lost)
         except UsageError:
             raise
         except HarnessError as error:
-            found.error = str(error)
-            found.has_lost_workers = isinstance(error, ExecutorLostError)
-        found.interrupted |= bool(pressed)
-        with stopping_runs_when(found.is_late):
-            found.finish(pressed)
-    found.stop_clock()
+            series.error = str(error)
+            series.has_lost_workers = isinstance(error, ExecutorLostError)
+        series.interrupted |= bool(pressed)
+        with stopping_runs_when(series.is_late):
+            series.finish(pressed)
+    series.stop_clock()
     try:
-        file.write(found.summary())
+        file.write(series.summary())
     except StoreError as error:
-        found.error = found.error or str(error)
-    found.summary_path = file.path
+        series.error = series.error or str(error)
+    series.summary_path = file.path
 
 
-def _watch_workers(found: Search, runner: Runner, before: str | None) -> str | None:
+def _watch_workers(series: Search, runner: Runner, before: str | None) -> str | None:
     """Say when the last worker has gone, and return that line for as long as none is back.
 
     Raises: ExecutorLostError if the search is to end meanwhile, since its runs never would.
     """
     lost = runner.lost_workers
-    if lost and (found.interrupted or found.is_time_up()):
+    if lost and (series.interrupted or series.is_time_up()):
         raise ExecutorLostError(lost)
     if lost and not before:
-        found.say(lost)
+        series.say(lost)
     return lost
