@@ -1,4 +1,9 @@
-"""What commands know about a kind of cluster before there is one."""
+"""What commands know about a kind of cluster before there is one.
+
+A built-in cluster has a `kind.py` in its folder, and a line in `CLUSTERS` of `catalog/builtins.py`.
+It names its class in `create`, and its other functions, with `Lazy`, so that a command imports only
+the cluster that it uses. Its column in the matrix of faults is written from `lacks` and `needs`.
+"""
 
 from __future__ import annotations
 
