@@ -1,4 +1,18 @@
-"""Recognises failures that our known findings, or those that a user has accepted, explain."""
+"""Recognises failures that our known findings, or those that a user has accepted, explain.
+
+A failure that is explained by mistake is a bug that nobody hears of. So a known finding explains
+one only if all of this holds:
+
+- The finding names the anomaly, or lists it as a consequence. A failover loses writes, but explains
+  no aborted read.
+- Before the anomaly, faults had the effects that the finding needs, on enough nodes at a time.
+- The run had the options that the finding needs, and not those of a control that prevents it.
+- The release has the defect: it is neither older than the first one with it, nor repaired.
+- The run had several nodes, if the finding has. A finding about power cuts or corruption needs such
+  a fault instead.
+- The logs show the cause, if the finding names a line for it. A crash must be near that line, and
+  nodes that do not start explain an outage only if no majority is left.
+"""
 
 from __future__ import annotations
 
