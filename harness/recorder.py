@@ -48,7 +48,7 @@ class Recorder:
         """Record the body of a `with` block as one operation.
 
         Set `value` of the object that it returns to the result, and `applied` to False if a
-        precondition was refused.
+        precondition did not hold.
         """
         done = SimpleNamespace(value=value if f != "read" else ..., applied=True)
         worker = _current_worker()

@@ -38,8 +38,8 @@ class Specification(Protocol):
         """Return the state after an operation, None if it cannot have ended like this here.
 
         `operation.returned(value)` returns whether that can be its result, and `operation.applied`
-        is false if it was refused. An operation with an unknown outcome is passed as one that took
-        effect; if this returns None, it did not.
+        is false if its condition did not hold. An operation with an unknown outcome is passed as
+        one that took effect; if this returns None, it did not.
         """
 
 
@@ -54,7 +54,7 @@ def name_of(specification: Specification) -> str:
 class Model:
     """An object with one value, whose initial value depends on the history.
 
-    It has read, write, and a compare-and-set that is refused unless the value is old. `step` is
+    It has read, write, and a compare-and-set that applies only if the value is old. `step` is
     that of `Specification`.
     """
 
@@ -95,7 +95,7 @@ class Register(Model):
 
 @dataclass(frozen=True, slots=True)
 class CasRegister(Register):
-    """A register with cas [old, new], which is refused unless the value is old."""
+    """A register with cas [old, new], which applies only if the value is old."""
 
     name: str = "cas-register"
     functions: frozenset[str] = frozenset({"read", "write", "cas"})
@@ -212,7 +212,7 @@ def _micro_operations(operation: Operation) -> list[Any]:
 
 
 class Mutex:
-    """Lock with `acquire` and `release`. One session holds it at a time; others are refused."""
+    """Lock with `acquire` and `release`. One session holds it at a time; others do not get it."""
 
     name = "mutex"
     functions = frozenset({"acquire", "release"})

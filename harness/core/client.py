@@ -20,7 +20,7 @@ class Ok:
     version: int | None = None
     """The operation's position in the system's own order, see `Operation`."""
     applied: bool = True
-    """False if a precondition was refused, see `Operation`."""
+    """False if a precondition did not hold, see `Operation`."""
     context: Value = None
     """What the session must pass to its next operation, such as a causal context."""
     served_by: str | None = None

@@ -48,8 +48,8 @@ class Operation:
     result: Value = None
     """A JSON value, None if nothing was returned."""
     applied: bool = True
-    """False for a refused precondition, such as a compare-and-set that did not match; the operation
-    then only observes."""
+    """False if a precondition did not hold, as for a compare-and-set that did not match; the
+    operation then only observes."""
     version: int | None = None
     """The operation's position in the system's own order (log index, revision)."""
     node: str | None = None
@@ -61,7 +61,7 @@ class Operation:
 
     @property
     def took_effect(self) -> bool:
-        """Whether the operation certainly took effect: it succeeded and was not refused."""
+        """Whether the operation certainly took effect: it succeeded and was applied."""
         return self.outcome is Outcome.OK and self.applied
 
     @property
@@ -187,7 +187,7 @@ COUNTER = Vocabulary.of(READ, INCREMENT, DECREMENT)
 BANK = Vocabulary.of(READ, TRANSFER, keyed=False)
 """A bank: a read returns the balances of all accounts at one moment, as a map.
 
-A transfer has the argument {"from", "to", "amount"}, and is refused if it would overdraw.
+A transfer has the argument {"from", "to", "amount"}, and is not applied if it would overdraw.
 """
 
 OPENING_BALANCES: Mapping[str, int] = {str(number): 10 for number in range(8)}
@@ -199,8 +199,8 @@ IDS = Vocabulary.of(GENERATE, keyed=False)
 QUEUE = Vocabulary.of(ENQUEUE, DEQUEUE, DRAIN)
 """Queues, one per key: each enqueued element is dequeued exactly once.
 
-A dequeue from an empty queue is refused: it only observes, and its result is null. `drain` dequeues
-until the queue is empty, and returns the list.
+A dequeue from an empty queue is not applied: it only observes, and its result is null. `drain`
+dequeues until the queue is empty, and returns the list.
 """
 
 LOG = Vocabulary.of(SEND, POLL)
@@ -244,7 +244,7 @@ LOCKS = Vocabulary.of(ACQUIRE, RELEASE)
 """Locks, one per key: `acquire` returns an increasing fencing token, or null if there is none.
 
 An acquire of a lock that is held, and a release of a lock that the session does not hold, are
-refused. A session that ends without a release may leave the lock held forever.
+not applied. A session that ends without a release may leave the lock held forever.
 """
 
 PUBSUB = Vocabulary.of(PUBLISH, SUBSCRIBE, UNSUBSCRIBE, SUBSCRIBERS)
