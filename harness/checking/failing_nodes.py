@@ -10,6 +10,7 @@ import numpy as np
 
 from splitbrain.checkers.every_run.node_outages import Service
 from splitbrain.checkers.every_run.outages import NEVER, NS, rows_by_kind
+from splitbrain.core.client import ABSENT
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.generator import Invocation
 from splitbrain.core.history import OK_CODE, History
@@ -28,6 +29,8 @@ def probe_of(evidence: Evidence, bound_s: float) -> Probe | None:
         outage.node: outage.from_ns / NS + bound_s
         for outage in service.outages()
         if outage.served_ns is None and outage.period.until_ns == NEVER
+        # "Does not exist" is an answer about data, which the checks for lost keys wait for.
+        if not (history[int(outage.rows[-1])].error or "").startswith(ABSENT)
     }
     return Probe(read, deadlines_s)
 
