@@ -52,7 +52,11 @@ TURNS = {
     "minimize": ("checkers/test_minimize_checkers.py",),
     "checkers": ("checkers/",),
     "bugs": (_BUGS,),
-    "simulator": ("system_under_test/node/", "system_under_test/test_store_runs.py"),
+    "simulator": (
+        "workloads/test_broken_servers.py::",
+        "system_under_test/node/",
+        "system_under_test/test_store_runs.py",
+    ),
     "shrinking-raft": (f"{_SHRINKING}test_every_planted_bug_shrinks[raft-",),
     "shrinking": (_SHRINKING, "shrinking/test_pytest_case.py::"),
     "faults": (_FAULTS, "cluster/test_embedded_"),
