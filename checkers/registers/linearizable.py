@@ -27,9 +27,11 @@ from splitbrain.checkers.registers.linearizability.register_route import Judgeme
 from splitbrain.checkers.registers.models import (
     MODELS,
     SPECIFICATIONS,
+    MapEntry,
     Model,
     MultiRegister,
     Specification,
+    keyed_store_for,
     model_for,
     model_named,
     name_of,
@@ -115,6 +117,9 @@ class Linearizable:
         if specification is not None:
             if isinstance(specification, MultiRegister):
                 specification = MultiRegister(unwritten=canonical(initial))
+            elif isinstance(specification, MapEntry):
+                store = keyed_store_for(history, initial) if "append" in history.functions else None
+                specification = MapEntry(store, initial)
             supported = getattr(specification, "functions", history.functions)
             others = sorted(set(history.functions) - set(supported))
             if others:

@@ -153,6 +153,27 @@ def _is_text(history: History) -> bool:
     return any(isinstance(history.result.value(row), str) for row in reads)
 
 
+class MapEntry:
+    """A key of a map: a keyed store with `delete`, whose result may say whether the key existed."""
+
+    name = "map-entry"
+    functions = frozenset({"read", "write", "cas", "append", "delete"})
+
+    def __init__(self, model: Model | None = None, initial: Value = None) -> None:
+        self._model = model or CasRegister()
+        self._absent = self._model.state_of(None)
+        self.initial = self._model.state_of(initial)
+
+    def step(self, state: State, operation: Operation) -> State | None:
+        """Return the next state, None if the operation cannot have ended like this."""
+        if operation.f != "delete":
+            return self._model.step(state, operation)
+        if not operation.applied:
+            return state
+        is_told = operation.outcome is Outcome.OK and isinstance(operation.result, bool)
+        return None if is_told and operation.result != (state != self._absent) else self._absent
+
+
 Registers = frozenset[tuple[str, str]]
 
 _READS = frozenset({"r", "read"})
@@ -262,6 +283,7 @@ SPECIFICATIONS: Mapping[str, Callable[[], Specification]] = {
     "mutex": Mutex,
     "fifo-queue": FifoQueue,
     "multi-register": MultiRegister,
+    "map-entry": MapEntry,
 }
 """Models of other objects, written with the interface for users' own specifications."""
 

@@ -374,6 +374,8 @@ MODELS = _entries(
      "a queue, first in first out: enqueue and dequeue"),
     ("multi-register", "models:MultiRegister",
      "registers that transactions read and write together"),
+    ("map-entry", "models:MapEntry",
+     "a keyed store with a delete that returns whether the key existed"),
 )  # fmt: skip
 
 BUGS: tuple[str, ...] = (

@@ -19,7 +19,7 @@ from splitbrain.core.history import FAIL_CODE, OK_CODE, OPEN, History
 from splitbrain.core.operation import Outcome
 from splitbrain.core.value import Value, canonical, same
 
-_ON_REGISTERS = frozenset({"read", "write", "cas", "append", "delete"})
+ON_REGISTERS = frozenset({"read", "write", "cas", "append", "delete"})
 
 # Maelstrom's codes are 20 and 22. "Not found" must stand alone, or a leader may be what is missing.
 _NO_SUCH_KEY = re.compile(
@@ -52,9 +52,9 @@ def with_observed_errors(history: History, initial: Value) -> History:
 
 def may_return_previous(history: History, answers: Column) -> bool:
     """Return whether most answers to writes are values of their key, unlike "OK" or revisions."""
-    if not _ON_REGISTERS.issuperset(history.functions):
+    if not ON_REGISTERS.issuperset(history.functions):
         return False
-    written = _times_written(history)
+    written = times_written(history)
     is_written = [
         canonical([operation.key, answer]) in written
         for operation, answer in zip(history, iterate(answers), strict=True)
@@ -67,7 +67,7 @@ def may_return_previous(history: History, answers: Column) -> bool:
 
 def with_previous_values(history: History, answers: Column, initial: Value) -> History:
     """Return the history with each answered write as a compare-and-set from what it returned."""
-    written = _times_written(history)
+    written = times_written(history)
     operations = list(history)
     for row in np.flatnonzero(history.is_f("write") & history.took_effect):
         write, previous = operations[row], answers.value(int(row))
@@ -81,7 +81,7 @@ def with_previous_values(history: History, answers: Column, initial: Value) -> H
     return History.of(operations)
 
 
-def _times_written(history: History) -> Counter[str]:
+def times_written(history: History) -> Counter[str]:
     """Count the operations that may have stored each pair of a key and a value."""
     written = Counter[str]()
     for change in history.take(named(history, "write", "cas") & (history.outcome != FAIL_CODE)):
@@ -101,7 +101,7 @@ def _found_other_value(history: History) -> Booleans:
 
 
 def _failed_with(history: History, error: re.Pattern[str]) -> Booleans:
-    if not _ON_REGISTERS.issuperset(history.functions):
+    if not ON_REGISTERS.issuperset(history.functions):
         return np.zeros(len(history), np.bool_)
     errors = history.error.codes()
     matches = np.array([*(bool(error.search(text)) for text in errors.dictionary), False])

@@ -3,7 +3,8 @@
 1. What the options, the file and the folder of its test say comes before guesses (`reading`).
 2. A checker judges only operations of the shapes that it declares (`misfit`).
 3. An accusation must survive the other plausible readings (`other_readings`).
-4. A valid verdict must survive the readings that use more of the answers (`dropped_answers`).
+4. A valid verdict must survive the readings that use more of the answers (`dropped_answers`,
+   `delete_answers`).
 5. A history in which nothing was observed or changed is unknown, and the report says what was not
    looked for.
 """
@@ -22,7 +23,12 @@ from splitbrain.checking.judge import judge_all, overall
 from splitbrain.checking.misfit import misfit_results, unaffected, without_outcomes
 from splitbrain.checking.nothing_changed import why_nothing_changed
 from splitbrain.checking.options import INITIAL, CheckOptions, checkers_for, facts_for, with_facts
-from splitbrain.checking.other_readings import OtherReading, other_readings, stricter_readings
+from splitbrain.checking.other_readings import (
+    OtherReading,
+    other_readings,
+    readings_of_deletes,
+    stricter_readings,
+)
 from splitbrain.checking.reading import HistoryFile, Reading, reading_of
 from splitbrain.checking.weaker_levels import OPERATION_LIMIT, weaker_checks
 from splitbrain.core.errors import UsageError
@@ -86,6 +92,8 @@ def check_file(path: Path, options: CheckOptions, imported: Imported | None) -> 
         judged = _after_other_readings(file, judged, options)
     if judged.status is Status.VALID:
         judged = _after_stricter_readings(file, judged, options)
+    if judged.status is Status.VALID:
+        judged = _after_readings_of_deletes(file, judged, options)
     result = RunResult(
         label=f"{_name_of(path, options)} ({imported.format})",
         path=path,
@@ -191,7 +199,7 @@ def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOpti
             return _withdrawn(judged, f"all fit if {other.condition}: add {other.option}")
         if other.is_settled:
             note = f"reads show that {other.condition} (else: {other.otherwise})"
-            return _judged(file, replace(reading, notes=(*reading.notes, note)), other.options)
+            return _judged(file, _noted(reading, note), other.options)
         if not _is_invalid(file, reading, other, judged):
             return _withdrawn(
                 judged,
@@ -208,13 +216,41 @@ def _after_stricter_readings(file: HistoryFile, judged: _Judged, options: CheckO
         readings = [reading_of(file, other.options) for other in others]
     for other, reading in zip(others, readings, strict=True):
         if anomalies := _judged(file, reading, other.options).anomalies:
-            why = (
-                f"{anomalies[0].name} is found if {other.condition}: if that is so, add "
-                f"{other.option}, otherwise {other.otherwise}"
-            )
-            verdicts = {name: _doubted(verdict, [why]) for name, verdict in judged.verdicts.items()}
-            return replace(judged, verdicts=verdicts)
+            return _doubted_by(other, judged, f"{anomalies[0].name} is found")
     return judged
+
+
+def _after_readings_of_deletes(
+    file: HistoryFile, judged: _Judged, options: CheckOptions
+) -> _Judged:
+    """Return unknown instead of valid unless some meaning of the deletes' answers fits too."""
+    options = replace(options, facts={INITIAL: judged.reading.facts.get(INITIAL), **options.facts})
+    with within(options.limits, file.path):
+        others = [*readings_of_deletes(file, judged.reading, options)]
+        readings = [reading_of(file, other.options) for other in others]
+    doubted = judged
+    for other, reading in zip(others, readings, strict=True):
+        stricter = _judged(file, reading, other.options)
+        if stricter.status is Status.VALID:
+            return replace(
+                judged, reading=_noted(judged.reading, f"also valid if {other.condition}")
+            )
+        anomalies = stricter.anomalies
+        what = f"{anomalies[0].name} is found" if anomalies else "the history is not decided"
+        doubted = _doubted_by(other, judged, what)
+    return doubted
+
+
+def _noted(reading: Reading, note: str) -> Reading:
+    return replace(reading, notes=(*reading.notes, note))
+
+
+def _doubted_by(other: OtherReading, judged: _Judged, what: str) -> _Judged:
+    """Return unknown instead of valid verdicts. what: the result of the other reading."""
+    advice = f"if that is so, add {other.option}, otherwise {other.otherwise}"
+    why = f"{what} if {other.condition}: {advice}"
+    verdicts = {name: _doubted(verdict, [why]) for name, verdict in judged.verdicts.items()}
+    return replace(judged, verdicts=verdicts)
 
 
 def _is_beyond_elle(file: HistoryFile, judged: _Judged, options: CheckOptions) -> bool:

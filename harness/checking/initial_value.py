@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -23,6 +24,13 @@ from splitbrain.core.history import OPEN, History
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.formats.header import one_by_one
 from splitbrain.formats.imported import Imported
+
+NOTHING = re.compile(
+    r'-1|"\W*(?:key.?)?(?:not.?found|does.?not.?exist|no.?key|missing|absent|empty|none|nil|null|'
+    r'undefined|unset|n/a|-)\W*"',
+    re.IGNORECASE,
+)
+"""Matches what clients write where they found nothing."""
 
 REGISTER_FUNCTIONS = frozenset({"read", "write", "cas", "append", "delete"})
 

@@ -53,6 +53,7 @@ class CheckOptions:
     """As `--field`: the meaning of fields of a file that are not read otherwise."""
     written: str | None = None
     errors: str | None = None
+    deleted: str | None = None
     final_reads: str | None = None
     missing: str | None = None
     """As `--missing`, in canonical JSON."""

@@ -17,9 +17,11 @@ from splitbrain.checkers.registers.linearizability.clusters import key_numbers
 from splitbrain.checkers.shared.numbering import holds
 from splitbrain.checkers.shared.phrases import shown
 from splitbrain.checking import final_reads
+from splitbrain.checking.delete_answers import MEANINGS, plausible_meanings
 from splitbrain.checking.dropped_answers import has_telling_errors, may_return_previous
 from splitbrain.checking.initial_value import (
     EMPTY,
+    NOTHING,
     READS,
     Accesses,
     may_be_initial,
@@ -51,13 +53,6 @@ from splitbrain.formats.operation_names import RETURNING
 
 _WITHOUT_INITIAL = ("set", "queue", "log", "stream", "delivery", "mutex", "bank", "list-append")
 _VALUES_TRIED = 3
-_NOTHING = re.compile(
-    r'-1|"\W*(?:key.?)?(?:not.?found|does.?not.?exist|no.?key|missing|absent|empty|none|nil|null|'
-    r'undefined|unset|n/a|-)\W*"',
-    re.IGNORECASE,
-)
-"""Matches what clients write where they found nothing."""
-
 _NO_KEY = re.compile(
     r"(?:^|_)(?:time|ns|us|ms|s|index|seq|node|server|replica|leader|term|final\??|exception|"
     r"attempt|retries|phase|(?:op|request|txn|tx)_id)$"
@@ -133,6 +128,27 @@ def stricter_readings(
         )
 
 
+def readings_of_deletes(
+    file: HistoryFile, reading: Reading, options: CheckOptions
+) -> Iterator[OtherReading]:
+    """Yield the plausible meanings of what deletes answered; one of them must have no anomaly."""
+    is_decided = options.deleted is not None or RESULT in options.fields
+    if is_decided or file.imported.checkers or options.has_own_code:
+        return
+    if reading.checker != "linearizable":
+        return
+    of_writes = file.imported.ignored.get(VALUE)
+    if of_writes is not None and len(of_writes) != len(reading.history):  # writes were added
+        of_writes = None
+    for meaning in plausible_meanings(reading.history, of_writes):
+        yield OtherReading(
+            replace(options, deleted=meaning),
+            MEANINGS[meaning],
+            f"--deleted {meaning}",
+            "--deleted ignored",
+        )
+
+
 def _of_values(
     file: HistoryFile, reading: Reading, options: CheckOptions, anomalies: Sequence[Anomaly]
 ) -> Iterator[OtherReading]:
@@ -140,10 +156,10 @@ def _of_values(
     history = reading.history
     seen = {canonical(v): v for a in anomalies for o in a.operations for v in _observed(o)}
     seen.pop("null", None)
-    likely = sorted(seen, key=lambda text: text not in EMPTY and not _NOTHING.fullmatch(text))
+    likely = sorted(seen, key=lambda text: text not in EMPTY and not NOTHING.fullmatch(text))
     may_be_missing = options.missing is None and {"delete", "dequeue"} & {*history.functions}
     for text in likely[:_VALUES_TRIED] if may_be_missing else ():
-        is_nothing = text in EMPTY or _NOTHING.fullmatch(text)
+        is_nothing = text in EMPTY or NOTHING.fullmatch(text)
         if is_nothing and not holds(written_values(history), seen[text]).any():
             yield OtherReading(
                 replace(options, missing=text),
@@ -290,9 +306,12 @@ def _of_fields(
     for name in dict.fromkeys([*names, RESULT]):
         if name in options.fields or options.preloaded:
             continue
-        column = field_named(file.imported, name)
+        column, rest = field_named(file.imported, name), history
+        if name == RESULT and options.deleted in MEANINGS:  # those of deletes have their meaning
+            rows = np.flatnonzero(~file.imported.history.is_f("delete"))
+            column, rest = column.take(rows), history.take(rows)
         for meaning, what, is_plausible in every if name in names else flags:
-            if name != meaning and is_plausible(history, column):
+            if name != meaning and is_plausible(rest, column):
                 yield OtherReading(
                     replace(options, fields={**options.fields, name: meaning}),
                     f"the field {quoted(name)} {what}",

@@ -14,9 +14,11 @@ from splitbrain import catalog
 from splitbrain.checkers.shared.final_reads import FACT as FINAL_FACT
 from splitbrain.checkers.shared.final_reads import MARKED, with_marks
 from splitbrain.checkers.shared.findings import MINIMUM_OK
+from splitbrain.checkers.shared.numbering import holds
 from splitbrain.checking import final_reads
 from splitbrain.checking.choose_checker import fitting
 from splitbrain.checking.chosen_model import model_of
+from splitbrain.checking.delete_answers import FOUND, MEANINGS, with_delete_answers
 from splitbrain.checking.dropped_answers import with_observed_errors, with_previous_values
 from splitbrain.checking.initial_value import preloaded, with_initial
 from splitbrain.checking.jepsen_store import WORKLOADS, JepsenTest
@@ -81,6 +83,8 @@ def reading_of(file: HistoryFile, options: CheckOptions) -> Reading:
         own = dict(found.recipes)
         recipes = [(name, own.get(name, {})) for name in options.checkers]
         found = replace(found, recipes=recipes, misfit=None)
+    if options.deleted == FOUND and options.model is None:
+        found = _with_model_of_deletes(found)
     if all(name in final_reads.CHECKERS for name, _ in found.recipes):
         found = _with_final_reads(found, file, options)
     if options.preloaded:
@@ -97,10 +101,27 @@ def _with_whole_answers(imported: Imported, options: CheckOptions) -> Imported:
         answers = imported.ignored.get(VALUE, history.argument)
         history = with_previous_values(history, answers, initial)
         notes.append("writes returned the value that they replaced: read as compare-and-sets")
+    if options.deleted is not None and options.deleted in MEANINGS:
+        history = with_delete_answers(history, options.deleted)
+        shown_as = "" if options.deleted == FOUND else ", and the others as compare-and-sets"
+        how = f"those that found nothing are shown as reads{shown_as}"
+        notes.append(f"{MEANINGS[options.deleted]}: {how}")
     if options.errors == "observed":
         history = with_observed_errors(history, initial)
         notes.append("errors about a missing key or a failed precondition count as observations")
     return replace(imported, history=history, assumptions=tuple(notes))
+
+
+def _with_model_of_deletes(found: Reading) -> Reading:
+    """Return the reading with a model in which a delete can require that its key exists."""
+    history = found.history
+    if not (history.is_f("delete") & holds(history.result, True)).any():
+        return found
+    model = {"model": "map-entry"}
+    recipes = [
+        (name, {**own, **model} if name == "linearizable" else own) for name, own in found.recipes
+    ]
+    return replace(found, recipes=recipes)
 
 
 def _with_checker(found: Reading, test: JepsenTest, options: CheckOptions) -> Reading:

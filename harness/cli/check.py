@@ -103,6 +103,12 @@ _FAILED_CAS = click.option(
     "`swapped`: the invoked one, and it returned the previous one.  [default: invoked]",
 )
 @click.option(
+    "--deleted",
+    type=click.Choice(["previous", "found", "ignored"]),
+    help="What a delete returns: the value that it removed, or whether the key existed.  "
+    "[default: ignored]",
+)
+@click.option(
     "--errors",
     type=click.Choice(["observed", "dropped"]),
     help='Whether the errors "key does not exist" and "precondition failed" say what a key held.  '
@@ -145,6 +151,7 @@ def check(
     missing: str | None,
     fields: tuple[str, ...],
     written: str | None,
+    deleted: str | None,
     errors: str | None,
     final_reads: str | None,
     merge: bool | None,
@@ -177,6 +184,7 @@ def check(
         fields={name: str(meaning) for name, meaning in named_values("--field", fields).items()},
         written=written,
         errors=errors,
+        deleted=deleted,
         final_reads=final_reads,
         minimize=minimize,
         parameters=named_values("--parameter", parameters),

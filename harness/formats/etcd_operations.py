@@ -46,7 +46,7 @@ class _Part:
     key: Value
     value: Value = None
     result: Value = None
-    """What a read returned."""
+    """What a read returned, or true for a delete that found its key."""
     lease: int | None = None
 
 
@@ -172,7 +172,11 @@ class _Reader:
                 lease=int(put.get("LeaseID") or 0) or None,
             )
         elif kind == _DELETE:
-            yield _Part(f="write", key=(item.get("Delete") or item)["Key"])
+            key, count = (item.get("Delete") or item)["Key"], (result or {}).get("Deleted")
+            if count is None:
+                yield _Part(f="write", key=key)
+            else:  # to delete nothing is to read that the key is missing
+                yield _Part(f="delete", key=key, result=True) if count else _Part(f="read", key=key)
         else:
             refuse(
                 f"operations of the type {quoted_value(item['Type'])} are not known",
@@ -255,7 +259,7 @@ def _in_order(found: Sequence[_Operation]) -> Iterator[Event]:
                 done = replace(
                     begun,
                     type=EventType.OK,
-                    value=part.result if part.f == "read" else part.value,
+                    value=part.result if part.f in ("read", "delete") else part.value,
                     time_ns=item.end,
                     version=item.version,
                 )
