@@ -54,7 +54,10 @@ _UNREACHABLE = re.compile(
 """What every daemon says when a fault takes a peer away."""
 _WORD = re.compile(r"[^\W\d_]{3,}")
 _FRAME = re.compile(r'\s+(?:File "(?:.*/)?(.+)", line (\d+), in (\S+)|at (\S+))')
-_PART_OF_STACK = re.compile(r"\s|Traceback \(|goroutine \d|created by |[\w./*()\[\]-]+\(.*\)$")
+_PART_OF_STACK = re.compile(
+    r"\s|Traceback \(|goroutine \d|created by |\w* ?(?:stack|backtrace):$|[\w./*()\[\]-]+\(.*\)$"
+)
+_DEBUGGING = re.compile(r"\b(?:DEBUG|TRACE)\b")
 _LONG_ID = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{24,}\b")
 _OUR_MARK = "splitbrain: "
 """The agent notes exits in the log. Reports tell those already."""
@@ -116,7 +119,7 @@ def unusual_lines(evidence: Evidence, window: Window, others: OtherRuns) -> Sequ
             candidate = candidates.setdefault(line.form, _Candidate())
             candidate.lines.append(line)
             candidate.is_of_first_start = line.form in usual.at_start
-    in_order = sorted(candidates.values(), key=lambda one: _example(one, window).earliest_ns)
+    in_order = sorted(candidates.values(), key=lambda one: _example(one, window).latest_ns)
     scores = {candidate: _score(candidate, window, usual, others) for candidate in in_order}
     best: list[_Candidate] = []
     for candidate in sorted(in_order, key=lambda one: -scores[one]):  # of equals, the earliest
@@ -190,7 +193,10 @@ def _score(candidate: _Candidate, window: Window, usual: LogForms, others: Other
     if candidate.is_of_first_start and not (usual.restarts or _ABSENT.search(line.text)):
         return 0  # it may be part of a banner
     is_unplaced = line.latest_ns == inf and line.earliest_ns == -inf and not others.passing.runs
-    if alarm < _ERROR_ALARM and (is_unplaced or len(_WORD.findall(line.text)) < 2):
+    says_little = len(_WORD.findall(line.text)) < 2 or any(
+        pattern.search(line.text) for pattern in (_DEBUGGING, _UNREACHABLE)
+    )
+    if alarm < _ERROR_ALARM and (is_unplaced or says_little):
         return 0
     score = 1.0 + alarm
     if _is_within(line, window):
@@ -207,7 +213,7 @@ def _alarm(text: str) -> float:
     if _FATAL.search(text):
         return 3.0
     if _UNREACHABLE.search(text):
-        return -0.5
+        return 0.0
     if _ABSENT.search(text):
         return 2.5
     return _ERROR_ALARM if _ERROR.search(text) else 1.0 if _WARNING.search(text) else 0.0

@@ -94,7 +94,8 @@ def test_a_log_without_any_time_shows_only_its_errors():
 
 def test_routine_lines_and_our_own_marks_do_not_fill_the_list():
     routine = [f"{word} {word}ing begins" for word in ("vote", "sync", "lead", "ping", "scan")]
-    log = at(1, "up") + at(21, *routine) + "splitbrain: it ended by itself, and failed\n"
+    log = at(1, "up") + at(21, "DEBUG: a vote is dropped", "error: connection refused", *routine)
+    log += "runtime stack:\nsplitbrain: it ended by itself, and failed\n"
     assert texts(run(log)) == routine[:CALM_SHOWN]
 
 
