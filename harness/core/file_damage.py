@@ -48,10 +48,10 @@ def _damage(proof: Mapping[str, Value]) -> Iterator[_Damage]:
         if "file" in held:
             text = f"the {crash} came at the system call {held.get('call')} on {held['file']}"
             yield node, text, text
-    for node, found in _by_node(proof.get("power", proof)):
+    for node, found in _by_node(proof.get("power") or {**proof}):
         yield from _shortened(node, _object(found.get("shortened")))
-        if text := _corruption(found):
-            yield node, text, text
+        if corruption := _corruption(found):
+            yield node, corruption, corruption
 
 
 def _shortened(node: str, sizes: Mapping[str, Value]) -> Iterator[_Damage]:

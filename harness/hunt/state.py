@@ -25,7 +25,9 @@ class HuntState(Protocol):
     interrupted: bool
     unfit_service: UnfitService | None
     pool: Pool | None
-    say: Callable[[str], None]
+
+    @property
+    def say(self) -> Callable[[str], None]: ...
 
     @property
     def elapsed_s(self) -> float: ...
