@@ -91,6 +91,11 @@ class Linearizable:
         self._time_limit_s = time_limit_s
         self._memory_mb = memory_mb
 
+    @property
+    def model(self) -> object:
+        """The model as it was given."""
+        return self._model
+
     def parameters(self) -> Mapping[str, Value]:
         """Return the parameters from which the catalogue can rebuild this checker."""
         model = self._model

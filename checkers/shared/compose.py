@@ -10,7 +10,14 @@ from splitbrain.core.crash import definition_location, located_error, own_frames
 from splitbrain.core.errors import CheckerError, PluginError
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.gaps import Gap, GapKind
-from splitbrain.core.plugin_calls import USUAL_S, Supervision, guarded, is_users, supervised
+from splitbrain.core.plugin_calls import (
+    USUAL_S,
+    Supervision,
+    call_plugin,
+    guarded,
+    is_users,
+    supervised,
+)
 from splitbrain.core.resource_limits import Limits, within
 from splitbrain.core.value import Value, canonical, require_value
 from splitbrain.core.verdict import Checker, Verdict, unknown
@@ -37,7 +44,7 @@ def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
             return unknown(
                 *(f"there is no evidence of the kind {need.value!r}" for need in missing)
             )
-        verdict: object = guarded("checker", checker, "check")(evidence)
+        verdict: object = _checked(checker, evidence)
     except CheckerError as error:
         return unknown(str(error))
     except BaseException as error:  # also sys.exit and pytest.fail: other checkers still run
@@ -54,6 +61,16 @@ def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
         problem = f"the checker returned {type(verdict).__name__} instead of a verdict ({at})"
         return _failed(checker, problem)
     return _storable(verdict)
+
+
+def _checked(checker: Checker, evidence: Evidence) -> Verdict:
+    """Call a checker; with a time limit if it is a user's, or has a user's model."""
+    check: Callable[[Evidence], Verdict] = guarded("checker", checker, "check")
+    model = None if is_users(checker) else getattr(checker, "model", None)
+    if hasattr(model, "step") and is_users(model):
+        what = f"{type(model).__name__}.step"
+        return call_plugin(what, partial(check, evidence), may_compute=True)
+    return check(evidence)
 
 
 def _failed(checker: Checker, reason: str, *details: str) -> Verdict:
@@ -124,8 +141,7 @@ class Limited:
         timeout_s = max(USUAL_S, self.limits.time_s or 0.0)
         limited = Supervision(timeout_s=timeout_s, option="--time-limit")
         with within(self.limits), supervised(limited):
-            verdict: Verdict = guarded("checker", self.checker, "check")(evidence)
-            return verdict
+            return _checked(self.checker, evidence)
 
 
 def parameters_of(checker: Checker) -> Mapping[str, Value]:

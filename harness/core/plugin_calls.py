@@ -46,6 +46,7 @@ USUAL_S = 60.0
 LONG_S = 1800.0
 AFTER_A_HANG_SHARE = 0.25
 """What is left of the usual limit once a call has hung: the next one often waits for the same."""
+NOTICE_S = 30.0
 STOP_GRACE_S = 3.0
 HEAL_GRACE_S = 6.0
 _RECORDS_PER_CALL = 10_000
@@ -67,6 +68,8 @@ class Supervision:
     is_interrupted: Callable[[], bool] = bool
     """Returns whether a signal has asked for that; healing then gets `HEAL_GRACE_S`."""
     report: Callable[[PluginError], None] = lambda _: None
+    say: Callable[[str], None] = lambda _: None
+    """Shows that a call is taking long; it must return at once."""
     has_hung: bool = False
     in_progress: list[tuple[str, object, float]] = field(default_factory=list)
     """The name, function and start of each call that has not returned."""
@@ -89,6 +92,7 @@ class Supervision:
             idle_s=total_s if method.duration is Duration.LONG else idle_s,
             total_s=total_s,
             hurried_s=hurried_s,
+            notice_s=NOTICE_S * pace,
             may_compute=method.duration is Duration.WHILE_COMPUTING,
         )
 
@@ -176,17 +180,20 @@ def call_plugin(
     what: str,
     act: Callable[[], T],
     *,
+    may_compute: bool = False,
     step: Callable[[], Step | None] | None = None,
     give_up: Callable[[], object] = bool,
 ) -> T:
     """Call other code of users than a method, such as an import. what: begins the messages.
 
-    step: as for `watchdog.watched`. Most code of such a call is ours, so its exceptions stay as
-        they are.
+    may_compute: its work grows with the run. step: as for `watchdog.watched`. With either, much of
+        the code is ours, so exceptions stay as they are.
     give_up: frees what the code holds if it hangs, before that is reported.
     Raises: PluginError if the code hangs, exits or raises.
     """
-    result: T = _Call(what, None, Method(may_raise=step is not None), "", step, give_up).make(act)
+    duration = Duration.WHILE_COMPUTING if may_compute else Duration.USUAL
+    method = Method(duration=duration, may_raise=may_compute or step is not None)
+    result: T = _Call(what, None, method, "", step, give_up).make(act)
     return result
 
 
@@ -211,7 +218,10 @@ class _Call:
         current, entry = supervision(), (self.what, self.function, time.monotonic())
         current.in_progress.append(entry)
         try:
-            limits = current.limits(self.method, _LEAST_S.get())
+            limits = replace(
+                current.limits(self.method, _LEAST_S.get()),
+                notice=lambda at: current.say(f"still waiting for {self.what}{_in_brackets(at)}"),
+            )
             result = watched(lambda: self._whole(act()), limits, self.step)
         except OverdueError as overdue:
             self.give_up()
@@ -220,7 +230,7 @@ class _Call:
             if not self._is_mistake(error):
                 raise
             if isinstance(error, Exception) and self.method.may_raise:
-                if self.function is not None:
+                if self.function is not None or error_location(error) is not None:
                     vars(error).setdefault(_CULPRIT, self)
                 raise
             failure = self.raised(error)
@@ -256,8 +266,7 @@ class _Call:
 
     def _overdue(self, overdue: OverdueError, current: Supervision) -> PluginError:
         """Raises: InterruptedRunError if the call was only given up because the run is stopped."""
-        location = overdue.location or definition_location(self.function)
-        at = f" ({location})" if location else ""
+        at = _in_brackets(overdue.location or definition_location(self.function))
         if overdue.was_hurried:
             raise InterruptedRunError(f"{self.what} had not returned when the run was stopped{at}")
         current.has_hung = True
@@ -276,9 +285,12 @@ class _Call:
             problem = f"returned {shown}, but must return {self.method.returns}"
         else:
             return None
-        location = definition_location(self.function)
-        at = f" ({location})" if location else ""
+        at = _in_brackets(definition_location(self.function))
         return PluginError(f"{self.what} {problem}{at}", role=self.role)
+
+
+def _in_brackets(location: str | None) -> str:
+    return f" ({location})" if location else ""
 
 
 def _in_batches(call: _Call, records: Iterator[T]) -> Iterator[T]:
@@ -311,4 +323,5 @@ class _GuardedContext:
         return replace(self.call, method=factory).make(self.context.__enter__)
 
     def __exit__(self, *error: object) -> bool:
-        return cast("bool", self.call.make(lambda: self.context.__exit__(*error)))
+        leave: Callable[..., object] = self.context.__exit__
+        return cast("bool", self.call.make(lambda: leave(*error)))

@@ -10,6 +10,8 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Any
 
+from msgspec import json
+
 from splitbrain.core.fault import Fault, ResolvedFault
 from splitbrain.core.system import DaemonSpec
 
@@ -63,6 +65,16 @@ def _are_choices(result: object) -> bool:
     return isinstance(result, Mapping) and all(map(_is(Collection), result.values()))
 
 
+def _is_dump(result: object) -> bool:
+    """Encode one node at a time, since a dump may be large."""
+    try:
+        return isinstance(result, Mapping) and all(
+            isinstance(node, str) and json.encode(content) for node, content in result.items()
+        )
+    except (TypeError, ValueError, RecursionError):
+        return False
+
+
 _ANYTHING = Method()
 _REASON = Method("a string or None", _is(Collection, Exception, or_none=True))
 _NODES = replace(_list_of("node names", str, or_none=True), may_raise=True)
@@ -92,7 +104,7 @@ METHODS: Mapping[str, Mapping[str, Method]] = {
         "unsettled": replace(_REASON, may_raise=True),
         "survives_wipe": _ANYTHING,
         "survives_corruption": _ANYTHING,
-        "dump": Method("a mapping by node", _is(Mapping), Duration.WHILE_COMPUTING),
+        "dump": Method("a mapping of JSON values by node", _is_dump, Duration.WHILE_COMPUTING),
         "read_replica": Method(
             "a Replica or a list of them",
             lambda found: all(

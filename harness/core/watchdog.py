@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import contextvars
 import ctypes
+import math
 import os
 import signal
 import sys
@@ -63,6 +64,9 @@ class TimeLimits:
     hurried_s: Callable[[], float | None] = lambda: None
     """Returns a number once the call is to end early: how much longer it may take."""
     may_compute: bool = False
+    notice_s: float = math.inf
+    notice: Callable[[str | None], None] = lambda _: None
+    """Called once, with the line of users' code, when the call has taken `notice_s`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +112,8 @@ class _Call:
             self.outer._restart()  # noqa: SLF001 - this call has its own limits
         stack, limits = self._stack(), self.limits
         passed_s = min(passed_s, LONGEST_TICK_S, LONGEST_TICK_SHARE * limits.idle_s)
+        if self._total_s < limits.notice_s <= self._total_s + passed_s:
+            limits.notice(stack_location(stack))
         self._total_s += passed_s
         if not (self._awaits_command(stack, passed_s) or (is_computing and limits.may_compute)):
             self._idle_s += passed_s

@@ -157,6 +157,8 @@ class Hunt(Search):
     @property
     def doubts(self) -> Sequence[str]:
         """Why the hunt may have missed a failure, each in one line."""
+        if self.mistake is not None:
+            return ()  # the line about its end says more
         lines = [*self._open_outages.lines()]
         if self.has_lost_workers:
             lines.append(f"the hunt lost its workers: {self.error}")

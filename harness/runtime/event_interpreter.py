@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from splitbrain.core.client import ABSENT, READS
 from splitbrain.core.crash import definition_location, located_error
@@ -221,6 +221,7 @@ class EventInterpreter(ABC):
             return None
         context = Context(now, worker.number, worker.process, self._concurrency, self._holding)
         answer = self._ask(generator, context)
+        step: Invocation | Pending | None
         try:
             step, following = answer
         except (TypeError, ValueError):
@@ -236,7 +237,7 @@ class EventInterpreter(ABC):
             return step
         if step is None:
             self._end_phase(cut=False)
-        elif not isinstance(step, Pending):
+        elif not isinstance(cast("object", step), Pending):
             message = f"the generator gave {step!r}, which is neither Invocation, Pending nor None"
             raise PluginError(f"{message} ({definition_location(generator.step)})")
         return step

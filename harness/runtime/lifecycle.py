@@ -47,6 +47,7 @@ from splitbrain.core.plugin_calls import (
     as_plugin_error,
     call_plugin,
     guarded,
+    is_users,
     supervised,
     supervision,
 )
@@ -183,6 +184,7 @@ class Lifecycle:
             is_stopped=lambda: self._control.stopped or outer.is_stopped(),
             is_interrupted=lambda: self._control.is_interrupted,
             report=self._plugins.add,
+            say=self._monitor.message,
         )
         with supervised(own):
             return self._supervised()
@@ -634,6 +636,7 @@ class Lifecycle:
 
     def _read_replicas(self) -> Mapping[str, Value]:
         reader = ReplicaReader(
+            has_users_system=is_users(self._system),
             abilities=self._abilities,
             topology=self._cluster.topology,
             bound_s=self._recovery_bound_s(),

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 import msgspec
 
 from splitbrain.core.abilities import Abilities
 from splitbrain.core.crash import client_error_text
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin_calls import call_plugin
 from splitbrain.core.replica import NodeReadings, Reading, Replica, by_part, conflicts, differ
 from splitbrain.core.value import Value, require_value
 from splitbrain.runtime.completion import one_line
@@ -35,6 +37,7 @@ class ReplicaReader:
     now_s: Callable[[], float]
     wait: Callable[[float], object]
     stopped: Callable[[], bool]
+    has_users_system: bool = False
     has_diverged: bool = False
 
     def dumps(self) -> Mapping[str, Value]:
@@ -74,6 +77,8 @@ class ReplicaReader:
             found = self.abilities.read_replica(self.topology, node)
             for replica in [found] if isinstance(found, Replica) else found:
                 details = replica.details if replica.part in suspects else None
+                if details is not None and self.has_users_system:
+                    details = partial(call_plugin, "Replica.details", details, may_compute=True)
                 content: dict[str, object] = {
                     str(key): require_value(value)
                     for key, value in (details() if details else replica.content).items()

@@ -17,13 +17,16 @@ from typing import Any
 
 import pytest
 
-from splitbrain import catalog
+from splitbrain import History, Operation, Outcome, catalog
 from splitbrain.catalog.plugins import load_reference
+from splitbrain.checkers.registers.linearizable import Linearizable
+from splitbrain.checkers.shared.compose import judge_one
 from splitbrain.checking.check import check_path
 from splitbrain.checking.options import CheckOptions
 from splitbrain.core import fault, generator, system, verdict, workload
 from splitbrain.core.abilities import Abilities, abilities_of
 from splitbrain.core.errors import PluginError, UsageError
+from splitbrain.core.evidence import from_history
 from splitbrain.core.exit_code import BAD_USAGE, INVALID, UNKNOWN, VALID, code_of
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.plugin_calls import with_timeout
@@ -259,3 +262,36 @@ def test_guarded_calls_keep_a_simulated_run_the_same(plugins: Any, tmp_path: Pat
     stored = execute(SIMULATED, store=tmp_path, monitor=NullMonitor())
     assert stored.trace_hash == simulate(SIMULATED).trace_hash is not None
     assert stored.mistake is None
+
+
+def test_a_model_that_hangs_is_named(plugins: Any) -> None:
+    class Model:
+        initial = 0
+
+        def step(self, state: int, operation: object) -> None:
+            plugins.PLAN.release.wait(60)
+
+    indexes = {"invoke_index": 0, "complete_index": 1}
+    take = Operation(process=0, session=0, f="take", outcome=Outcome.OK, **indexes)
+    with with_timeout(HANG_S):
+        found = judge_one(Linearizable(model=Model()), from_history(History.of([take])))
+    assert found.reasons[0].startswith("Model.step did not return within 0.5 s (test_misbehaving")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", ["register", "set", "counter", "bank"])
+def test_a_run_that_a_mistake_cuts_short_accuses_no_correct_system(
+    plugins: Any, tmp_path: Path, name: str
+) -> None:
+    plan = replace(
+        SIMULATED,
+        workload=name,
+        nemeses=("kill", "partition"),
+        checkers=(),
+        time_limit_s=12.0,
+        interval_s=2.0,
+        rate_hz=30.0,
+    )
+    ending = ending_of(misbehaving(plugins, plan, "Simulated.primaries", "exit", 2), tmp_path)
+    assert "Simulated.primaries exited" in str(ending.message)
+    assert ending.code == BAD_USAGE

@@ -155,7 +155,7 @@ def test_a_level_that_the_workload_does_not_know_is_the_systems_mistake() -> Non
 
 
 def test_a_promise_of_another_type_is_the_systems_mistake() -> None:
-    with pytest.raises(ContractError, match=r"returned 'eventual', not a Guarantee or None"):
+    with pytest.raises(ContractError, match=r"returned 'eventual', but must return a Guarantee"):
         checked("register", "a text")
 
 

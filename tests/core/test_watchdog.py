@@ -124,3 +124,16 @@ def test_a_stop_ends_a_call_without_blaming_it(monkeypatch: pytest.MonkeyPatch) 
     with supervised(stopped), pytest.raises(InterruptedRunError, match=r"System\.install had not"):
         guarded("system", System(), "install")()
     assert not blamed
+
+
+def test_a_slow_call_is_shown_once_with_its_line() -> None:
+    shown: list[str | None] = []
+    noticed = threading.Event()
+
+    def notice(location: str | None) -> None:
+        shown.append(location)
+        noticed.set()
+
+    limits = TimeLimits(idle_s=DEADLINE_S, total_s=DEADLINE_S, notice_s=0.1, notice=notice)
+    assert watched(lambda: noticed.wait(DEADLINE_S), limits)
+    assert [str(location).partition(",")[0] for location in shown] == ["test_watchdog.py"]

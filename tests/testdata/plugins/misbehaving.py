@@ -155,6 +155,9 @@ class Simulated(RaftSystem):
     def client_core(self, vocabulary, topology):
         return super().client_core(vocabulary, topology)
 
+    def primaries(self, topology):
+        return super().primaries(topology)
+
     def encode_request(self, request):
         return super().encode_request(request)
 
