@@ -4,6 +4,9 @@ The union of concurrent versions guarantees this (DeCandia et al., "Dynamo", SOS
 "an add to cart operation is never lost"). Removed items may come back in such a union, so they are
 not checked. If quorums need not overlap and nothing repairs replicas (the fact `mends`), a read may
 miss a write, and no item is reported as lost.
+
+An item may be any value. A read that returned a list of lists is therefore taken as one cart of
+lists or as several concurrent carts, whichever favours the system.
 """
 
 from __future__ import annotations

@@ -10,6 +10,10 @@
 
 Messages in flight at an unsubscribe may still arrive, and so may messages published shortly before
 a subscribe. A message is identified by its topic and value, which must be published once.
+
+A subscriber has not stayed until the end if it lost its broker without finding another one, or had
+an operation of unknown outcome, which ends its session. The order is judged only for first
+deliveries, and only if a single subscription can have delivered both messages.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 These are etcd's guarantees: ordered, unique, reliable, atomic, resumable and bookmarkable.
 https://etcd.io/docs/v3.5/learning/api_guarantees/#watch-apis
+
+What a watch must deliver is known from the revisions that updates were answered with, so a missing
+event of an update of unknown outcome is not reported. Nor is a silent watch, which may lag, or may
+have been cancelled because its next revision is compacted.
 """
 
 from __future__ import annotations

@@ -10,6 +10,12 @@ leader.
 
 Clocks are not used, only terms, indices, hashes of log prefixes, and the order in which a node
 wrote its own records.
+
+A vote that a node starts with counts as given, and one that the voter's own trace disproves does
+not. A power cut may lose the last records before a restart without a sign. So a vote or leadership
+is not ruled out in a term that a node may have seen between its last record and its next start. If
+the trace of a member is missing, no node is reported as having forgotten entries, since the missing
+one may have led.
 """
 
 from __future__ import annotations

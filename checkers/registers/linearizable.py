@@ -12,6 +12,10 @@ first method that can decide a key is used:
 
 Other objects, and those with a user's own specification (`models.Specification`), are searched
 here.
+
+If a user's specification raises an error, its keys are unknown. So are keys with an operation that
+a specification without `functions` allows in no state, since it probably does not know that
+operation.
 """
 
 from __future__ import annotations

@@ -11,6 +11,10 @@ older than. These are writes that
 One write is newer than another by their versions. Without versions it is newer if its session knew
 the other one: it had made it, read it, or read something that followed from it. Concurrent writes
 are not compared.
+
+Versions that a read contradicts are not used. Monotonic writes and writes follow reads use the
+reads of other sessions, and assume that those sessions do not fall behind what they read directly
+before.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """The version order of operations that replies report, which is verified, not trusted.
 
 A version is the position that the system assigned to an operation: a log index, a revision.
+
+Versions count if each write of the key has its own, no later write has a smaller one, and each read
+returned the last write up to its version. A read with an older version than a write that had
+completed before is then a stale read, even if the values alone could be ordered.
 """
 
 from __future__ import annotations

@@ -10,6 +10,16 @@ A write that some replicas hold is not lost. Still, every replica that acknowled
 and if replicas are repaired afterwards (the fact `mends`), so must the others. A write that was
 deleted and whose tombstone was dropped need not be held. If dumps or traces are missing, what they
 might have shown leaves the verdict unknown.
+
+Replicas drop tombstones one after the other. So a replica need not hold a write if it dropped a
+cell that had overwritten it (a record `buried` after one `stored`, and the write never stored
+again), or if it never acknowledged the write and others did. Nor need it hold tombstones that it
+never acknowledged, if nothing else is left of the key. Hints do not count as repair, since they are
+lost with their coordinator.
+
+With incomplete traces, no loss is reported of a write that the replica has seen, since the missing
+records may contain its replacement. The same holds for a key that may have been deleted, unless the
+replica acknowledged the write and its own trace is complete.
 """
 
 from __future__ import annotations

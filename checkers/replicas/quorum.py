@@ -7,6 +7,8 @@ are never compared.
 
 Whether reads are regular, as R+W>N guarantees, is checked by `regular`, and whether they are atomic
 by `linearizable`: a quorum without write-back is regular but not atomic.
+
+Nodes that stand in for a replica count only with `sloppy`, and once for each replica.
 """
 
 from __future__ import annotations

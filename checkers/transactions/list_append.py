@@ -3,6 +3,11 @@
 Clients append each element once to its key, and read whole lists. So reads show the version order,
 and with it the dependencies between transactions (Kingsbury and Alvaro, "Elle: inferring isolation
 anomalies from experimental observations", VLDB 2020). A cycle is an anomaly, named as in Elle.
+
+Appends that no read shows follow all those that reads show, in an unknown order. That does not
+matter for serializability; a weaker level is unknown unless it holds in the order of completion or
+of invocation. A key with an element that was appended twice is only searched for elements that were
+never appended, since no read tells which append it saw.
 """
 
 from __future__ import annotations

@@ -5,6 +5,12 @@ committed, read atomic and causal consistency (Biswas and Enea, "On the complexi
 transactional consistency", OOPSLA 2019), all with session order. Reads do not show the version
 order. Stronger levels are proved by an order that explains everything, refuted by edges that every
 order must have, or decided by a search. They are unknown if it gives up.
+
+If one of the weak levels is required and holds, stronger ones are not examined, except for
+anomalies that a single read shows. The search gives up mostly at levels without real time, if the
+order that explains the reads is far from the order of the history. `consistent-view` has no search
+of its own: it holds if snapshot isolation does. If null was written, a read of null may show that
+write or the initial state, and both are tried.
 """
 
 from __future__ import annotations

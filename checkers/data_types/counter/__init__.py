@@ -4,6 +4,10 @@ A counter that only goes up, in steps of 1, is decided exactly: either some tota
 operations explains all reads, or none does. Other counters are checked against bounds and against
 the sums that a read may have seen. A read that passes both may still contradict several others
 together. See `counter.reads`.
+
+If reads may be stale, only the last ones must be complete: those of a run's final phase, or in a
+file the last read of each session if it began after all changes had ended. Sums of fractions may be
+off by rounding, a billionth of what was added, and are checked only against bounds.
 """
 
 from __future__ import annotations

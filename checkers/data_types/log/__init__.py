@@ -1,6 +1,11 @@
 """Logs with offsets: entries keep their offset, and every consumer sees all of them in order.
 
 As in Kafka, NATS JetStream or Redis streams. Anomalies are named as in Jepsen's kafka workload.
+
+A poll may lag, so the end of a log counts as reached only if the system had settled. In a file,
+`settled` means that each consumer polled until nothing more came; its last poll counts if it began
+after the last send. After an operation of unknown outcome a session counts as a new consumer, which
+may begin anywhere.
 """
 
 from __future__ import annotations

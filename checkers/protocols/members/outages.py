@@ -4,6 +4,9 @@ The journal has the faults by the controller's clock. The clocks of members are 
 every view that was read: a node reports its clock in its answer, which it sent between the start
 and end of the operation. So each answer bounds what the clock showed before and after it, whatever
 wall clocks do.
+
+Late messages of a member are signs of life, and time in which the observer was paused does not
+count.
 """
 
 from __future__ import annotations

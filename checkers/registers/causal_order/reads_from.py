@@ -2,6 +2,12 @@
 
 Values are unique: a value that was written once to its key identifies its writer. Reads of values
 that several operations may have written are not used, but reported.
+
+An applied compare-and-set reads the old value and writes the new one, even if both are equal. A
+refused one is used only if its reply contained the current value: anything but null, true and
+false. A value without a writer is a `failed-write-observed` if only a failed or refused operation
+that had begun by then wrote it. It is a `thin-air-read` if nobody tried to write it, or only
+compare-and-sets that depend on that value themselves.
 """
 
 from __future__ import annotations
