@@ -22,7 +22,8 @@ _FILE_NAME = re.compile(r"`([\w.][\w./-]*)`")
 def manual_files() -> set[Path]:
     """Return the pages of the manual, and the files that they refer to."""
     waiting = [REPOSITORY / "README.md", *(REPOSITORY / "docs").rglob("*.md")]
-    found = set(waiting)
+    evidence = (REPOSITORY / "docs" / "claims").glob("*/*.*")  # logs, and scripts that repeat a bug
+    found = {*waiting, *evidence}
     while waiting:
         new = set(_files_of(waiting.pop())) - found
         found |= new

@@ -64,6 +64,9 @@ def levels(name: str) -> str:
     several, single = _level_rows(name, 3), _level_rows(name, 1)
     if several == single:
         return _table(("options", CHECKED), several)
+    if single == [(_shown({}), _by_level({}))]:
+        table = _table(("options, with three nodes", CHECKED), several)
+        return f"{table}\n\nA single node is checked for the default level of each workload."
     return "\n\n".join(
         _table((f"options, with {nodes}", CHECKED), rows)
         for nodes, rows in (("three nodes", several), ("one node", single))

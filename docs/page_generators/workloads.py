@@ -16,8 +16,8 @@ from splitbrain.workloads.keyed import KeyedWorkload
 def page() -> str:
     """Return the page in Markdown."""
     summaries = ["| workload | what clients do |", "|---|---|"]
-    rows = ["| workload | parameter | default | meaning |", "|---|---|---|---|"]
-    said: dict[str, str] = {}
+    rows = ["| workload | parameter and default | meaning |", "|---|---|---|"]
+    described_at: dict[tuple[str, str], str] = {}
     for name in catalog.names("workload"):
         workload = catalog.workload(name)
         assert isinstance(workload, KeyedWorkload)
@@ -27,13 +27,18 @@ def page() -> str:
         meanings = described(workload.parameters)
         shown = f"`{name}`"
         pairs = [(meanings.get(field, ""), field) for field in fields]
+        cells: list[tuple[list[str], str]] = []
         for meaning, found in groupby(pairs, itemgetter(0)):
             together = [field for _, field in found]
-            names = ", ".join(f"`{field}`" for field in together)
-            defaults = ", ".join(f"`{json.dumps(fields[field].default)}`" for field in together)
-            news = "As above." if said.get(names) == meaning else meaning
-            said[names] = meaning
-            rows.append(f"| {shown} | {names} | {defaults} | {news} |")
+            defaults = [f"`{field}={json.dumps(fields[field].default)}`" for field in together]
+            first = described_at.setdefault((" ".join(together), meaning), name)
+            text = meaning if first == name else f"As for `{first}`."
+            if cells and cells[-1][1] == text:
+                cells[-1][0].extend(defaults)
+            else:
+                cells.append((defaults, text))
+        for defaults, text in cells:
+            rows.append(f"| {shown} | {', '.join(defaults)} | {text} |")
             shown = ""
     return filled(
         "reference/workloads.md", summaries="\n".join(summaries), parameters="\n".join(rows)

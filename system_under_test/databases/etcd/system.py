@@ -73,7 +73,9 @@ class Etcd(Database):
     lease_s: float = 2.0
     """How long a lock lasts after the last renewal by its holder."""
     heartbeat_ms: int = 100
+    """etcd's `heartbeat-interval`."""
     election_ms: int = 1000
+    """etcd's `election-timeout`."""
     snapshot_count: Annotated[int, Meta(ge=0)] = 0
     """After how many entries a member takes a snapshot; 0: etcd's default."""
     catchup_entries: Annotated[int, Meta(ge=0)] = 0

@@ -1,4 +1,10 @@
-"""Known anomalies of NATS JetStream, and controls."""
+"""Known anomalies of NATS JetStream, and controls.
+
+The schedules of `nats-one-outage` and `nats-corruption` need a release before 2.14. That one syncs
+for the first time after one to two minutes, so the power cut usually takes its whole stream, and it
+waits for the others. It also notices that it lacks what its snapshot has, and fetches that before
+it leads.
+"""
 
 from __future__ import annotations
 

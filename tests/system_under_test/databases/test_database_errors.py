@@ -41,6 +41,7 @@ from splitbrain.system_under_test.databases.redis import client as redis
 from splitbrain.system_under_test.databases.zookeeper.client import ZooKeeperClient
 
 PAGES = Path(__file__).parents[3] / "docs/databases"
+UNCERTAIN = Path(__file__).with_name("uncertain_errors.md")
 ROW = re.compile(r"^\| `(?P<error>[^`]+)` \| (?P<outcome>\w+) \|", re.MULTILINE)
 
 
@@ -132,7 +133,7 @@ DATABASES: Mapping[str, tuple[ConnectedClient, Callable[[str], Exception]]] = {
 
 
 def rows() -> list[tuple[str, str, str]]:
-    """Return (table, error, outcome) for each row of the sections "Errors".
+    """Return (table, error, outcome) for each row of the sections "Errors", and of `UNCERTAIN`.
 
     A table is named after its page, and after its own heading if it has one.
     """
@@ -143,6 +144,9 @@ def rows() -> list[tuple[str, str, str]]:
             heading = part.partition("\n")[0]
             table = f"{page.stem}: {heading}" if heading else page.stem
             found += [(table, row["error"], row["outcome"]) for row in ROW.finditer(part)]
+    for part in UNCERTAIN.read_text().split("\n## ")[1:]:
+        table = part.partition("\n")[0]
+        found += [(table, row["error"], row["outcome"]) for row in ROW.finditer(part)]
     return found
 
 
