@@ -80,13 +80,17 @@ class Collector:
     """Stores the trace of a node as it comes, and returns it."""
     keep_log: Callable[[str, str, Iterable[bytes]], Log]
     """The same for a long log, by node and daemon."""
+    has_started: bool = True
+    """Whether the system got as far as its first client."""
 
     def collect(self) -> Evidence:
         """Collect dumps from the running daemons, stop them, then collect traces and logs."""
         evidence = Evidence()
         nodes, abilities = self.cluster.topology.nodes, abilities_of(self.system)
         with self.surviving():
-            if abilities.dump is not None:
+            if not self.has_started:
+                pass  # asking would take minutes, and another service may be on the daemons' ports
+            elif abilities.dump is not None:
                 evidence = replace(evidence, dumps=abilities.dump(self.cluster.topology))
             elif abilities.compares_replicas(self.cluster.topology):
                 evidence = replace(evidence, dumps=self.read_replicas())

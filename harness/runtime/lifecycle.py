@@ -632,6 +632,7 @@ class Lifecycle:
             read_replicas=self._read_replicas,
             keep_trace=self._run.keep_trace,
             keep_log=self._run.keep_log,
+            has_started=self._interpreter is not None,
         ).collect()
 
     def _read_replicas(self) -> Mapping[str, Value]:
