@@ -164,7 +164,8 @@ static char *split_pair(char *text) {
     for (char *at = text; *at; at++) {
         depth += (*at == '[' || *at == '{') - (*at == ']' || *at == '}');
         if (*at == ',' && depth == 1) {
-            text[strlen(text) - 1] = *at = '\0';
+            text[strlen(text) - 1] = '\0';
+            *at = '\0';
             return at + 1 + strspn(at + 1, " ");
         }
     }
