@@ -59,7 +59,7 @@ TURNS = {
     ),
     "shrinking-raft": (f"{_SHRINKING}test_every_planted_bug_shrinks[raft-",),
     "shrinking": (_SHRINKING, "shrinking/test_pytest_case.py::"),
-    "faults": (_FAULTS, "cluster/test_embedded_"),
+    "faults": (_FAULTS, "cluster/test_embedded_", "symbols/"),
     "seeds": (f"{_SEEDS}[100]",),
     "more-seeds": (_SEEDS,),
     "schedules": ("runs/test_embedded_runs.py",),

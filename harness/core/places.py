@@ -1,0 +1,108 @@
+"""The places in a program at which a thread can be paused, and what a run has done there.
+
+A place has a name, by which schedules, reports and shrinking refer to it:
+
+- a source line: "store.go:141 in Store.flush"
+- a function, if the program has symbols but no lines: "flushAppendOnlyFile"
+- a system call: "before send", "after sync of wal-*"
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
+
+import msgspec
+
+from splitbrain.core.value import Value
+
+EVERYWHERE = "*"
+PAUSES = "thread_pauses"
+"""The name of the fact that lists the pauses of a run."""
+_OF_CALLS = ("before ", "after ")
+
+
+class Function(msgspec.Struct, frozen=True, array_like=True):
+    """The places of one function in one source file. Code inlined from other files has its own."""
+
+    name: str
+    file: str
+    """As the compiler recorded it; "" if the program has no lines."""
+    bytes: int
+    """Of machine code; 0 for code that was inlined from another file."""
+    lines: tuple[int, ...]
+    """The line of each place; 0 if it is unknown. A line may have several places."""
+    offsets: tuple[int, ...]
+    """Where the instruction of each place is in the program's file."""
+
+    def place(self, line: int) -> str:
+        """Return the name of the place at one of its lines."""
+        return f"{self.file.rpartition('/')[2]}:{line} in {self.name}" if line else self.name
+
+    def offsets_at(self, pattern: str) -> Sequence[int]:
+        """Return the offsets of its places that match: a line, a file or a function."""
+        where, _, within = pattern.partition(" in ")
+        file, _, line = where.rpartition(":")
+        if not line.isdecimal():
+            return self.offsets if self._is_in(pattern) or self._is_named(pattern) else ()
+        if int(line) in self.lines and self._is_in(file) and self._is_named(within or EVERYWHERE):
+            return [
+                at for at, its in zip(self.offsets, self.lines, strict=True) if its == int(line)
+            ]
+        return ()
+
+    def _is_in(self, file: str) -> bool:
+        return bool(self.file) and fnmatchcase(f"/{self.file}", f"*/{file.lstrip('/')}")
+
+    def _is_named(self, name: str) -> bool:
+        is_exact = self.name == name or self.name.endswith((f".{name}", f"::{name}"))
+        return is_exact or fnmatchcase(self.name, name)
+
+
+class Program(msgspec.Struct, frozen=True):
+    """The system's own code in a program or a library."""
+
+    name: str
+    functions: tuple[Function, ...] = ()
+    lack: str | None = None
+    """Why it has no source lines."""
+
+    def places(self) -> Iterator[tuple[int, str]]:
+        """Yield the offset and the name of each place."""
+        for function in self.functions:
+            yield from zip(function.offsets, map(function.place, function.lines), strict=True)
+
+    def offsets_at(self, pattern: str) -> list[int]:
+        return [offset for function in self.functions for offset in function.offsets_at(pattern)]
+
+
+def is_call(pattern: str) -> bool:
+    """Return whether a place, or a pattern of places, is among the system calls."""
+    return pattern.startswith(_OF_CALLS)
+
+
+def place_text(place: str) -> str:
+    """Return a place as it follows "paused": "at store.go:141, in flush", or "before send"."""
+    return place if is_call(place) else f"at {place.replace(' in ', ', in ', 1)}"
+
+
+class Pause(msgspec.Struct, frozen=True, array_like=True):
+    """One pause of one thread. Times are on the journal's clock, to about a millisecond."""
+
+    node: str
+    place: str
+    time_ns: int
+    length_ns: int
+    fault: str
+
+    @property
+    def end_ns(self) -> int:
+        return self.time_ns + self.length_ns
+
+
+def pauses_in(facts: Mapping[str, Value]) -> Sequence[Pause]:
+    """Return the pauses of a run in order of time; none if its facts are damaged."""
+    try:
+        return msgspec.convert(facts.get(PAUSES, []), list[Pause])
+    except msgspec.ValidationError:
+        return ()

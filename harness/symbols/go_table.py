@@ -1,0 +1,158 @@
+"""Reads the table of functions and lines of a Go program, from Go 1.18 on.
+
+The runtime needs this table for stack traces, so stripped programs have it too. No library for
+Python reads its lines. The layout is that of `pcHeader`, `_func` and `moduledata` in Go's runtime.
+
+Its addresses count from the start of Go's code. A breakpoint at a wrong address would corrupt the
+program, so that start is taken from where the runtime takes it, and is checked twice.
+"""
+
+from __future__ import annotations
+
+import re
+import struct
+from collections.abc import Iterator
+from functools import cache
+from typing import NamedTuple
+
+from splitbrain.symbols.image import Image, NoLinesError
+
+_MAGIC = re.compile(rb"[\xf0\xf1]\xff\xff\xff\x00\x00\x01\x08")
+_HEADER = struct.Struct("<8x8Q")
+_ENTRY = struct.Struct("<II")
+_FUNCTION = struct.Struct("<4xi12xII4xI")
+"""Its name, its tables of files and of lines, and its compilation unit."""
+_WORD, _RELOCATION = struct.Struct("<Q"), struct.Struct("<QQQ")
+_RELATIVE = 8
+_NAMES_AT, _FIRST_ADDRESS_AT, _TEXT_AT = 8, 160, 176
+"""Offsets in `moduledata`."""
+_PADDING = 0xCC
+_NO_FILE = 0xFFFFFFFF
+
+
+class GoFunction(NamedTuple):
+    """One function of the table."""
+
+    name: str
+    address: int
+    size: int
+    files_at: int
+    lines_at: int
+    unit: int
+
+
+class GoTable:
+    """The table of one program. Raises: NoLinesError if it has none that can be trusted."""
+
+    def __init__(self, image: Image) -> None:
+        self._image, self._content = image, image.content
+        self._relocated = _relocations(image)
+        self._file_name = cache(self._read_file_name)
+        for match in _MAGIC.finditer(image.content):
+            if (text := self._start_of_code(match.start())) is not None:
+                self._read_header(match.start(), text)
+                return
+        raise NoLinesError("has no table of lines that can be read: that takes Go 1.18 or later")
+
+    def functions(self) -> Iterator[GoFunction]:
+        for (entry, at), (end, _) in zip(self._entries, self._entries[1:], strict=False):
+            name, *tables = _FUNCTION.unpack_from(self._content, self._functions_at + at)
+            yield GoFunction(
+                self._string(self._names_at + name), self._text + entry, end - entry, *tables
+            )
+
+    def file_of(self, function: GoFunction) -> str:
+        """Return the file in which a function is written."""
+        first = next(self._values(function.files_at), None)
+        return "" if first is None else self._file_name(function.unit + first[1])
+
+    def lines_of(self, function: GoFunction) -> Iterator[tuple[int, str, int]]:
+        """Yield the address, file and line wherever the line changes."""
+        files = [*self._values(function.files_at)]
+        index = 0
+        for offset, line in self._values(function.lines_at) if files else ():
+            while index + 1 < len(files) and files[index + 1][0] <= offset:
+                index += 1
+            if offset < function.size and line > 0:
+                file = self._file_name(function.unit + files[index][1])
+                yield function.address + offset, file, line
+
+    def _read_header(self, at: int, text: int) -> None:
+        count, _, _, *offsets = _HEADER.unpack_from(self._content, at)
+        self._names_at, self._units_at, self._files_at, self._values_at, self._functions_at = (
+            at + offset for offset in offsets
+        )
+        table = self._content[self._functions_at : self._functions_at + _ENTRY.size * (count + 1)]
+        self._entries: list[tuple[int, int]] = [*_ENTRY.iter_unpack(table)]
+        self._text = text
+        # The linker fills the space before most functions with `int3`.
+        before = [self._image.offset_of(text + entry - 1) for entry, _ in self._entries[1:]]
+        padded = sum(offset is not None and self._content[offset] == _PADDING for offset in before)
+        if 2 * padded < len(before):
+            raise NoLinesError("has a table of lines that does not fit its code")
+
+    def _start_of_code(self, header_at: int) -> int | None:
+        """Return it from the `moduledata` that refers to a header; None if that is no header."""
+        header = self._image.address_of(header_at)
+        if header is None or header_at + _HEADER.size > len(self._content):
+            return None
+        _, _, _, names, _, _, _, functions = _HEADER.unpack_from(self._content, header_at)
+        for module in self._pointers_to(header):
+            if self._word(module + _NAMES_AT) == header + names:
+                text = self._word(module + _TEXT_AT)
+                first, _ = _ENTRY.unpack_from(self._content, header_at + functions)
+                if self._word(module + _FIRST_ADDRESS_AT) == text + first:
+                    return text
+        return None
+
+    def _pointers_to(self, address: int) -> Iterator[int]:
+        yield from (at for at, value in self._relocated.items() if value == address)
+        for match in re.finditer(re.escape(_WORD.pack(address)), self._content):
+            if (at := self._image.address_of(match.start())) is not None:
+                yield at
+
+    def _word(self, address: int) -> int:
+        if address in self._relocated:
+            return self._relocated[address]
+        offset = self._image.offset_of(address)
+        return 0 if offset is None else _WORD.unpack_from(self._content, offset)[0]
+
+    def _values(self, at: int) -> Iterator[tuple[int, int]]:
+        """Yield from which offset in a function each value of a table holds.
+
+        A table alternates between changes of the value and lengths of code, both as varints.
+        """
+        numbers, offset, value = self._varints(self._values_at + at), 0, -1
+        while at and ((change := next(numbers)) or not offset):
+            value += ~(change >> 1) if change & 1 else change >> 1
+            yield offset, value
+            length = next(numbers)
+            if not length:
+                return
+            offset += length
+
+    def _varints(self, start: int) -> Iterator[int]:
+        number = shift = 0
+        for byte in memoryview(self._content)[start:]:
+            number |= (byte & 0x7F) << shift
+            shift += 7
+            if byte < 0x80:
+                yield number
+                number = shift = 0
+
+    def _read_file_name(self, index: int) -> str:
+        (at,) = struct.unpack_from("<I", self._content, self._units_at + 4 * index)
+        return "" if at == _NO_FILE else self._string(self._files_at + at)
+
+    def _string(self, at: int) -> str:
+        return self._content[at : self._content.index(b"\0", at)].decode(errors="replace")
+
+
+def _relocations(image: Image) -> dict[int, int]:
+    """Return the pointers of a position-independent program, which its file may have as 0."""
+    return {
+        at: value
+        for section in image.elf.iter_sections("SHT_RELA")
+        for at, kind, value in _RELOCATION.iter_unpack(section.data())
+        if kind == _RELATIVE
+    }

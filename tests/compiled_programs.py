@@ -1,0 +1,20 @@
+"""Compile the small programs of `testdata/programs`, and find their lines."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+COUNTER = Path(__file__).parent / "testdata/programs/counter.c"
+
+
+def compiled(folder: Path, *flags: str, source: Path = COUNTER) -> Path:
+    program = folder / "".join((source.stem, *flags)).replace("=", "")
+    subprocess.run(["cc", "-O2", "-pthread", *flags, "-o", program, source], check=True)
+    return program
+
+
+def line_of(text: str, source: Path = COUNTER) -> int:
+    """Return the number of the only line that has a text."""
+    (number,) = (n for n, line in enumerate(source.read_text().splitlines(), 1) if text in line)
+    return number

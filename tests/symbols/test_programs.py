@@ -1,0 +1,152 @@
+"""The places that are read from programs, compared with what other readers of DWARF say."""
+
+from __future__ import annotations
+
+import io
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from compiled_programs import compiled, line_of
+from elftools.elf.elffile import ELFFile
+
+from splitbrain.core.places import Function, Program, place_text
+from splitbrain.releases.build_tool import go_folders
+from splitbrain.symbols.image import Image
+from splitbrain.symbols.native_functions import plain_name
+from splitbrain.symbols.program import LIMIT_BYTES, cached_program, read_program
+
+
+def read(file: Path) -> Program:
+    return read_program("own", file.read_bytes())
+
+
+def lines_by_binutils(file: Path, program: Program) -> tuple[list[str], list[str]]:
+    """Return file and line of each place: as it was read, and by the DWARF of a file."""
+    content = file.read_bytes()
+    image = Image(ELFFile(io.BytesIO(content)), content)
+    addresses = [hex(image.address_of(offset)) for offset, _ in program.places()]
+    told = subprocess.run(["addr2line", "-se", file, *addresses], capture_output=True, check=True)
+    ours = [name.partition(" in ")[0] for _, name in program.places()]
+    return ours, [line.split()[0] for line in told.stdout.decode().splitlines()]
+
+
+@pytest.mark.parametrize("flags", [("-gdwarf-4", "-no-pie"), ("-gdwarf-5", "-pie")])
+def test_the_lines_of_c_are_where_binutils_have_them(tmp_path, flags):
+    file = compiled(tmp_path, "-O0", *flags)
+    ours, theirs = lines_by_binutils(file, read(file))
+    assert ours == theirs
+    assert f"counter.c:{line_of('the race')}" in ours
+
+
+def test_inlined_lines_keep_their_function_and_libraries_have_no_places(tmp_path):
+    program = read(compiled(tmp_path, "-g"))
+    assert f"counter.c:{line_of('the race')} in add" in dict(program.places()).values()
+    names = {function.name for function in program.functions}
+    assert names == {"add", "work", "report", "never_called", "main"}
+    assert program.lack is None
+
+
+def test_a_function_that_the_linker_dropped_has_no_place_in_other_code(tmp_path):
+    source = tmp_path / "dropped.c"
+    body = "".join(f"    sink = {number};\n" for number in range(2000))
+    source.write_text(f"volatile int sink;\nvoid dropped(void) {{\n{body}}}\nint main(void) {{}}\n")
+    flags = ("-g", "-ffunction-sections", "-Wl,--gc-sections")
+    lines = {
+        line
+        for it in read(compiled(tmp_path, *flags, source=source)).functions
+        for line in it.lines
+    }
+    assert lines == {line_of("int main", source)}
+
+
+def test_without_lines_functions_are_the_places_and_the_program_says_what_it_lacks(tmp_path):
+    program = read(compiled(tmp_path))
+    assert {name for _, name in program.places()} >= {"main", "work", "never_called"}
+    assert "_start" not in dict(program.places()).values()
+    assert "build it with -g" in program.lack
+    stripped = read(compiled(tmp_path, "-s"))
+    assert (stripped.functions, "is stripped" in stripped.lack) == ((), True)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("mode", ["exe", pytest.param("pie", marks=pytest.mark.slow)])
+def test_a_stripped_go_program_has_the_lines_of_its_own_code(tmp_path, repository, mode):
+    go, whole = shutil.which("go", path=os.pathsep.join(go_folders())), tmp_path / "whole"
+    command = [go, "build", "-buildvcs=false", f"-buildmode={mode}", "-o", whole]
+    command.append("-ldflags=-compressdwarf=false")
+    environment = os.environ | {"CGO_ENABLED": "0"}
+    subprocess.run(command, cwd=repository / "benchmarks/blind/engine", env=environment, check=True)
+    subprocess.run(["strip", "-o", tmp_path / "stripped", whole], check=True)
+    program = read(tmp_path / "stripped")
+    assert {Path(it.file).name for it in program.functions} == {"main.go", "store.go", "files.go"}
+    assert program.offsets_at("Store.flush")
+    assert program == read(whole)
+    content = whole.read_bytes()
+    image = Image(ELFFile(io.BytesIO(content)), content)
+    dwarf = image.elf.get_dwarf_info()
+    units = (it for it in dwarf.iter_CUs() if it.get_top_DIE().get_full_path().endswith("main"))
+    entries = (entry for unit in units for entry in dwarf.line_program_for_CU(unit).get_entries())
+    lines = {entry.state.address: entry.state.line for entry in entries if entry.state}
+    for function in program.functions:
+        assert tuple(lines[image.address_of(at)] for at in function.offsets) == function.lines
+
+
+@pytest.mark.parametrize("content", [b"", b"#!/bin/sh\n", b"\x7fELF" + bytes(200)])
+def test_a_file_that_cannot_be_read_has_no_places(content):
+    program = read_program("own", content)
+    assert (program.functions, program.lack.startswith("cannot be read")) == ((), True)
+
+
+def test_a_program_is_fetched_once_and_a_huge_one_never(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    content = compiled(tmp_path, "-g").read_bytes()
+    first = cached_program("own", "ab12", len(content), lambda: content)
+    assert first.functions
+    assert cached_program("own", "ab12", len(content), pytest.fail) == first
+    assert "larger than" in cached_program("own", "cd34", LIMIT_BYTES + 1, pytest.fail).lack
+
+
+@pytest.mark.parametrize(
+    ("symbol", "name"),
+    [
+        ("flush.constprop.0", "flush"),
+        ("_ZN2db5Store5flushEi", "db::Store::flush"),
+        ("_ZN2db3putIiEEvT_", "db::put"),
+        ("_ZN12_GLOBAL__N_15flushEv", "flush"),
+        ("_ZN2db5Store5flush17h0123456789abcdefE", "db::Store::flush"),
+        ("_Znot a name", "_Znot a name"),
+    ],
+)
+def test_functions_are_named_as_in_their_source(symbol, name):
+    assert plain_name(symbol) == name
+
+
+@pytest.mark.parametrize(
+    ("pattern", "offsets"),
+    [
+        ("store.go:141", [20, 30]),
+        ("engine/store.go:140", [10]),
+        ("store.go:141 in flush", [20, 30]),
+        ("store.go:141 in Store.flush", [20, 30]),
+        ("store.go:141 in compact", []),
+        ("store.go:142", []),
+        ("tore.go:141", []),
+        ("store.go", [10, 20, 30]),
+        ("engine/*", [10, 20, 30]),
+        ("flush", [10, 20, 30]),
+        ("lush", []),
+        ("Store.*", [10, 20, 30]),
+        ("*", [10, 20, 30]),
+    ],
+)
+def test_a_place_is_named_by_line_file_or_function(pattern, offsets):
+    function = Function("Store.flush", "/src/engine/store.go", 99, (140, 141, 141), (10, 20, 30))
+    assert [*function.offsets_at(pattern)] == offsets
+
+
+def test_places_read_as_parts_of_a_sentence():
+    assert place_text("store.go:141 in flush") == "at store.go:141, in flush"
+    assert place_text("before send") == "before send"
