@@ -101,8 +101,15 @@ def down() -> list[str]:
 
 
 def stopped(name: str) -> bool:
-    """Return whether any process of a daemon is stopped."""
-    return any(item.state in "Tt" for item in processes.of_daemon(identity(name)))
+    """Return whether any process of a daemon is paused as a whole."""
+    states = {item.state for item in processes.of_daemon(identity(name))}
+    # The kernel shows a paused process that is traced just like one that waits for its tracer.
+    return "T" in states or ("t" in states and pause_mark(name).exists())
+
+
+def pause_mark(name: str) -> Path:
+    """Return the file that exists while a fault pauses a daemon."""
+    return paths.VOLATILE / f"paused-{name}"
 
 
 def pids(name: str) -> list[int]:

@@ -17,9 +17,29 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from . import creation_watch, keeper, listener, log_follower, ownership, paths, processes, servers
+from . import (
+    creation_watch,
+    keeper,
+    listener,
+    log_follower,
+    ownership,
+    paths,
+    processes,
+    servers,
+    tracing,
+)
 from .crash_stacks import with_stacks
-from .daemon_records import down, identity, inferred, is_alive, mark_of, obstacle, pids, record
+from .daemon_records import (
+    down,
+    identity,
+    inferred,
+    is_alive,
+    mark_of,
+    obstacle,
+    pids,
+    record,
+    stopped,
+)
 from .fatal_lines import READ_BYTES, fatal_lines
 from .faults import clock, disk
 from .shared_folders import refuse_shared
@@ -111,7 +131,8 @@ def running(request: dict[str, Any]) -> dict[str, Any]:
     for name in request["names"]:
         states = {process.state for process in processes.of_daemon(identity(name))}
         is_there = is_alive(name) if obstacle(name) else bool(states)
-        runs[name] = is_there and states.isdisjoint("Tt") and not keeper.status(name)
+        is_paused = not states.isdisjoint("Tt") and stopped(name)
+        runs[name] = is_there and not is_paused and not keeper.status(name)
     return runs
 
 
@@ -132,6 +153,12 @@ def _launch(spec: dict[str, Any]) -> int:
     environment = with_stacks(environment, log_path(name))
     with log_path(name).open("ab") as log:
         offset = log.tell()
+
+    def prepare() -> None:
+        tracing.follow(name)
+        if be_watched is not None:
+            be_watched()
+
     try:
         process = keeper.start(
             name,
@@ -140,7 +167,7 @@ def _launch(spec: dict[str, Any]) -> int:
             log_path(name),
             restarts=spec["restarts"],
             restarted=partial(_note_restart, spec, offset),
-            prepare=be_watched,
+            prepare=prepare,
             port=next(iter(_ports(spec)), None),
         )
     except OSError as error:

@@ -15,11 +15,11 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from . import daemon_records, paths
-from .call_tracer import CallTracer
 from .data_names import alike, is_data
 from .file_calls import FileCalls
 from .log_copy import is_log
 from .open_files import open_for_writing
+from .tracer import Tracer
 
 _LIMIT_S = 6
 _AFTER_FIRST_S, _BRIEFLY_S = 2.0, 0.3
@@ -52,15 +52,14 @@ def find(names: Collection[str], logs: Collection[str], *, is_brief: bool) -> No
     signal.signal(signal.SIGALRM, end)
     signal.alarm(_LIMIT_S)
     calls, seen = FileCalls([]), Counter[object]()
-    tracer = CallTracer(lambda: [p for n in names for p in daemon_records.pids(n)], lambda _: None)
-    for thread, number, arguments in tracer.calls():
-        call = min(calls.changes(thread, number, arguments), key=seen.__getitem__, default=None)
+    tracer = Tracer(lambda: {pid: name for name in names for pid in daemon_records.pids(name)})
+    for stop in tracer.calls():
+        changes = calls.changes(stop.thread, stop.number, [*stop.arguments])
+        call = min(changes, key=seen.__getitem__, default=None)
         if call is None or call[1] == "delete" or seen[call] > 1:  # at first it may be empty
             continue
         seen[call] += 1
-        for name in names:
-            if any(Path(f"/proc/{p}/task/{thread}").exists() for p in daemon_records.pids(name)):
-                note(name, os.path.realpath(call[2]), is_synced=call[1] == "sync")
+        note(stop.daemon, os.path.realpath(call[2]), is_synced=call[1] == "sync")
         if len(found) == len(names) and signal.getitimer(signal.ITIMER_REAL)[0] > further_s:
             signal.setitimer(signal.ITIMER_REAL, further_s)
 

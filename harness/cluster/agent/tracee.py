@@ -56,13 +56,17 @@ class Tracee:
     def __init__(self, pid: int) -> None:
         self.pid = pid
         self._threads: list[int] = []
+        self._held: set[int] = set()
+        """The threads that a fault keeps stopped through another tracer."""
         self._memory = -1
 
     def __enter__(self) -> Self:
         try:
-            while new := set(self._listed()) - set(self._threads):
+            while new := set(self._listed()) - set(self._threads) - self._held:
                 for thread in sorted(new):
                     self._stop(thread)
+            if self._held and not self._threads:
+                raise PermissionError(f"another tracer holds all threads of {self.pid}")  # noqa: TRY301
             # Not earlier: it may have called exec, which replaces its memory.
             self._memory = os.open(f"/proc/{self.pid}/mem", os.O_RDWR | os.O_CLOEXEC)
         except BaseException:
@@ -162,6 +166,11 @@ class Tracee:
         try:
             _ptrace(_SEIZE, thread, 0, 0)
         except ProcessLookupError:  # it has just ended
+            return
+        except PermissionError:
+            if processes.state(self.pid, str(thread)) != "t":
+                raise
+            self._held.add(thread)
             return
         self._threads.append(thread)
         self._halt(thread)

@@ -14,7 +14,7 @@ import struct
 from pathlib import Path
 from typing import NamedTuple
 
-from . import paths
+from . import paths, tracing
 from .tracee import Tracee
 
 MACHINE = "x86_64"
@@ -58,7 +58,7 @@ def skew(pid: int) -> Reading | None:
     if os.uname().machine != MACHINE:
         message = f"without libc clocks are skewed on {MACHINE} alone, not on {os.uname().machine}"
         raise ValueError(message)
-    with Tracee(pid) as tracee:
+    with tracing.lent(), Tracee(pid) as tracee:
         vdso = _Vdso(tracee)
         # In a pod, the patch may be that of an earlier run, with another skew file.
         if vdso.view() is None or str(LIBRARY) not in mapped_files(pid):

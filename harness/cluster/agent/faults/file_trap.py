@@ -1,24 +1,22 @@
-"""Traps that hold a daemon's call to change a file until they are removed: a process for each."""
+"""Traps that hold a daemon's call to change a file until they are removed: jobs of the tracer."""
 
 from __future__ import annotations
 
 import fnmatch
-import json
+import math
 import os
 import random
 import re
-import time
 from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from .. import background, daemon_records, ownership, paths
-from ..call_tracer import CallTracer
+from .. import daemon_records, ownership, paths, tracing
 from ..data_names import pattern_of
 from ..file_calls import MACHINES, FileCalls
-from ..layers import short_name
+from ..tracer import CALL, RETURN, Stop, Tracer
 
-INTENT = "file-trap"
+INTENT, _KIND = "file-trap", "file_trap"
 _LEAST_KERNEL = [5, 3]
 _LEARNING_S = 0.3
 """For so long no call is rare: the first of the frequent ones would seem so."""
@@ -42,14 +40,9 @@ def trap(request: dict[str, Any]) -> dict[str, Any]:
 
     request: "layer", and the fields of `FileTrap`.
     """
-    record = paths.VOLATILE / f"{INTENT}-{short_name(request['layer'])}.json"
-    result = record.with_suffix(".result")
-    if not record.exists():
+    if INTENT not in paths.intents():
         paths.intend(INTENT)
-        background.stop(paths.FINDER)  # a process can have only one tracer
-        paths.write_whole(result, json.dumps({"waits": "no such call on a data file has come"}))
-        background.start(record, lambda: _watch(request, result))
-    return dict(paths.read_json(result))
+    return tracing.begin(_KIND, request)
 
 
 COMMANDS = {"file-trap-reason": reason, "file-trap": trap}
@@ -57,11 +50,10 @@ COMMANDS = {"file-trap-reason": reason, "file-trap": trap}
 
 def heal(layer: str | None) -> list[str]:
     """Remove the trap of a layer, or all. A call that is held goes on."""
-    records = [*paths.VOLATILE.glob(f"{INTENT}-{'*' if layer is None else short_name(layer)}.json")]
-    undone = [INTENT for record in records if background.stop(record)]
-    if not any(paths.VOLATILE.glob(f"{INTENT}-*.json")):
+    reports, has_more = tracing.end(_KIND, layer)
+    if not has_more:
         paths.forget(INTENT)
-    return undone
+    return [INTENT for _ in reports]
 
 
 class Choice:
@@ -90,27 +82,59 @@ class Choice:
         return not self._left
 
 
-def _watch(wanted: dict[str, Any], result: Path) -> None:
-    names = [name for name in daemon_records.known() if wanted["daemon"] in (None, name)]
-    places = map(daemon_records.split_place, daemon_records.data_folders(wanted["daemon"]))
-    folders, choice = [top for top, _ in places if Path(top).exists()], Choice(wanted)
-    # A crash in the middle of a change can damage the file. The owner of an attached system has
-    # allowed that for all that its daemons write.
-    is_attached = not daemon_records.started()
-    files = (
-        FileCalls(folders) if is_attached else FileCalls(folders, ownership.OwnFiles().may_touch)
-    )
+class Trap:
+    """The `Job` of one trap.
 
-    def refused(why: str) -> None:
-        paths.write_whole(result, json.dumps({"waits": f"its daemons cannot be traced: {why}"}))
+    It waits for its call, and holds that thread while the others run at their full speed. Then it
+    keeps every thread at its next call until the controller's kill, which takes longer than that.
+    """
 
-    tracer = CallTracer(lambda: [pid for n in names for pid in daemon_records.pids(n)], refused)
-    for thread, number, arguments in tracer.calls():
-        for name, sort, file in files.changes(thread, number, arguments):
-            if not choice.takes(sort, file, time.monotonic()):
-                continue
-            if wanted["after"]:
-                tracer.complete(thread)
-            tracer.hold(wanted["hold_ms"] / 1000)
-            paths.write_whole(result, json.dumps({"call": name, "file": file}))
-            tracer.freeze()  # until the controller's kill, which takes longer than many a hold
+    has_breakpoints = False
+
+    def __init__(self, request: dict[str, Any], tracer: Tracer) -> None:
+        self._wanted, self._tracer, self._choice = request, tracer, Choice(request)
+        self.daemons = [n for n in daemon_records.known() if request["daemon"] in (None, n)]
+        self.held: set[int] = set()
+        self.stops_at_calls = True
+        places = map(daemon_records.split_place, daemon_records.data_folders(request["daemon"]))
+        folders = [top for top, _ in places if Path(top).exists()]
+        # A crash in the middle of a change can damage the file. The owner of an attached system has
+        # allowed that for all that its daemons write.
+        is_attached = not daemon_records.started()
+        self._files = FileCalls(folders, bool if is_attached else ownership.OwnFiles().may_touch)
+        self._call: dict[str, str] | None = None
+        self._thread = 0
+        self._freezes_s = math.inf
+
+    def stopped(self, stop: Stop, now_s: float) -> None:
+        if stop.daemon not in self.daemons:
+            return
+        if self._call is None and stop.kind == CALL:
+            self._spring(stop, now_s)
+        is_last_step = stop.kind == (RETURN if self._wanted["after"] else CALL)
+        if stop.thread == self._thread and is_last_step and not self.held:
+            self._freezes_s = now_s + self._wanted["hold_ms"] / 1000
+            self.held.add(stop.thread)
+        elif now_s >= self._freezes_s:
+            self.held.add(stop.thread)
+
+    def advance(self, now_s: float) -> float:
+        is_frozen = now_s >= self._freezes_s
+        self.stops_at_calls = is_frozen or not self.held
+        return math.inf if is_frozen else self._freezes_s
+
+    def report(self, now_s: float) -> dict[str, Any]:
+        if self._call is not None and now_s >= self._freezes_s:
+            return self._call
+        if self._tracer.refusal:
+            return {"waits": f"its daemons cannot be traced: {self._tracer.refusal}"}
+        return {"waits": "no such call on a data file has come"}
+
+    def _spring(self, stop: Stop, now_s: float) -> None:
+        for name, sort, file in self._files.changes(stop.thread, stop.number, [*stop.arguments]):
+            if self._choice.takes(sort, file, now_s):
+                self._call, self._thread = {"call": name, "file": file}, stop.thread
+                return
+
+
+JOB = Trap

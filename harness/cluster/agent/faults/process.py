@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
-from .. import daemons, keeper, paths, processes, servers
-from ..daemon_records import down, identity, known, obstacle, pids, record, stopped
+from .. import daemons, keeper, paths, processes, servers, tracing
+from ..daemon_records import down, identity, known, obstacle, pause_mark, pids, record, stopped
 from ..daemons import END_GRACE_S, HELD_DOWN, KILL_LIMIT_S
 from ..listener import Endpoint
 from ..tool import RefusedError
 
 INTENT = "process"
 _STOP_LIMIT_S = 5.0
+_SANITIZER_PAGES = 1 << 29
+"""Sanitizers reserve terabytes of addresses."""
 
 
 def kill(request: dict[str, Any]) -> dict[str, Any]:
@@ -27,7 +30,8 @@ def terminate(request: dict[str, Any]) -> dict[str, Any]:
     found = {}
     for name in request["names"]:
         stop = record(name).get("stop", {"grace_s": END_GRACE_S})
-        terminated, killed = processes.end_all(identity(name), limit_s=KILL_LIMIT_S, **stop)
+        with tracing.lent() if any(map(_has_sanitizer, pids(name))) else contextlib.nullcontext():
+            terminated, killed = processes.end_all(identity(name), limit_s=KILL_LIMIT_S, **stop)
         found[name] = {"asked": terminated, "killed": killed}
     return {**found, **_survivor(request)}
 
@@ -36,6 +40,8 @@ def pause(request: dict[str, Any]) -> dict[str, Any]:
     """Pause daemons with SIGSTOP; return the stopped process ids by daemon."""
     _require_found(request["names"])
     paths.intend(INTENT)
+    for name in request["names"]:
+        pause_mark(name).touch()
     found = {name: processes.stop_all(identity(name), _STOP_LIMIT_S) for name in request["names"]}
     return {**found, **_survivor(request)}
 
@@ -43,6 +49,8 @@ def pause(request: dict[str, Any]) -> dict[str, Any]:
 def resume(request: dict[str, Any]) -> dict[str, Any]:
     """Resume daemons; return the ids of the processes that were stopped, by daemon."""
     result = {name: processes.continue_all(identity(name)) for name in request["names"]}
+    for name in request["names"]:
+        pause_mark(name).unlink(missing_ok=True)
     if not any(stopped(name) for name in known()):
         paths.forget(INTENT)
     return result
@@ -73,6 +81,13 @@ def _let_end(names: list[str]) -> None:
     paths.intend(HELD_DOWN)
     for name in names:
         keeper.let_end(name)
+        pause_mark(name).unlink(missing_ok=True)
+
+
+def _has_sanitizer(pid: int) -> bool:
+    """Return whether a process may check for leaks when it exits, which fails under ptrace."""
+    pages = paths.read_text(f"/proc/{pid}/statm").partition(" ")[0]
+    return int(pages or 0) >= _SANITIZER_PAGES
 
 
 COMMANDS = {"kill": kill, "terminate": terminate, "pause": pause, "resume": resume}
