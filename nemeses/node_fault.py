@@ -40,6 +40,8 @@ class NodeFault(Generic[P]):
     """The facet of the testbed that it acts on."""
     lack: ClassVar[str] = ""
     """Why it is unavailable on clusters without this facet."""
+    changes_programs: ClassVar[bool] = False
+    """Whether it writes to the code of running programs. Attached ones then get it only by name."""
 
     @property
     def params(self) -> frozenset[str]:

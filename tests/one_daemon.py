@@ -9,7 +9,7 @@ from typing import Any
 
 from splitbrain import catalog
 from splitbrain.cluster.embedded.cluster import Embedded
-from splitbrain.core.errors import NotInjectedYetError, NotReadyYetError
+from splitbrain.core.errors import NotInjectedYetError, NotReadyYetError, StillInjectingError
 from splitbrain.core.fault import At, ClusterView, Fault, Injection
 from splitbrain.core.polling import tries
 from splitbrain.core.randomness import Keyed
@@ -44,7 +44,7 @@ def under(cluster: Embedded, kind: str, limit_s: float = 20.0, **params: Any) ->
         try:
             found = nemesis.inject(testbed, resolved).proof
             break
-        except NotInjectedYetError as later:
+        except (NotInjectedYetError, StillInjectingError) as later:
             found = str(later)
     yield found
     for _ in tries(20.0):

@@ -200,6 +200,8 @@ NEMESES = _entries(
      "holds a write, sync or rename of a data file, preferably a rare one, and kills the daemons"),
     ("file-power", "file_crash:FilePower",
      "the same with a power cut, which tears and reorders the writes that were not synced"),
+    ("thread-pause", "thread_pause:ThreadPauses",
+     "pauses single threads at source lines or system calls, which exposes races in a server"),
     ("reset", "reset:Reset",
      "resets connections after a request has arrived, instead of the reply"),
     ("cancel", "cancel:Cancel",
@@ -229,6 +231,7 @@ PACKAGES: Mapping[str, tuple[str, ...]] = {
         *("partition", "packets", "kill", "stop", "pause", "restart", "reboot", "power"),
         *("stress", "disk", "clock", "membership", "dns"),
         *_ADDED,
+        "thread-pause",
     ),
 }
 """Packages of nemeses: only faults that a correct system survives, if the cluster supports them.
@@ -237,7 +240,7 @@ Those in "transient" leave no damage behind once they are healed and the system 
 may: wrong clocks leave wrong timestamps, disk faults and power cuts lose data, and a member that
 was removed and added again may differ from the others.
 """
-PACKAGED_SINCE: Mapping[str, int] = dict.fromkeys(_ADDED, 2)
+PACKAGED_SINCE: Mapping[str, int] = {**dict.fromkeys(_ADDED, 2), "thread-pause": 3}
 """The `package_edition` of plans from which packages have a kind, if it is not the first."""
 
 CHECKERS = _entries(

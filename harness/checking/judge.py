@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from splitbrain.checkers.shared.compose import judging
 from splitbrain.checking.lost_evidence import affecting, limited, with_missing_evidence
 from splitbrain.checking.overload import unless_overloaded
-from splitbrain.core.evidence import LEFTOVER, Evidence, missing_evidence, with_gaps
+from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, missing_evidence, with_gaps
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.run import RunResult
@@ -70,6 +70,8 @@ def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, V
 
 def _as_promised(name: str, verdict: Verdict, evidence: Evidence) -> Verdict:
     """Return unknown instead of anomalies that the system of a run never ruled out."""
+    if DISTURBED in evidence.facts:
+        return unknown(str(evidence.facts[DISTURBED]))
     if verdict.anomalies and LEFTOVER in evidence.facts:
         return unknown("the run started with data from before it")
     unpromised = evidence.facts.get(UNPROMISED)

@@ -22,6 +22,7 @@ from splitbrain.cluster.host_facets import (
 from splitbrain.cluster.network import AgentNetwork
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.programs import interrupt_programs
+from splitbrain.cluster.threads import AgentThreads
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError
 from splitbrain.core.host import Topology
@@ -61,6 +62,7 @@ class AgentCluster(Cluster, Generic[H]):
         self.dns = AgentDns(self.host, addresses)
         self.data_files: AgentDataFiles | None = AgentDataFiles(self.host, addresses)
         self.resets: AgentResets | None = AgentResets(self.host, addresses)
+        self.threads: AgentThreads | None = AgentThreads(self.host, addresses)
         self._observing: dict[str, Mapping[str, Value]] = {}
         environment = ChainMap(self._variables, {} if real_clock else {**ENVIRONMENT})
         self.daemons: AgentDaemons = AgentDaemons(self.host, addresses, environment)
@@ -127,6 +129,6 @@ class AgentCluster(Cluster, Generic[H]):
         """Restore the observer and the faults of a node that has booted."""
         if node in self._observing:
             self.observe(node, self._observing[node])
-        for facet in (self.network, self.clocks, self.stress, self.disks, self.dns):
+        for facet in (self.network, self.clocks, self.stress, self.disks, self.dns, self.threads):
             if facet is not None:
                 facet.apply_again(node)

@@ -21,6 +21,8 @@ class Effect(StrEnum):
     HOLDS_DOWN = "holds-down"
     """The process that was ended or paused certainly does not run until the fault is healed."""
     SLOWS_PROCESS = "slows-process"
+    PAUSES_THREADS = "pauses-threads"
+    """Single threads stand still, while the others of their process go on."""
     REBOOTS = "reboots"
     LOSES_UNSYNCED = "loses-unsynced"
     LOSES_ALL_DATA = "loses-all-data"
@@ -56,6 +58,7 @@ class Trigger(StrEnum):
     INTERRUPTED_REQUEST = "interrupted-request"
     LAGGING_NODE = "lagging-node"
     OUTAGE = "outage"
+    THREAD_PAUSE = "thread-pause"
     SLOWNESS = "slowness"
     OTHER_FAULT = "other-fault"
     ANY = "any"
@@ -158,6 +161,9 @@ EFFECTS: Mapping[Effect, EffectRow] = {
         "broken requests",
         Trigger.INTERRUPTED_REQUEST,
     ),
+    Effect.PAUSES_THREADS: EffectRow(
+        "paused threads", "had threads paused", "thread pause", Trigger.THREAD_PAUSE, Impact.MILD
+    ),
     Effect.DELAYS_MESSAGES: EffectRow(
         "late or lost packets",
         "had its packets disturbed{shape}",
@@ -207,6 +213,7 @@ OF_OLDER_RUNS: Mapping[str, tuple[Effect, ...]] = {
     "membership": (Effect.CHANGES_MEMBERS,),
     "admin": (Effect.ADMINISTERS,),
     "upgrade": (Effect.UPGRADES,),
+    "thread-pause": (Effect.PAUSES_THREADS,),
     "branch": (),
 }
 """By kind, the effects of faults whose journal records none."""

@@ -6,6 +6,7 @@ faults never heal each other. Nemeses are policy, facets are mechanism.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Annotated, Literal, Protocol, runtime_checkable
@@ -14,10 +15,12 @@ import msgspec
 
 from splitbrain.core.dataclass_fields import allow_dataclass_functions
 from splitbrain.core.host import Host
+from splitbrain.core.places import EVERYWHERE, Pause
 from splitbrain.core.roles import Roles
 from splitbrain.core.value import Value
 
 if TYPE_CHECKING:
+    from splitbrain.core.code_coverage import CodeCoverage
     from splitbrain.core.system import System
 
 Grudge = Mapping[str, frozenset[str]]
@@ -271,6 +274,62 @@ class DataFiles(_Layered, Protocol):
         """
 
 
+class ThreadPause(_Fault, frozen=True, kw_only=True):
+    """Where the threads of a daemon pause, and for how long."""
+
+    at: str | list[str] = EVERYWHERE
+    """Places, files or functions; see `core/places.py`."""
+    least_ms: Annotated[float, msgspec.Meta(ge=0.1, le=60_000)] = 1.0
+    most_ms: Annotated[float, msgspec.Meta(ge=0.1, le=60_000)] = 30.0
+    share: Annotated[float, msgspec.Meta(gt=0, le=1)] = 0.12
+    """Of a node's time, for all its pauses together."""
+    once: bool = False
+    """Whether just one thread pauses, until the fault is healed."""
+    rare_s: Annotated[float, msgspec.Meta(ge=0, le=10)] = 0.0
+    """For so long a single pause waits for a rare place; then it takes any."""
+    daemon: str | None = None
+    """Whose threads; None means those of all daemons."""
+
+    def __post_init__(self) -> None:
+        if self.least_ms > self.most_ms:
+            raise ValueError(f"least_ms is more than most_ms, which is {self.most_ms:g}")
+        if not (self.patterns and all(self.patterns)):
+            raise ValueError('at: name a place, such as "store.go:141" or "before send"')
+
+    @property
+    def patterns(self) -> Sequence[str]:
+        return [self.at] if isinstance(self.at, str) else self.at
+
+
+class Threads(_Layered, Protocol):
+    """The threads of the daemons, and the places in their programs."""
+
+    counts: Counter[str]
+    """The pauses that each place has had. Those with the fewest get the next."""
+    failure: str | None
+    """How pausing went wrong, so that the daemons may have been harmed."""
+
+    def cannot_pause(self) -> str | None:
+        """Return why threads cannot be paused here, or None if they can."""
+
+    def pause(self, layer: str, nodes: Sequence[str], pause: ThreadPause, seed: int) -> Value:
+        """Begin to pause threads on these nodes, unless this layer has.
+
+        Return by node {"at": the first place at which one has paused}, or {"waits": reason}.
+        Raises: HarnessError for a place that does not exist; NotInjectedYetError or
+        StillInjectingError if it is to be called again.
+        """
+
+    def collect(self, node: str) -> None:
+        """Fetch what a node has done so far, which a power cut would lose."""
+
+    def pauses(self) -> Sequence[Pause]:
+        """Return the pauses of all layers that are healed, in order of time."""
+
+    def coverage(self, calm_ns: int | None) -> CodeCoverage | None:
+        """Return which code has run, if that was measured. calm_ns: when other faults began."""
+
+
 class Resets(_Layered, Protocol):
     """Resets of the TCP connections that daemons have accepted."""
 
@@ -387,14 +446,15 @@ class Facets:
     data_files: DataFiles | None = None
     resets: Resets | None = None
     pods: Pods | None = None
+    threads: Threads | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Testbed(Facets):
     """What a nemesis acts on: the cluster's facets, and the system's optional interfaces.
 
-    network, clocks, hosts, stress, disks, dns, branches, data_files, resets, pods: a facet of the
-    cluster; None if it is not supported.
+    network, clocks, hosts, stress, disks, dns, branches, data_files, resets, pods, threads: a
+    facet of the cluster; None if it is not supported.
     """
 
     __test__ = False  # keeps pytest from collecting it

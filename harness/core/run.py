@@ -47,7 +47,7 @@ class Plan:
     """A name in the catalogue, or file.py:Name; so are workload, nemeses and cluster."""
     workload: str
     nemeses: tuple[str, ...] = ()
-    package_edition: int = 2
+    package_edition: int = 3
     """Packages such as `all` grow: they stand for the kinds that they had in this edition."""
     cluster: str = "embedded"
     node_count: int = 5

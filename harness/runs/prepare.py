@@ -379,9 +379,12 @@ def _is_useful(kind: str, plan: Plan, system: System, cluster: Cluster) -> bool:
     """Return whether the plan's packages have a kind, and the system has what it acts on."""
     if catalog.PACKAGED_SINCE[kind] > plan.package_edition or cluster.cluster_kind.is_simulated:
         return False
+    nemesis = cast("NodeFault[Any]", catalog.nemesis(kind))
+    if cluster.is_attached and nemesis.changes_programs:  # their owner has to ask for that
+        return False
     with plugin_code(plan.system):
         testbed = make_testbed(system, cluster)
-    return getattr(testbed, cast("NodeFault[Any]", catalog.nemesis(kind)).facet) is not None
+    return getattr(testbed, nemesis.facet) is not None
 
 
 def _schedule(

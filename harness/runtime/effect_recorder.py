@@ -125,6 +125,7 @@ class EffectRecorder:
             "data_files": {"wipe": lambda node, kept: add([node], Effect.LOSES_ALL_DATA)},
             "clocks": {"skew": lambda layer, skews: add(skews, Effect.CHANGES_CLOCKS)},
             "stress": {"stress": lambda layer, loads: add(loads, Effect.SLOWS_PROCESS)},
+            "threads": {"pause": lambda layer, nodes, *_, **__: add(nodes, Effect.PAUSES_THREADS)},
             "dns": {"fail": lambda layer, faults: add(faults, Effect.BREAKS_DNS)},
             "resets": {"reset": breaks},
             "cancels": {"cancel": breaks},

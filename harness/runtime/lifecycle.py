@@ -84,6 +84,7 @@ from splitbrain.runtime.service_watch import ServiceWatch
 from splitbrain.runtime.settler import Settler
 from splitbrain.runtime.start_up import StartUp
 from splitbrain.runtime.testbed import left_out, make_testbed
+from splitbrain.runtime.thread_watch import ThreadWatch
 from splitbrain.runtime.timing import Workers, timing_of
 from splitbrain.store.run_directory import MemoryRun, RunDirectory
 
@@ -144,6 +145,7 @@ class Lifecycle:
         self._is_loading = False
         self._observer = Observer(experiment.plan, experiment.cluster)
         self._leaders: LeaderWatch | None = None
+        self._threads = ThreadWatch(experiment.plan, experiment.cluster, run)
         self._fetcher = Fetcher(experiment.cluster, experiment.system, run.path)
         self._own_logs = OwnLogs(experiment.cluster)
         self._specs: Specs = {}
@@ -418,6 +420,7 @@ class Lifecycle:
         played = Played(left_out={**self._left_out})
         pacer = self._pacer(load, played)
         self._observer.begin(self._specs)
+        self._threads.begin(self._nemeses.values())
         if isinstance(self._interpreter, RealTimeInterpreter):
             own, pace = self._experiment.own_timeouts, self._cluster.topology.pace
             self._interpreter.own_timeouts = {worker: own[worker] * pace for worker in own}
@@ -606,6 +609,11 @@ class Lifecycle:
         """Heal the remaining faults, and collect evidence from the nodes."""
         with self._surviving():
             self._heal()
+            if self._scheduler is not None and (
+                paused := self._threads.end(self._scheduler.events)
+            ):
+                self._measured |= paused
+                self._run.write_json("facts.json", self._facts())
             if not self._control.abandoned and (observed := self._observer.end()):
                 self._measured[OBSERVED] = json.decode(json.encode(observed))
                 self._run.write_json("facts.json", self._facts())
@@ -703,6 +711,7 @@ class Lifecycle:
         """Called again and again during the load, in a thread of its own on real hosts."""
         self._records.sample_clocks(self._cluster, lambda: self._is_loading)
         self._observer.poll()
+        self._threads.poll()
         if self._leaders is not None:
             self._leaders.poll()
         self._fetcher.fetch_early(self._specs)

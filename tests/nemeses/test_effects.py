@@ -44,6 +44,7 @@ def willing_testbed() -> Testbed:
     facets = {item.name: Mock() for item in fields(Facets)}
     facets["resets"].reset.return_value = {"n2": {"resets": 1}}
     facets["data_files"].trap.return_value = {"n2": {"call": "write"}}
+    facets["threads"].pause.return_value = {"n2": {"at": "before send"}}
     facets["pods"] = SimpleNamespace(
         remove=lambda node, **_: {"pod": node}, is_ending=lambda _: False
     )

@@ -75,7 +75,7 @@ class Kubernetes(AgentCluster[PodHost]):
         self.clocks = PodClocks(self.host, self._addresses)
         self.daemons = PodDaemons(self.host, self._addresses)
         self.pods = PodRemoval(self.host, self.daemons)
-        self.disks = self.data_files = self.resets = None
+        self.disks = self.data_files = self.resets = self.threads = None
 
     def _reached(self) -> Mapping[str, PodHost]:
         return self._hosts

@@ -15,7 +15,9 @@ KIND = ClusterKind(
         **dict.fromkeys(_OF_FILES, "the volumes of pods are not touched"),
         **dict.fromkeys(("power", "reboot"), f"{_SHARED}: use `pod-delete`"),
         "membership": "pods keep the data of a removed member",
-        **dict.fromkeys(("reset", "failpoint"), "it would outlive a fault pod that is killed"),
+        **dict.fromkeys(
+            ("reset", "failpoint", "thread-pause"), "it would outlive a fault pod that is killed"
+        ),
         "stress": _SHARED,
     },
     needs={"clock": "x86-64"},

@@ -1,0 +1,257 @@
+"""The `threads` facet: pauses single threads, and keeps what the nodes report of it.
+
+The controller reads the programs, and tells each node at which offsets to set breakpoints. The node
+decides when to pause (`agent/turns.py`), and reports offsets, which get their names here.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import hashlib
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from dataclasses import dataclass, field
+from functools import partial, reduce
+from typing import Any
+
+from msgspec import structs
+
+from splitbrain.cluster.agent_client import AgentChannel, ask
+from splitbrain.cluster.host_facets import HostFacet
+from splitbrain.cluster.parallel import on_nodes
+from splitbrain.core.code_coverage import CodeCoverage, coverage_of
+from splitbrain.core.errors import (
+    HarnessError,
+    NotInjectedYetError,
+    RemoteError,
+    StillInjectingError,
+)
+from splitbrain.core.facets import ThreadPause
+from splitbrain.core.places import EVERYWHERE, Pause, Program, is_call
+from splitbrain.core.value import Value
+
+_READING_S = 0.2
+"""For so long at a time the scheduler waits for a program to be read."""
+_FETCH_LIMIT_S = 120.0
+_NS = 1_000_000_000
+
+
+@dataclass(slots=True)
+class _Job:
+    """What one layer does on one node."""
+
+    request: Mapping[str, Any]
+    pauses: list[Pause] = field(default_factory=list)
+    waits: str | None = None
+
+
+class AgentThreads(HostFacet[_Job]):
+    """The facet, for the nodes of one run."""
+
+    kind = "paused_threads"
+
+    def __init__(self, host: Callable[[str], AgentChannel], addresses: Mapping[str, str]) -> None:
+        super().__init__(host, addresses)
+        self.counts: Counter[str] = Counter()
+        self.failure: str | None = None
+        self._ended: list[Pause] = []
+        self._programs: dict[str, Future[Program]] = {}
+        self._names: dict[str, Mapping[int, str]] = {}
+        self._first_ns: dict[str, dict[int, int]] = {}
+        """By program, when each offset was first reached, if all its places had breakpoints."""
+        self._noting = threading.Lock()
+
+    def cannot_pause(self) -> str | None:
+        return self._reason("thread-pause-reason")
+
+    def pause(self, layer: str, nodes: Sequence[str], pause: ThreadPause, seed: int) -> Value:
+        if self._layers.targets(layer):
+            on_nodes(nodes, lambda node: self._collect(node, layer, self._layers.on(node)[layer]))
+        else:
+            self.apply_layer(layer, self._jobs(layer, nodes, pause, seed))
+        return {node: _proof(self._layers.on(node)[layer]) for node in nodes}
+
+    def collect(self, node: str) -> None:
+        for layer, job in self._layers.on(node).items():
+            with contextlib.suppress(RemoteError):  # another fault has taken the node down
+                self._collect(node, layer, job)
+
+    def pauses(self) -> Sequence[Pause]:
+        return sorted(self._ended, key=lambda pause: pause.time_ns)
+
+    def coverage(self, calm_ns: int | None) -> CodeCoverage | None:
+        parts = [
+            coverage_of(self._programs[digest].result(), first_ns, calm_ns)
+            for digest, first_ns in self._first_ns.items()
+        ]
+        return reduce(CodeCoverage.merged, parts) if parts else None
+
+    def apply_again(self, node: str) -> None:
+        """Go on pausing on a node that has booted. A single pause has ended with its thread."""
+        with self._lock:
+            for layer, job in self._layers.on(node).items():
+                if not (job.request["once"] and job.pauses):
+                    self._apply(node, layer)
+
+    def _apply(self, node: str, layer: str) -> Value:
+        job = self._layers.on(node)[layer]
+        self._note(node, layer, job, ask(self._host(node), "thread-pause", job.request))
+        return None
+
+    def _heal(self, node: str, layer: str) -> None:
+        job = self._layers.on(node)[layer]
+        report = self._collect(node, layer, job, ends=True)
+        if "ended" in report and not job.request["once"]:
+            self.failure = f"the tracer on {node} ended during {layer}: {report['ended']}"
+        now_ns = time.monotonic_ns()
+        self._ended += [
+            pause if pause.length_ns else structs.replace(pause, length_ns=now_ns - pause.time_ns)
+            for pause in job.pauses
+        ]
+        self._layers.remove(layer, node)
+
+    def _collect(self, node: str, layer: str, job: _Job, *, ends: bool = False) -> dict[str, Any]:
+        report = ask(self._host(node), "thread-pause-report", {"layer": layer, "ends": ends})
+        if report["left"]:
+            self.failure = f"the tracer on {node} was killed, which may have crashed its daemons"
+        if "ended" not in report:
+            self._note(node, layer, job, report)
+        return report
+
+    def _note(self, node: str, layer: str, job: _Job, report: Mapping[str, Any]) -> None:
+        now_ns = time.monotonic_ns()
+        with self._noting:
+            job.waits = report["waits"]
+            for place, ago_s in report["reached"]:
+                if not isinstance(place, str) and place[0] in self._first_ns:
+                    first_ns, time_ns = self._first_ns[place[0]], now_ns - round(ago_s * _NS)
+                    first_ns[place[1]] = min(time_ns, first_ns.get(place[1], time_ns))
+            for place, ago_s, length_s in report["pauses"]:
+                name = place if isinstance(place, str) else self._names[place[0]][place[1]]
+                time_ns, length_ns = now_ns - round(ago_s * _NS), round((length_s or 0) * _NS)
+                job.pauses.append(Pause(node, name, time_ns, length_ns, layer))
+                self.counts[name] += 1
+
+    # -- from a fault to the requests of its nodes
+
+    def _jobs(
+        self, layer: str, nodes: Sequence[str], pause: ThreadPause, seed: int
+    ) -> Mapping[str, _Job]:
+        """Raises: HarnessError for a place that no program has."""
+        self._require_known(nodes)
+        asked = {"daemon": pause.daemon}
+        files = on_nodes(nodes, lambda node: ask(self._host(node), "thread-pause-programs", asked))
+        if all(its is None for daemons in files.values() for its in daemons.values()):
+            raise NotInjectedYetError(f"{nodes[0]}: no daemon runs")
+        programs = self._read(files)
+        patterns = pause.patterns
+        sites = _sites(programs, [pattern for pattern in patterns if not is_call(pattern)])
+        if EVERYWHERE in patterns and not pause.once:
+            for digest in programs:
+                self._first_ns.setdefault(digest, {})
+        with self._noting:
+            counts = [*self._counts_at(sites)]
+        jobs = {}
+        for node, daemons in files.items():
+            # A daemon that is down now most likely has a program of another node.
+            digests = {name: programs if its is None else its for name, its in daemons.items()}
+            calls = {
+                daemon: _calls(patterns, [programs[digest] for digest in its])
+                for daemon, its in digests.items()
+            }
+            request = {
+                **structs.asdict(pause),
+                "layer": layer,
+                "seed": f"{seed} {node}",
+                "daemons": [*daemons],
+                "sites": {digest: sites[digest] for its in digests.values() for digest in its},
+                "calls": {daemon: its for daemon, its in calls.items() if its},
+                "counts": counts,
+            }
+            jobs[node] = _Job(request)
+        return jobs
+
+    def _counts_at(self, sites: Mapping[str, Sequence[int]]) -> Iterator[tuple[object, int]]:
+        yield from ((name, count) for name, count in self.counts.items() if is_call(name))
+        for digest, offsets in sites.items():
+            names = self._names[digest]
+            for offset in offsets:
+                if count := self.counts.get(names[offset]):
+                    yield (digest, offset), count
+
+    def _read(self, files: Mapping[str, Mapping[str, Any]]) -> Mapping[str, Program]:
+        """Return the programs of some nodes by digest. Raises: StillInjectingError meanwhile."""
+        from splitbrain.symbols.program import cached_program  # noqa: PLC0415 - slow
+
+        wanted = {}
+        for node, daemons in files.items():
+            for digest, about in (item for its in daemons.values() for item in (its or {}).items()):
+                if digest not in self._programs:
+                    fetch = partial(self._fetch, node, about["path"], about["bytes"], digest)
+                    reader = ThreadPoolExecutor(1, "program reader")
+                    self._programs[digest] = reader.submit(
+                        cached_program, about["name"], digest, about["bytes"], fetch
+                    )
+                    reader.shutdown(wait=False)
+                wanted[digest] = self._programs[digest]
+        if wait(wanted.values(), _READING_S).not_done:
+            raise StillInjectingError("the programs of its daemons are being read")
+        for digest, future in wanted.items():
+            if future.exception() is not None:
+                del self._programs[digest]  # the next fault tries again
+            if digest not in self._names:
+                self._names[digest] = dict(future.result().places())
+        return {digest: future.result() for digest, future in wanted.items()}
+
+    def _fetch(self, node: str, path: str, size: int, digest: str) -> bytes:
+        """Raises: HarnessError if the process has ended or has become another program."""
+        content = bytearray()
+        while len(content) < size:
+            request: dict[str, Value] = {"path": path, "offset": len(content)}
+            piece = ask(self._host(node), "thread-pause-read", request, timeout_s=_FETCH_LIMIT_S)
+            if not piece["base64"]:
+                break
+            content += base64.b64decode(piece["base64"])
+        if not hashlib.sha256(content).hexdigest().startswith(digest):
+            raise HarnessError(f"{node}: the program of a daemon changed while it was read")
+        return bytes(content)
+
+
+def _sites(programs: Mapping[str, Program], patterns: Sequence[str]) -> Mapping[str, Sequence[int]]:
+    """Return the offsets that match in each program. Raises: HarnessError if a pattern has none."""
+    sites: dict[str, set[int]] = {digest: set() for digest in programs}
+    for pattern in patterns:
+        found = {digest: program.offsets_at(pattern) for digest, program in programs.items()}
+        if pattern != EVERYWHERE and not any(found.values()):
+            raise HarnessError(_no_place(pattern, [*programs.values()]))
+        for digest, offsets in found.items():
+            sites[digest].update(offsets)
+    return {digest: sorted(offsets) for digest, offsets in sites.items()}
+
+
+def _no_place(pattern: str, programs: Sequence[Program]) -> str:
+    if not programs:
+        advice = 'name a system call, such as "before send"'
+        return f"there is no place {pattern!r}, since no daemon runs a compiled program: {advice}"
+    lacks = [f"{program.name} {program.lack}" for program in programs if program.lack]
+    names = ", ".join(program.name for program in programs)
+    advice = "; ".join(lacks) or "if its source has changed, write the line that it has now"
+    return f"this build of {names} has no place {pattern!r}: {advice}"
+
+
+def _calls(patterns: Sequence[str], programs: Sequence[Program]) -> Sequence[str]:
+    """Return the system calls that are places of a daemon; all if it has no source lines."""
+    has_lines = any(program.functions and not program.lack for program in programs)
+    if EVERYWHERE in patterns and not has_lines:
+        return [EVERYWHERE]
+    return [pattern for pattern in patterns if is_call(pattern)]
+
+
+def _proof(job: _Job) -> Value:
+    if job.pauses:
+        return {"at": job.pauses[0].place}
+    return {"waits": job.waits or "no thread has reached a place at which it could pause"}

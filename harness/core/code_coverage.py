@@ -1,0 +1,96 @@
+"""Which of the system's own lines have run, as the breakpoints of `thread-pause` have seen it.
+
+A line counts as "only under faults" if no run has reached it before its first other fault.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+
+import msgspec
+
+from splitbrain.core.places import Program
+
+
+class CoveredFunction(msgspec.Struct, frozen=True, array_like=True):
+    """The lines of a function in one file. Without lines, the line 0 stands for its entry."""
+
+    name: str
+    file: str
+    bytes: int
+    lines: frozenset[int]
+    ran: frozenset[int] = frozenset()
+    calm: frozenset[int] = frozenset()
+    """Those that ran before any other fault."""
+
+    def units(self, lines: Iterable[int]) -> Iterator[tuple[str, int]]:
+        """Yield what identifies some of its lines, also where they were inlined elsewhere."""
+        return ((self.file or self.name, line) for line in lines)
+
+
+class CodeCoverage(msgspec.Struct, frozen=True, dict=True):
+    """That of one run, or of several with the same programs."""
+
+    functions: tuple[CoveredFunction, ...] = ()
+    lacks: tuple[str, ...] = ()
+    """For each program without source lines, why."""
+
+    def merged(self, other: CodeCoverage) -> CodeCoverage:
+        by_name: dict[tuple[str, str], CoveredFunction] = {}
+        for new in (*self.functions, *other.functions):
+            old = by_name.get((new.name, new.file))
+            by_name[new.name, new.file] = new if old is None else _union(old, new)
+        return CodeCoverage((*by_name.values(),), (*dict.fromkeys(self.lacks + other.lacks),))
+
+    @cached_property
+    def total(self) -> frozenset[tuple[str, int]]:
+        return frozenset(unit for it in self.functions for unit in it.units(it.lines))
+
+    @cached_property
+    def ran(self) -> frozenset[tuple[str, int]]:
+        return frozenset(unit for it in self.functions for unit in it.units(it.ran))
+
+    @cached_property
+    def only_under_faults(self) -> frozenset[tuple[str, int]]:
+        return self.ran.difference(unit for it in self.functions for unit in it.units(it.calm))
+
+    def never_ran(self) -> Sequence[CoveredFunction]:
+        """Return the functions of which no line ran anywhere, the largest first."""
+        return self._largest(it for it in self.functions if self.ran.isdisjoint(it.units(it.lines)))
+
+    def ran_only_under_faults(self) -> Sequence[CoveredFunction]:
+        """Return the functions that only faults have brought to run, the largest first."""
+        return self._largest(
+            it for it in self.functions if it.ran and {*it.units(it.ran)} <= self.only_under_faults
+        )
+
+    @staticmethod
+    def _largest(functions: Iterable[CoveredFunction]) -> Sequence[CoveredFunction]:
+        whole = (function for function in functions if function.bytes)
+        return sorted(whole, key=lambda it: (-len(it.lines), -it.bytes, it.name))
+
+
+def coverage_of(program: Program, first_ns: Mapping[int, int], calm_ns: int | None) -> CodeCoverage:
+    """Return what ran of a program.
+
+    first_ns: when each offset was first reached. calm_ns: when the first other fault began, if any.
+    """
+    functions = []
+    for function in program.functions:
+        places = zip(function.lines, function.offsets, strict=True)
+        reached = [(line, first_ns[offset]) for line, offset in places if offset in first_ns]
+        calm = (line for line, time_ns in reached if calm_ns is None or time_ns < calm_ns)
+        lines, ran = frozenset(function.lines), frozenset(line for line, _ in reached)
+        functions.append(
+            CoveredFunction(
+                function.name, function.file, function.bytes, lines, ran, frozenset(calm)
+            )
+        )
+    lacks = (f"{program.name} {program.lack}",) if program.lack else ()
+    return CodeCoverage().merged(CodeCoverage((*functions,), lacks))
+
+
+def _union(old: CoveredFunction, new: CoveredFunction) -> CoveredFunction:
+    lines, ran, calm = old.lines | new.lines, old.ran | new.ran, old.calm | new.calm
+    return CoveredFunction(old.name, old.file, max(old.bytes, new.bytes), lines, ran, calm)

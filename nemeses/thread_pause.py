@@ -1,0 +1,68 @@
+"""Pauses single threads of a daemon at chosen places, while its other threads go on.
+
+A race lies between two steps of one thread, often a few instructions apart. A pause there widens it
+to milliseconds, in the program as it is shipped. `ThreadPause` has the parameters.
+
+A single pause (`once`) takes hold when its thread stands, and lasts until it is healed. So a kill,
+a power cut or a partition that starts `after` it meets the thread at that place.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import structs
+
+from splitbrain.core.effects import Effect
+from splitbrain.core.errors import NotInjectedYetError
+from splitbrain.core.facets import Testbed, ThreadPause
+from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.value import Value
+from splitbrain.nemeses.node_fault import VariedFault, detail_of, pinned, required
+
+MOST_MS = (10, 30, 30, 100)
+"""Short pauses give more places their turn, and long ones let more requests overtake."""
+RARE_S = 1.5
+_SEEDS = 2**31
+
+
+class ThreadPauses(VariedFault[ThreadPause]):
+    """Pauses threads; see the module."""
+
+    kind, effects = "thread-pause", (Effect.PAUSES_THREADS,)
+    parameters = ThreadPause
+    facet, lack = "threads", "this cluster cannot pause the threads of its daemons"
+    changes_programs = True
+
+    def unavailable(self, testbed: Testbed) -> str | None:
+        return self.lack if testbed.threads is None else testbed.threads.cannot_pause()
+
+    def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
+        """Choose short pauses everywhere, or one pause for the whole fault."""
+        short, single = self.repeated(rng), self.aimed("one", rng, context)
+        return structs.replace(fault, params=rng.choice((short, short, single), 3))
+
+    def repeated(self, rng: Keyed) -> Mapping[str, Value]:
+        """Return the parameters of short pauses everywhere, which a hunt keeps for a whole run."""
+        return {"most_ms": rng.choice(MOST_MS, 1)}
+
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value]:
+        """Return the parameters of a single pause, mostly in rare code."""
+        return {"once": True, "rare_s": rng.choice((0.0, RARE_S, RARE_S), 2)}
+
+    def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
+        pause, seed = self.read_parameters(fault), view.rng.child("turns").integer(_SEEDS)
+        detail: Value = {"shape": "once" if pause.once else "repeated", "seed": seed}
+        return structs.replace(super().resolve(fault, view), detail=detail)
+
+    def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
+        """The proof is where a thread has paused. Raises: NotInjectedYetError until one has."""
+        threads, nodes = required(testbed.threads, self.lack), pinned(testbed, resolved)
+        pause, seed = self.read_parameters(resolved.fault), detail_of(resolved, "seed", int)
+        found: Any = threads.pause(resolved.fault.id, nodes, pause, seed)
+        paused: dict[str, Value] = {node: it for node, it in found.items() if "waits" not in it}
+        if not paused:
+            raise NotInjectedYetError(f"{nodes[0]}: {found[nodes[0]]['waits']}")
+        return Injection(resolved=resolved, proof={"paused": paused})
