@@ -31,6 +31,7 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple, Protocol
 
 from splitbrain.core.bug import KnownFinding
+from splitbrain.core.effects import EFFECTS, MILD
 from splitbrain.core.findings import Symptom, Trigger
 from splitbrain.core.verdict import Failure
 from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
@@ -40,6 +41,9 @@ _COMMON_NAMES = frozenset(Failure.parse(text).anomaly for text in UNSYNCED)
 _MORE_EXACT_OUTAGES = frozenset({Trigger.LAGGING_NODE, Trigger.INTERRUPTED_REQUEST})
 _FRAMES = re.compile(r", in (?!\S+\.rs$)(?:\S+$|.+ < |<.+>::)")
 """How a signature ends that has frames. A Rust panic without a backtrace names only its file."""
+
+_BACKGROUND = frozenset(EFFECTS[effect].trigger for effect in MILD)
+"""The triggers of faults that hunts keep for a whole run."""
 
 
 class Comparable(Protocol):
@@ -124,7 +128,7 @@ def accepts(
     if not accepted.triggers or Trigger.ANY in accepted.triggers:
         return True
     # Most runs have a delay throughout, so that counts only where nothing else happened.
-    counted = {*triggers[:1], *(trigger for trigger in triggers if trigger is not Trigger.SLOWNESS)}
+    counted = {*triggers[:1], *(trigger for trigger in triggers if trigger not in _BACKGROUND)}
     return not counted.isdisjoint(accepted.triggers)
 
 

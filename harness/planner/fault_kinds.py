@@ -45,6 +45,7 @@ ADMIN = EFFECTS[Effect.ADMINISTERS].label
 REQUESTS = EFFECTS[Effect.BREAKS_REQUESTS].label
 MEMBERS = EFFECTS[Effect.CHANGES_MEMBERS].label
 CORRUPTION = EFFECTS[Effect.DAMAGES_FILES].label
+THREAD_PAUSE = EFFECTS[Effect.PAUSES_THREADS].label
 STRESS = EFFECTS[Effect.SLOWS_PROCESS].label
 DNS = EFFECTS[Effect.BREAKS_DNS].label
 _DRAWS = 12
@@ -184,6 +185,11 @@ class FaultKind:
         """Return parameters under which a system just works more slowly, if it has such."""
         mild = getattr(self.nemesis, "mild", None)
         return mild(rng) if callable(mild) else None
+
+    def repeated(self, rng: Keyed) -> Mapping[str, Value] | None:
+        """Return parameters under which it pauses threads again and again, if it has such."""
+        repeated = getattr(self.nemesis, "repeated", None)
+        return repeated(rng) if self.effect == THREAD_PAUSE and callable(repeated) else None
 
     def lacks_files(self, observed: Observed) -> str | None:
         """Return what to do if it needs files of the daemons, and none are known."""

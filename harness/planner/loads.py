@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, replace
 
 from splitbrain.planner.weights import Weights
-from splitbrain.planner.workload_turns import ACCUMULATING, CATCHING_UP, TRANSACTIONS
+from splitbrain.planner.workload_turns import ACCUMULATING, CATCHING_UP, REGISTER, TRANSACTIONS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,6 +21,8 @@ class RunLoad:
     is_single: bool = False
     is_gentle: bool = False
     """No fault stops a node."""
+    pauses_threads: bool = False
+    """Threads pause throughout, and other faults come only with a paused thread."""
     workloads: tuple[str, ...] = ()
     """The workloads that it prefers."""
 
@@ -39,6 +41,10 @@ RACING_TRANSACTIONS = RunLoad(is_heavy=True, is_gentle=True, workloads=(TRANSACT
 """Races between transactions need many operations, and no outage."""
 ONE_KEY = RunLoad(is_heavy=True, has_one_key=True)
 """A system that fails over slowly serves little under faults, so its first run looks for races."""
+RACING_THREADS = RunLoad(is_heavy=True, pauses_threads=True)
+"""A pause shows a race only if other requests come meanwhile, and rare code needs many writes."""
+RACING_ON_ONE_KEY = replace(RACING_THREADS, has_one_key=True, workloads=(REGISTER,))
+"""Most races also need those requests to have the same key."""
 
 SLOW_FAILOVER_S = 5.0
 """With a slower failover, most of a run with faults is an outage."""
@@ -57,6 +63,8 @@ def load_of(number: int, failover_s: float, weights: Weights) -> RunLoad:
         HEAVY: weights.heavy_runs,
         FAR_BEHIND: weights.far_behind_runs,
         RACING_TRANSACTIONS: weights.transaction_runs,
+        RACING_ON_ONE_KEY: weights.race_runs * 2 / 3,
+        RACING_THREADS: weights.race_runs / 3,
     }
     turns: Counter[RunLoad] = Counter()
     chosen = LIGHT
@@ -64,6 +72,8 @@ def load_of(number: int, failover_s: float, weights: Weights) -> RunLoad:
         allowed = [load for load, share in shares.items() if share > 0]
         if run + 1 < FIRST_FAR_RUN:
             allowed = [load for load in allowed if not load.lags_far]
+        if run == 0:  # the first run finds the data directories, which needs the tracer too
+            allowed = [load for load in allowed if not load.pauses_threads]
         chosen = min(allowed, key=lambda load: (turns[load] + 0.5) / shares[load])
         turns[chosen] += 1
     return chosen

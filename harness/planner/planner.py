@@ -51,11 +51,13 @@ from splitbrain.planner.fault_kinds import (
     CLOCK,
     CORRUPTION,
     CRASH,
+    PARTITION,
     PAUSE,
     POWER_CUT,
     REQUESTS,
     SINGLE,
     STRESS,
+    THREAD_PAUSE,
     FaultKind,
     effect_names,
     experiment_of,
@@ -94,6 +96,7 @@ faults, a bug that needs none may look like the accepted one. If that one needs 
 the hunt has, these are the only runs without it."""
 _GENTLE = (REQUESTS, ADMIN, STRESS)
 """The effects that stop no node."""
+_WITH_PAUSED_THREAD = (THREAD_PAUSE, CRASH, POWER_CUT, PARTITION)
 
 
 class Planner:
@@ -232,7 +235,10 @@ class Planner:
         return replace(plan, nemeses=())
 
     def _load_of(self, number: int, avoided: Collection[str]) -> RunLoad:
-        load = load_of(number, failover_of(self._usual.system), self._weights)
+        weights = replace(self._weights, race_runs=self._race_runs())
+        load = load_of(number, failover_of(self._usual.system), weights)
+        if load.pauses_threads and all(kind.is_avoided(avoided) for kind in self._thread_kinds()):
+            return HEAVY
         if load.is_gentle and TRANSACTIONS not in self._plans:
             return LIGHT
         if load.is_single and (SINGLE in avoided or not self._single.is_tried):
@@ -242,6 +248,18 @@ class Planner:
         if load is LIGHT and self._knowledge.design_of(None).leadership is Leadership.NONE:
             return replace(load, has_one_key=True)  # only racing reads show replicas that differ
         return load
+
+    def _thread_kinds(self) -> Sequence[FaultKind]:
+        known = self._knowledge
+        pausing = (kind for kind in known.usual_kinds() if kind.repeated(Keyed.of(0)) is not None)
+        return [*filter(known.may_work, pausing)]
+
+    def _race_runs(self) -> float:
+        """Return the weight of the runs that look for races inside a server."""
+        if not self._thread_kinds():
+            return 0.0
+        is_single = self._usual.plan.node_count == 1
+        return self._weights.race_runs * (self._weights.single_node_races if is_single else 1.0)
 
     def _shows_damage(self, workload: str, load: RunLoad) -> bool:
         """Return whether a run would notice that a damaged file has lost an old write."""
@@ -314,7 +332,9 @@ class Planner:
     ) -> Sequence[FaultKind]:
         """Narrow the kinds down for a run. A rule that would leave none is ignored."""
         kinds = [kind for kind in kinds if self._knowledge.may_work(kind)] or kinds
-        if load.is_single:
+        if load.pauses_threads:
+            kinds = [kind for kind in kinds if kind.effect in _WITH_PAUSED_THREAD] or kinds
+        elif load.is_single:
             kinds = [
                 replace(kind, operations=self._single.operations(kind.operations))
                 for kind in kinds
@@ -354,6 +374,8 @@ class Planner:
             # What a power cut loses would hide all else that a workload's first run shows.
             may_end_with_power_cut=self._turns.runs[plan.workload] > 1,
             survey_with=survey_with,
+            load_s=plan.time_limit_s,
+            knows_files=bool(self.experience.observed.data_dirs or self.experience.kinds),
             situation_by_name=self._situation_by_name,
         )
         # Twice as many as are expected to fit, and at least one for each second.
@@ -410,7 +432,8 @@ class Planner:
 
         drawn = [*filter(is_drawn, kinds)] or kinds
         others = [kind for kind in drawn if kind.effect != CORRUPTION]
-        if len(others) == len(drawn) or not all(count_by_kind[kind.name] for kind in others):
+        due = [kind for kind in others if kind.effect != THREAD_PAUSE]  # it has runs of its own
+        if len(others) == len(drawn) or not all(count_by_kind[kind.name] for kind in due):
             return others
         # With damaged files on one node the others must lose nothing, but the leader is to change.
         return [kind for kind in kinds if kind.effect in (CORRUPTION, PAUSE) or kind.is_clean_stop]

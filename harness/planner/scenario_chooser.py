@@ -7,7 +7,9 @@ most urgent first:
 2. Each effect that has not come yet, alone, and each new nemesis of the user.
 3. The situations that are furthest behind their weights.
 
-Slow links may lie under all of them, and a crash of all nodes may end the run.
+Slow links or short pauses of threads may lie under all of them, and a crash of all nodes may end
+the run. A run for races has those pauses alone at first, and then only situations in which a single
+thread is paused for long.
 """
 
 from __future__ import annotations
@@ -36,6 +38,7 @@ from splitbrain.planner.fault_kinds import (
     POWER_CUT,
     SINGLE,
     STRESS,
+    THREAD_PAUSE,
     FaultKind,
     plainest,
 )
@@ -55,6 +58,8 @@ RARE_FACTOR = 0.1
 """For a file operation that this load is unlikely to reach in time."""
 SURELY_PLAYED = 3
 """A run has time for so many scenarios, if need be in overtime."""
+ALONE_SHARE = 0.6
+"""For this part of a run for races, nothing but short pauses disturbs the load."""
 LEAST_HEAD_START = 0.3
 """The least random part of a count. From 0, short hunts would often begin with light situations."""
 
@@ -73,6 +78,9 @@ class ScenarioChooser:
     misses: Counter[Situation]
     """How often a situation did not come about. That counts too, or it would take all the time."""
     may_end_with_power_cut: bool
+    load_s: float = 0.0
+    knows_files: bool = True
+    """Whether a run has ended, and so has traced the daemons for their data directories."""
     survey_with: FaultKind | None = None
     """The kind that takes each of its nodes down in turn, if this run is to do that."""
     situation_by_name: dict[str, Situation] = field(default_factory=dict)
@@ -83,6 +91,14 @@ class ScenarioChooser:
     def choose(self, count: int) -> tuple[Scenario, ...]:
         """Return so many scenarios, and those that open and end the run."""
         weighted = self._weighted_situations()
+        racing = {key: weighted.pop(key) for key in [*weighted] if key.pauses_thread}
+        if racing and (self.load.pauses_threads or not weighted):
+            pauses = [*self._thread_pauses(alone_s=ALONE_SHARE * self.load_s)]
+            return (
+                *pauses,
+                *itertools.islice(self._most_urgent(racing), count),
+                *self._last_crash(),
+            )
         opening = [*self._survey(), *self._new_kinds([*weighted])]
         damages_files = any(kind.effect == CORRUPTION for kind in self.kinds)
         if damages_files:
@@ -99,6 +115,8 @@ class ScenarioChooser:
         self._bring_service_forward(scenarios)
         if self._is_slow(has_opening=bool(opening)):
             scenarios = [*self._slowness(), *scenarios]
+        if self._is_paused():
+            scenarios = [*self._thread_pauses(), *scenarios]
         if not damages_files:
             scenarios += self._last_crash()
         return tuple(scenarios)
@@ -166,7 +184,7 @@ class ScenarioChooser:
         by_name: dict[str, FaultKind] = {}
         for kind in self.kinds:  # the role that matters most comes first
             is_new = not (self.count_by_kind[kind.name] or self._is_variant(kind))
-            if is_new or kind.effect == CORRUPTION:
+            if (is_new and kind.effect != THREAD_PAUSE) or kind.effect == CORRUPTION:
                 by_name.setdefault(kind.name, kind)
 
         def urgency(kind: FaultKind) -> tuple[bool, ...]:
@@ -272,6 +290,22 @@ class ScenarioChooser:
             kind, params = rng.choice(mild, 1)
             situation = Situation(kind.effect, ALL, State.THROUGHOUT, kind.role)
             yield self._writer(situation, kind).throughout(params)
+
+    def _is_paused(self) -> bool:
+        if any(kind.runs_alone for kind in self.kinds) or self.load.lags_far:
+            return False
+        if self.survey_with is not None or not self.knows_files:  # it would measure wrong
+            return False
+        return self.rng.child("is paused").uniform(0, 1) < self.weights.paused_share
+
+    def _thread_pauses(self, alone_s: float = 0.0) -> Iterator[Scenario]:
+        """Yield short pauses for the whole load, for each role. alone_s: before any other fault."""
+        rng = self.rng.child("pauses")
+        pausing = [(kind, params) for kind in self.kinds if (params := kind.repeated(rng))]
+        for index, (kind, params) in enumerate(pausing, 1):
+            situation = Situation(kind.effect, ALL, State.THROUGHOUT, kind.role)
+            writer = self._writer(situation, kind)
+            yield writer.throughout(params, alone_s=alone_s if index == len(pausing) else 0.0)
 
     def _last_crash(self) -> Iterator[Scenario]:
         if self.rng.child("last").uniform(0, 1) >= self.weights.last_crash_share:

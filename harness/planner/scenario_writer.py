@@ -48,6 +48,7 @@ from splitbrain.planner.fault_kinds import (
     PAUSE,
     REQUESTS,
     SINGLE,
+    THREAD_PAUSE,
     FaultKind,
     of_role,
     plainest,
@@ -57,6 +58,8 @@ from splitbrain.planner.times import Times
 
 INJECT_S = 3.0
 """How long a fault may take to take hold on a busy machine, once there is a leader to hit."""
+FIRST_PAUSE_S = 10.0
+"""The same for a pause of a thread: the program may have to be read, and rare code to come."""
 TRAP_S = 2.5
 """How long a crash point is awaited beyond the time in which its operation is expected."""
 LONGEST_TRAP_S = 15.0
@@ -143,12 +146,13 @@ class ScenarioWriter:
         by_state[state](self.kind, self.situation.who)
         return Scenario(self.situation.name, (*self._steps,), needs_failover=state is State.ELECTED)
 
-    def throughout(self, params: Mapping[str, Value]) -> Scenario:
-        """Return a fault of all nodes that stays for the whole load."""
+    def throughout(self, params: Mapping[str, Value], alone_s: float = 0.0) -> Scenario:
+        """Return a fault of all nodes that stays for the whole load. alone_s: before the next."""
         fault = self._begin(self.kind, in_role(self.kind.role, "all"), params)
-        return Scenario(
-            self.situation.name, (*self._steps, AwaitFault(fault, INJECT_S)), "throughout"
-        )
+        self._steps.append(AwaitFault(fault, self._inject_s(self.kind)))
+        if alone_s:
+            self._steps.append(Sleep(round(alone_s, 3)))
+        return Scenario(self.situation.name, (*self._steps,), "throughout")
 
     def last(self, target: Value) -> Scenario:
         """Return a fault that comes when the time of the load is over."""
@@ -371,6 +375,8 @@ class ScenarioWriter:
         first = self._inject(other, who, params=other.mild(self._rng()) if only_slows else None)
         if self.situation.meets_snapshots:
             self._await_snapshot()
+        if other.effect == THREAD_PAUSE and self._rng().integer(2):
+            self._steps.append(Heal(first))  # what a race has done to the files shows in a restart
         if other.effect != PARTITION:  # a lease has to be hit before it runs out
             self._sleep(INSTANT[0], SOME_REQUESTS[1])
         second = self._inject(kind, who, {"same": first})
@@ -460,7 +466,10 @@ class ScenarioWriter:
         """Keep a fault for as long as the system needs to react to it."""
         if kind.ends_by_itself:
             return
-        deposes = kind.effect in (*SILENCING, PACKETS, MEMBERS) or Effect.UNKNOWN in kind.effects
+        deposes = (
+            kind.effect in (*SILENCING, PACKETS, MEMBERS, THREAD_PAUSE)
+            or Effect.UNKNOWN in kind.effects
+        )
         if who == LEADER and deposes and kind.design.may_fail_over:
             self._await_failover(fault)
             self._sleep(*SOME_REQUESTS)  # the old leader is asked for what the new one has written
@@ -494,10 +503,13 @@ class ScenarioWriter:
             )
         params = drawn.params if params is None else params
         fault = self._begin(kind, target or drawn.target, params)
-        self._steps.append(AwaitFault(fault, INJECT_S + self.times.failover_s))
+        self._steps.append(AwaitFault(fault, self._inject_s(kind) + self.times.failover_s))
         if not params and (kind.effect == PARTITION or Effect.HOLDS_DOWN in kind.effects):
             self._silencing.add(fault)
         return fault
+
+    def _inject_s(self, kind: FaultKind) -> float:
+        return FIRST_PAUSE_S if kind.effect == THREAD_PAUSE else INJECT_S
 
     def _begin(self, kind: FaultKind, target: Value, params: Mapping[str, Value]) -> str:
         fault = f"{kind.name}-{next(self.fault_numbers)}"

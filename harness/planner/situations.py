@@ -33,6 +33,7 @@ from splitbrain.planner.fault_kinds import (
     REQUESTS,
     SINGLE,
     STRESS,
+    THREAD_PAUSE,
     FaultKind,
     of_role,
     plainest,
@@ -44,10 +45,10 @@ SILENCING = (CRASH, PAUSE, PARTITION)
 ENDING = (CRASH, POWER_CUT)
 """The effects after which a node has only what is in its files."""
 _BESIDE: Mapping[str, Sequence[str]] = {
-    CRASH: (CLOCK, PACKETS, DISK, ADMIN, PARTITION),
-    POWER_CUT: (DISK, ADMIN),
+    CRASH: (CLOCK, PACKETS, DISK, ADMIN, PARTITION, THREAD_PAUSE),
+    POWER_CUT: (DISK, ADMIN, THREAD_PAUSE),
     PAUSE: (CLOCK, PACKETS, PARTITION),
-    PARTITION: (CLOCK, PACKETS, DISK, REQUESTS),
+    PARTITION: (CLOCK, PACKETS, DISK, REQUESTS, THREAD_PAUSE),
     CLOCK: (PARTITION,),
 }
 """For an effect, those that a node may have already, and that can change what it does."""
@@ -126,6 +127,10 @@ class Situation(msgspec.Struct, frozen=True, omit_defaults=True):
         """Whether a node must start from a snapshot that it has just received, or has misdated."""
         has_wrong_clock = self.state is State.BESIDE and self.other == CLOCK
         return self.effect in ENDING and (self.state is State.CATCHING_UP or has_wrong_clock)
+
+    @property
+    def pauses_thread(self) -> bool:
+        return THREAD_PAUSE in (self.effect, self.other if self.state is State.BESIDE else None)
 
     @property
     def leaves_service(self) -> bool:

@@ -92,7 +92,11 @@ class RunCosts:
         overheads_s = self._overheads_s.setdefault(plan.node_count == 1, deque(maxlen=RECENT_RUNS))
         overheads_s.append(result.took_s - result.load_s)
         self._write_shares.append(played.writes / max(1.0, result.load_s) / (plan.rate_hz or 1))
-        self._scenarios_s.extend(played.took_s.values())
+        self._scenarios_s.extend(
+            took_s
+            for index, took_s in played.took_s.items()
+            if plan.scenarios[index].when != "throughout"  # it may be most of the load
+        )
 
     def writes_hz(self, rate_hz: float | None) -> float:
         """Return how many writes a second are likely to succeed at a rate of operations."""

@@ -49,6 +49,9 @@ class Weights:
     # Runs.
     slow_share: float = 0.6
     """Of light loads, with slow links or disks throughout: otherwise races last a millisecond."""
+    paused_share: float = 0.2
+    """Of runs that are not for races, with short pauses of threads throughout all the same. They
+    reach the code that only other faults bring to run."""
     last_crash_share: float = 0.7
     """Of runs that end with a crash of all nodes, so that final reads show what is on the disks.
     In the others they show what is only in memory."""
@@ -68,6 +71,10 @@ class Weights:
     heavy_runs: float = 4
     far_behind_runs: float = 3
     transaction_runs: float = 2
+    race_runs: float = 6
+    """In addition, if threads can be paused."""
+    single_node_races: float = 3.0
+    """A factor for those if the system has only one node, and so few other situations."""
 
     def without(self, rule: str) -> Weights:
         """Return these weights with one of `RULES` switched off."""

@@ -25,6 +25,7 @@ from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.trial import SEARCH_S, TrialResult, prepare_for_hosts
 from splitbrain.planner.planner import Planner
 from splitbrain.planner.repeats import Repeats
+from splitbrain.planner.weights import Weights
 from splitbrain.runs.plan import PlanOptions
 from splitbrain.runs.prepare import prepare
 from splitbrain.store.run_directory import plan_from_value, plan_to_value
@@ -186,12 +187,41 @@ def test_heavy_runs_mostly_write_and_get_what_needs_many_writes(tmp_path):
         steps = [step for plan in plans for one in plan.scenarios[:PLAYED] for step in one.steps]
         return [step.count for step in steps if isinstance(step, AwaitWrites) and step.count > 99]
 
-    plans = hunted(Planner(planned(workloads=("register",)), tmp_path, ("node_count",)), 16, result)
+    registers, weights = planned(workloads=("register",)), Weights(race_runs=0)
+    plans = hunted(Planner(registers, tmp_path, ("node_count",), weights=weights), 16, result)
     heavy = [plan for plan in plans if plan.rate_hz > 1000]
     assert [plan.parameters["reads"] for plan in heavy] == [1] * 5
     assert len(waits(heavy)) > len(heavy)
     assert min(waits(heavy[1:])) >= 3000  # the first has seen no snapshot yet
     assert not waits(plan for plan in plans if plan not in heavy)
+
+
+def pauses_of(plan):
+    return [fault for fault in faults_of(plan.scenarios) if fault.kind == "thread-pause"]
+
+
+def test_some_runs_look_for_races_and_have_other_faults_only_at_a_paused_thread(tmp_path):
+    plans = hunted(Planner(planned(), tmp_path), 30)
+    racing = [plan for plan in plans if any(it.params.get("once") for it in pauses_of(plan))]
+    assert (len(racing), pauses_of(plans[0])) == (6, [])
+    for plan in racing:
+        first, *others, _ = plan.scenarios
+        assert (first.when, first.injects[0].target) == ("throughout", "all")
+        assert first.steps[-1].s == pytest.approx(0.6 * plan.time_limit_s, abs=0.01)
+        assert plan.rate_hz > 1000
+        assert all(scenario.injects[0].params["once"] for scenario in others)
+    later = {it.kind for plan in racing for one in plan.scenarios[1:-1] for it in one.injects[1:]}
+    assert {"kill", "power", "partition"} <= later
+    assert sum(plan.parameters.get("concurrent_keys") == 1 for plan in racing) >= 4
+    assert 0 < sum(bool(pauses_of(plan)) for plan in plans if plan not in racing) < 10
+
+
+def test_a_single_node_has_more_runs_for_races_and_a_hunt_may_have_only_those(tmp_path):
+    single = hunted(Planner(planned(node_count=1), tmp_path, ("node_count",)), 12)
+    assert sum(len(pauses_of(plan)) > 1 for plan in single) >= 5
+    for plan in hunted(Planner(planned(nemeses=("thread-pause",)), tmp_path), 4):
+        assert plan.scenarios[0].when == "throughout"
+        assert faults_of(plan.scenarios) == pauses_of(plan)
 
 
 def test_workloads_that_a_register_implies_get_few_runs(tmp_path):
