@@ -101,6 +101,16 @@ class FaultLife:
         held = _object(_object(self.proof).get("held"))
         return {node: _object(call) for node, call in held.items() if "file" in _object(call)}
 
+    @property
+    def place(self) -> str:
+        """For a fault that pauses threads at only one place, that place; else ""."""
+        if Effect.PAUSES_THREADS not in self.effects:
+            return ""
+        params = _object(_object(_object(self.resolved).get("fault")).get("params"))
+        paused = _object(_object(self.proof).get("paused")).values()
+        first = next((str(_object(item).get("at", "")) for item in paused), "")
+        return first if params.get("once") or params.get("at") in (first, [first]) else ""
+
     def overlaps(self, from_ns: int, until_ns: int) -> bool:
         """Return whether it took hold, and nodes can have felt it at any time of a period."""
         is_over = self.healed_ns is not None and self.healed_ns < from_ns

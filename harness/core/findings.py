@@ -14,6 +14,7 @@ import msgspec
 
 from splitbrain.core.effects import EFFECTS, OF_OLDER_RUNS, Effect
 from splitbrain.core.effects import Trigger as Trigger  # noqa: PLC0414 - findings are named by it
+from splitbrain.core.places import place_text
 from splitbrain.core.verdict import Anomaly, Failure, Verdict, found_anomalies
 
 OUTAGES = frozenset(
@@ -112,8 +113,12 @@ class NeededFault(msgspec.Struct, frozen=True):
     """How many nodes it hit."""
     target: str = ""
     """Those nodes in words, such as "the leader" or "all nodes"."""
+    place: str = ""
+    """Where it pauses threads, if that is one place."""
 
     def __str__(self) -> str:
+        if self.place:
+            return f"a thread paused {place_text(self.place)}"
         # A user's fault keeps its name: "a partition" would name a fault that was never planned.
         row = EFFECTS[self.effect if self.kind in OF_OLDER_RUNS else Effect.UNKNOWN]
         name = row.noun or f"the fault {self.kind}"

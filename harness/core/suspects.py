@@ -156,7 +156,7 @@ def described(fault: FaultLife, node_count: int, *, knows_leader: bool = True) -
             target = _TARGET_NAMES[name]
         case _:
             target = "one node" if count == 1 else f"{count} nodes"
-    return NeededFault(fault.kind, effect, count, target)
+    return NeededFault(fault.kind, effect, count, target, fault.place)
 
 
 def _had_effect(fault: FaultLife) -> bool:

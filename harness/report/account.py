@@ -19,6 +19,8 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife, by_beginning, fault_lives
 from splitbrain.core.node_time import LogLine, NodeTime, log_lines
 from splitbrain.core.operation import Operation
+from splitbrain.core.places import Pause, pauses_in
+from splitbrain.core.suspect_pauses import suspect_pauses
 from splitbrain.core.suspects import is_loss, likeliest
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.durations import moment_text
@@ -104,6 +106,11 @@ class Account:
     def suspects_text(self, anomaly: Anomaly) -> str:
         """Return the suspects of an anomaly in words; empty if no fault came before it."""
         return ", ".join(map(self.fault_text, self.suspects(anomaly)))
+
+    def suspect_pauses(self, anomaly: Anomaly) -> Sequence[Pause]:
+        """Return the pauses of threads before an anomaly, the likeliest cause first."""
+        pauses = pauses_in(self.evidence.facts)
+        return suspect_pauses(self.narrowed(anomaly), pauses) if pauses else ()
 
     def narrowed(self, anomaly: Anomaly) -> Anomaly:
         """Return a lost element with only its last sighting, and the first read without it.

@@ -24,11 +24,12 @@ from math import inf
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.operation import Operation
+from splitbrain.core.places import Pause, place_text
 from splitbrain.core.suspects import is_loss, nodes_of
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.account import Account
-from splitbrain.report.durations import NS_PER_S
+from splitbrain.report.durations import NS_PER_S, duration_text
 from splitbrain.report.fault_effect import fault_name, healing_text, hit_text
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.leaders import Term
@@ -146,6 +147,12 @@ def _record_step(account: Account, record: Value) -> Step | None:
     return None
 
 
+def _pause_step(pause: Pause, fault: FaultLife) -> Step:
+    length, place = duration_text(pause.length_ns), place_text(pause.place)
+    text = f"a thread of {pause.node} was paused for {length} {place}"
+    return Step(time_ns=pause.time_ns, kind=StepKind.FAULT, text=text, node=pause.node, fault=fault)
+
+
 class _Context:
     """The faults and the leaders around the proof of an anomaly."""
 
@@ -153,6 +160,7 @@ class _Context:
         self._account, self._proof = account, proof
         self._nodes = nodes_of(anomaly) | {step.node for step in proof if step.node}
         self._suspects = account.suspects(anomaly)
+        self._pauses = account.suspect_pauses(anomaly)
         last = proof[-1].operation if proof else None
         is_open = not proof or (is_loss(anomaly) and last is not None and is_change(last))
         self._until_ns: float = inf if is_open else proof[-1].time_ns
@@ -180,6 +188,8 @@ class _Context:
         ]
 
     def _fault_steps(self, fault: FaultLife) -> Sequence[Step]:
+        if pauses := [pause for pause in self._pauses if pause.fault == fault.id]:
+            return [_pause_step(pauses[0], fault)]  # of hundreds, the likeliest
         # A restarted node may answer before it counts as ready, which ends the healing.
         was_healing = (fault.healing_ns or fault.healed_ns or 0) <= self._until_ns
         is_permanent = Effect.DAMAGES_FILES in fault.effects  # healing does not repair the files

@@ -27,7 +27,7 @@ from splitbrain.core.observed import observed_in
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Played, Scenario
 from splitbrain.core.suspects import described, earliest, suspects_of
-from splitbrain.core.verdict import Status, found_anomalies
+from splitbrain.core.verdict import Anomaly, Status, found_anomalies
 from splitbrain.coverage.unusual_lines import log_forms
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.matching import shows_again, similar_symptoms
@@ -60,6 +60,8 @@ class Attempt:
     """The name that the finding had in this run; None if it did not occur."""
     suspects: Sequence[str] = ()
     """The ids of the faults before it, the likeliest first."""
+    places: Sequence[str] = ()
+    """Where threads were paused before it, the likeliest first."""
     others: tuple[Incident, ...] = ()
     """The failures that belong to other findings."""
     why_not_counted: str | None = None
@@ -113,6 +115,7 @@ def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = (
         path=run.path,
         shown=shown,
         suspects=suspects_in(run, shown or symptom),
+        places=places_in(run, shown or symptom),
         others=unlike,
         why_not_counted=why_not_counted,
         unfit_service=unfit_service(run),
@@ -131,14 +134,25 @@ def _as_named_in(run: RunResult, symptom: Symptom) -> Symptom:
 
 def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
     """Return the ids of the faults before a finding first showed in a run, the likeliest first."""
-    symptoms = symptoms_of(run.verdicts)
-    names = similar_symptoms(symptom, symptoms)
-    if not names:
+    if (anomaly := _first_anomaly(run, symptom)) is None:
         return ()
-    anomaly = earliest(symptoms[names[0]])
     faults = fault_lives(run.evidence.faults)
     narrowed = Account(run.evidence, faults).narrowed(anomaly)
     return [suspect.fault.id for suspect in suspects_of(narrowed, faults)]
+
+
+def places_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
+    """Return the places at which threads were paused before a finding, the likeliest first."""
+    if (anomaly := _first_anomaly(run, symptom)) is None:
+        return ()
+    pauses = Account.of(run.evidence).suspect_pauses(anomaly)
+    return [*dict.fromkeys(pause.place for pause in pauses)]
+
+
+def _first_anomaly(run: RunResult, symptom: Symptom) -> Anomaly | None:
+    symptoms = symptoms_of(run.verdicts)
+    names = similar_symptoms(symptom, symptoms)
+    return earliest(symptoms[names[0]]) if names else None
 
 
 def triggers_in(run: RunResult, symptom: Symptom) -> Sequence[Trigger]:

@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from msgspec import structs
 
 from splitbrain import catalog
+from splitbrain.core.effects import Effect
 from splitbrain.core.fault import After, At, Fault, Same, Schedule, When, reference_of
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.observed import observed_in
@@ -39,6 +40,8 @@ LEAD_S = 2.0
 """The load before a fault, so that there is data to lose."""
 TAIL_S = 2.0
 """The load after the last fault, in which clients can see what it did."""
+FEW_PLACES_S = 4.0
+"""Pauses at a few places need no more time alone, since each place gets many."""
 RESTART_S = 10.0
 """How long a scenario waits for daemons that were killed in place of a power cut."""
 KILLS: Mapping[str, str] = {"power": "kill", "reboot": "kill", "file-power": "file-crash"}
@@ -61,6 +64,8 @@ class Candidate:
     """Whether they come as late as in the run. Some bugs need a long log, or a snapshot."""
     only_kills: bool = False
     """Whether the kinds in `KILLS` are replaced."""
+    places: tuple[str, ...] = ()
+    """The only places at which threads are paused again and again; by default those of the run."""
 
 
 def id_in_first_round(fault: str) -> str:
@@ -113,6 +118,19 @@ class Excerpts(ABC):
         if not candidate.is_late:
             load_s = min(load_s, LEAD_S + TAIL_S)
         return without_faults(replace(self._plan, time_limit_s=load_s))
+
+    def pauses_repeatedly(self, fault: str) -> bool:
+        """Return whether a fault pauses threads at several places, of which fewer may do."""
+        return bool(self.lives[fault].hit(Effect.PAUSES_THREADS)) and not self.lives[fault].place
+
+    def _params_of(self, fault: Fault | Inject, candidate: Candidate) -> Mapping[str, Value]:
+        """Return the parameters of a fault. A single pause comes at the place that it had."""
+        if place := self.lives[fault.id].place:
+            return {**fault.params, "at": place}
+        if candidate.places and self.pauses_repeatedly(fault.id):
+            places: list[Value] = [*candidate.places]
+            return {**fault.params, "at": places if len(places) > 1 else places[0]}
+        return fault.params
 
     @abstractmethod
     def companions(self, fault: str) -> frozenset[str]:
@@ -208,7 +226,10 @@ class _OfScenarios(Excerpts):
                 if step.id in candidate.faults:
                     kind = kills.get(step.kind, step.kind)
                     target = self._target_of(step, injects, candidate)
-                    yield structs.replace(step, kind=kind, target=target)
+                    params = self._params_of(step, candidate)
+                    yield structs.replace(step, kind=kind, target=target, params=params)
+            elif isinstance(step, Sleep) and scenario.when == "throughout" and candidate.places:
+                yield Sleep(min(step.s, FEW_PLACES_S))
             elif not isinstance(step, _ABOUT_A_FAULT):
                 yield step
             elif step.fault in candidate.faults:
@@ -268,11 +289,11 @@ class _OfSchedule(Excerpts):
         faults, skipped_s, quiet_since_s = [], 0.0, 0.0
         for fault in with_fixed_targets(chosen, self._run.evidence):
             begun_s, healed_s = self._span_s(fault.id)
-            moved = fault
+            moved = structs.replace(fault, params=self._params_of(fault, candidate))
             if not _can_wait(fault, candidate):
                 if can_move:
                     skipped_s += max(0.0, begun_s - quiet_since_s - LEAD_S)
-                moved = structs.replace(fault, start=At(round(begun_s - skipped_s, 2)))
+                moved = structs.replace(moved, start=At(round(begun_s - skipped_s, 2)))
             quiet_since_s = max(quiet_since_s, healed_s)
             if candidate.only_kills and fault.kind in KILLS:
                 moved = structs.replace(moved, kind=KILLS[fault.kind], duration_s=0.0)

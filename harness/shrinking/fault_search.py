@@ -5,6 +5,7 @@ removing everything and believes each answer, would use up the time before it ha
 This search begins with the likeliest answer instead: the situation just before the anomaly, alone.
 If that passes it adds earlier faults, or repeats them. The smallest candidate that has failed is
 the best one. Smaller ones are derived from it, and each is run once before any is run again.
+Pauses of threads are narrowed in the same way, to the places that were paused nearest the anomaly.
 
 The last part of the time goes to an experiment: the best candidate, and the same load without it.
 """
@@ -19,6 +20,7 @@ from statistics import median
 from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.effects import LASTING
 from splitbrain.core.findings import Tally, is_decisive
+from splitbrain.core.places import place_text
 from splitbrain.core.run import Plan
 from splitbrain.shrinking.attempts import Attempt, Attempts, tally_of
 from splitbrain.shrinking.excerpts import (
@@ -47,6 +49,7 @@ ROUNDS = 3
 DAMAGING_SUSPECTS = 2
 """More would delay the longer candidates, which have these faults too."""
 SITUATIONS_TRIED_ALONE = 4
+PLACES_TRIED_ALONE, PLACES_TRIED_TOGETHER = 2, (6, 24)
 FAULTS_NAMED = 4
 """A line of progress names the faults of a candidate that has at most this many."""
 
@@ -70,6 +73,8 @@ class FaultSearch:
     excerpts: Excerpts
     suspects: Sequence[str]
     """The ids of the faults before the anomaly, the likeliest first."""
+    places: Sequence[str] = ()
+    """The same for the places at which threads were paused."""
     attempts: Attempts
     say: Callable[[str], None] = lambda _: None
     discard: Callable[[Attempt], None] = lambda _: None
@@ -171,6 +176,9 @@ class FaultSearch:
         """Yield the candidates that may repeat the stored failure; first the likeliest."""
         everything = frozenset(self.excerpts.lives)
         growing = [*_growing(self._situations(everything))] or [frozenset()]
+        if self.suspects and self.excerpts.pauses_repeatedly(self.suspects[0]):
+            # With fewer places each gets more pauses, so a race fails more often than it did.
+            yield from self._with_fewer_places(Candidate(growing[0]))
         yield from map(Candidate, (*growing, *self._with_earlier_damage(everything)))
         is_few = 0 < ROUNDS * len(growing[0]) <= max(ROUNDS, len(everything))
         if is_few and self.excerpts.has_rounds:
@@ -179,6 +187,7 @@ class FaultSearch:
 
     def _derived_from(self, best: Candidate) -> Iterator[Candidate]:
         """Yield variants of the best candidate, the most promising first."""
+        yield from self._with_fewer_places(best)
         situations = self._situations(best.faults)
         suspects = [fault for fault in self.suspects if fault in best.faults]
         for faults in (*_growing(situations), *self._with_earlier_damage(best.faults)):
@@ -192,6 +201,13 @@ class FaultSearch:
             yield replace(best, faults=best.faults - {fault})
         yield replace(best, rounds=1)
         yield replace(best, is_late=False)
+
+    def _with_fewer_places(self, candidate: Candidate) -> Iterator[Candidate]:
+        if self.places and any(map(self.excerpts.pauses_repeatedly, candidate.faults)):
+            for place in self.places[:PLACES_TRIED_ALONE]:
+                yield replace(candidate, places=(place,))
+            for count in PLACES_TRIED_TOGETHER:
+                yield replace(candidate, places=(*self.places[:count],))
 
     def _with_earlier_damage(self, faults: frozenset[str]) -> Sequence[frozenset[str]]:
         """Pair the likeliest fault with each of a few that changed what a node has stored.
@@ -214,12 +230,14 @@ class FaultSearch:
     def _is_gain(self, candidate: Candidate) -> bool:
         return self.best is None or self._size(candidate) < self._size(self.best.candidate)
 
-    def _size(self, candidate: Candidate) -> tuple[int, int, bool, bool]:
+    def _size(self, candidate: Candidate) -> tuple[int, int, float, bool, bool]:
         count, lives = len(candidate.faults), self.excerpts.lives
         reboots = any(lives[fault].kind in KILLS for fault in candidate.faults)
+        pauses = any(map(self.excerpts.pauses_repeatedly, candidate.faults))
         return (
             count * candidate.rounds,
             count,
+            (len(candidate.places) or math.inf) if pauses else 0,
             reboots and not candidate.only_kills,
             candidate.is_late and count > 0,
         )
@@ -260,7 +278,7 @@ class FaultSearch:
         if attempt.shown is None or not self._is_gain(tried.candidate):
             self.discard(attempt)
             return
-        self.best, self.suspects = tried, attempt.suspects
+        self.best, self.suspects, self.places = tried, attempt.suspects, attempt.places
         if tried.candidate.rounds > 1:
             self.suspects = [*dict.fromkeys(map(id_in_first_round, attempt.suspects))]
         for other in self.attempts.under_way:
@@ -274,8 +292,13 @@ class FaultSearch:
         if candidate.only_kills:
             kinds = [KILLS.get(kind, kind) for kind in kinds]
         text = counted(len(kinds), "fault")
+        pauses = any(map(self.excerpts.pauses_repeatedly, candidate.faults))
         if 0 < len(kinds) <= FAULTS_NAMED:
             text += f" ({', '.join(kinds)})"
+        if len(candidate.places) == 1 and pauses:
+            text += f" {place_text(candidate.places[0])}"
+        elif candidate.places and pauses:
+            text += f" at {len(candidate.places)} places"
         if candidate.rounds > 1:
             text += f" in {candidate.rounds} rounds"
         return f"{text}, {tried.plan.time_limit_s:.0f} s of load"

@@ -22,6 +22,7 @@ from splitbrain.shrinking.attempts import (
     Attempt,
     attempting,
     faults_of,
+    places_in,
     suspects_in,
     tally_of,
     triggers_in,
@@ -75,6 +76,7 @@ def shrink_on_real_nodes(
         search = FaultSearch(
             excerpts=excerpts,
             suspects=suspects_in(stored, symptom),
+            places=places_in(stored, symptom),
             attempts=attempts,
             say=say,
             discard=discard,

@@ -26,6 +26,7 @@ from splitbrain.core.scenario import (
     Inject,
     Played,
     Scenario,
+    Sleep,
 )
 from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown, valid
 from splitbrain.findings.incidents import Incident
@@ -38,6 +39,7 @@ from splitbrain.workers.pool import Run
 
 LOST = Symptom("linearizable", "lost-write")
 OVERHEAD_S = 4.0
+RACE = "store.go:141 in flush"
 PASSED, FAILED = Attempt(path=Path("passed")), Attempt(path=Path("failed"), shown=LOST)
 MISSED = Attempt(why_not_counted="kill-1 did not take hold")
 
@@ -130,11 +132,17 @@ class ScriptedPool:
                 run.outcome = replace(outcome, suspects=ids(plan)[::-1], overhead_s=OVERHEAD_S)
 
 
-def searched(fails, plan=HUNTED, **options):
-    pool = ScriptedPool(lambda plan: FAILED if fails(plan) else PASSED, **options)
+def searched(fails, plan=HUNTED, places=(), **options):
+    def outcome_of(plan):
+        # The anomaly of a run with fewer places shows the right one better.
+        shown = sorted(places, key=lambda place: place != RACE)
+        return replace(FAILED, places=shown) if fails(plan) else PASSED
+
+    pool = ScriptedPool(outcome_of, **options)
     search = FaultSearch(
         excerpts=excerpts_of(plan, run_of(plan)),
         suspects=ids(plan)[::-1],
+        places=places,
         attempts=pool.attempts,
     )
     search.run()
@@ -143,6 +151,27 @@ def searched(fails, plan=HUNTED, **options):
 
 def cuts_power(plan):
     return "power" in plan.nemeses
+
+
+@pytest.mark.parametrize("rank", [0, 4, 20, 60])
+def test_pauses_of_threads_are_narrowed_to_the_place_of_the_race(rank):
+    def has_race(plan):
+        wanted = [step.params.get("at", RACE) for step in injects(plan)]
+        return any(at == RACE or RACE in at for at in wanted)
+
+    pauses = (Inject("thread-pause-1", "thread-pause", "all"), Sleep(20.0))
+    plan = replace(
+        HUNTED, nemeses=("thread-pause",), scenarios=(Scenario("", pauses, "throughout"),)
+    )
+    places = [f"store.go:{line} in get" for line in range(80)]
+    places.insert(rank, RACE)
+    search, _ = searched(has_race, plan, places)
+    assert [step.params for step in injects(search.best.plan)] == [{"at": RACE}]
+    assert search.best.plan.scenarios[0].steps[-1].s < 20
+    assert (search.tally(search.best.candidate), search.tally(NO_FAULTS)) == (
+        Tally(4, 4),
+        Tally(0, 4),
+    )
 
 
 def test_the_first_run_is_the_likeliest_situation_with_what_it_waited_for():
