@@ -21,9 +21,11 @@ from typing import Protocol
 from splitbrain.checking.check import show_path
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
+from splitbrain.core.code_coverage import CodeCoverage
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
+from splitbrain.coverage.code_summary import lcov_lines, summary_of
 from splitbrain.coverage.coverage import Coverage
 from splitbrain.coverage.summary import Tested
 from splitbrain.coverage.unusual_lines import log_forms
@@ -44,7 +46,8 @@ from splitbrain.report.situations import observed_text
 from splitbrain.runs.attached_service import UnfitService
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.store.run_copy import keep_summary
-from splitbrain.store.summary_file import NO_FAULTS, HuntSummary, Rechecked
+from splitbrain.store.run_directory import RunDirectory
+from splitbrain.store.summary_file import NO_FAULTS, HuntSummary, Rechecked, lcov_of
 from splitbrain.workers.pool import Pool
 
 LATE_SHARE = 1.04
@@ -105,6 +108,8 @@ class Hunt(Search):
     """Whether the run that was taken last left an outage open."""
     pool: Pool | None = None
     """The workers of its runs on real nodes, which its experiments use too."""
+    code: CodeCoverage = field(default_factory=CodeCoverage)
+    """Which of the system's own code has run."""
     _passing_logs: LogForms = field(default_factory=LogForms)
     _wants_faults: bool = False
     _has_observed: bool = False
@@ -257,6 +262,8 @@ class Hunt(Search):
         self.experiments.learn(result)
         if result.status is Status.VALID and result.log_forms.runs:
             self._passing_logs = LogForms.union((self._passing_logs, result.log_forms))
+        if result.code is not None:
+            self.code = self.code.merged(result.code)
         if result.real_s > 0:
             self._real_s.append(result.real_s)
         if result.unsettled is not None and not result.failures:
@@ -365,6 +372,10 @@ class Hunt(Search):
                 write_up(self, finding, self._passing_logs)
         forget_absorbed(self.findings)
 
+    def write_beside(self, summary: Path) -> None:
+        if text := "".join(f"{line}\n" for line in lcov_lines(self.code)):
+            RunDirectory(summary.parent).write(lcov_of(summary).name, text.encode())
+
     def progress(self) -> str:
         limit = "" if self.limit_s is None else f" of {clock_text(self.limit_s)}"
         shrinking = sum(not (new.kept or new.why_not_shrunk) for new in self.findings)
@@ -402,4 +413,5 @@ class Hunt(Search):
             no_faults=self.no_faults,
             doubts=self.doubts,
             tested=self.chooser.tested(),
+            code=summary_of(self.code),
         )

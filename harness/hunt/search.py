@@ -94,6 +94,9 @@ class Search(ABC):
     def summary(self) -> Summary:
         """Return what the terminal, the browser and `--json` show."""
 
+    def write_beside(self, summary: Path) -> None:  # noqa: B027 - most searches have no such files
+        """Write further files beside the summary, once all runs are over. Raises: StoreError."""
+
     def is_time_up(self) -> bool:
         """Return whether the search has a time limit, which has passed."""
         return False
@@ -157,6 +160,8 @@ def search(
     series.stop_clock()
     try:
         file.write(series.summary())
+        assert file.path is not None
+        series.write_beside(file.path)
     except StoreError as error:
         series.error = series.error or str(error)
     series.summary_path = file.path

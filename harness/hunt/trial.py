@@ -17,6 +17,7 @@ from splitbrain.checking.undecided import UndecidedOutage, undecided_outage
 from splitbrain.checking.warnings import settling_warning
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
+from splitbrain.core.code_coverage import CodeCoverage
 from splitbrain.core.controller_pause import starved_s
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, PluginError, UsageError
@@ -44,6 +45,7 @@ from splitbrain.runs.kept_hosts import KeptHosts, on_kept_hosts
 from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.stored_run import shrink
+from splitbrain.store.places_files import read_coverage
 from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.run_directory import COVERAGE
 from splitbrain.workers.call import Call
@@ -81,6 +83,8 @@ class TrialResult:
     """Set if it was attached, and no further run may follow it."""
     coverage: RunCoverage = field(default_factory=RunCoverage)
     log_forms: LogForms = field(default_factory=LogForms)
+    code: CodeCoverage | None = None
+    """Which of the system's own code ran, if the run has measured that."""
     """Empty in the simulator."""
     version: str | None = None
     """As the system reports it."""
@@ -243,6 +247,7 @@ def _hunted(
         unfit_service=unfit_service(result),
         unsettled=settling_warning(result.evidence),
         coverage=replace(_coverage_of(result, goals), learned=goals_in(result.verdicts)),
+        code=None if kind.is_simulated else read_coverage(result.path),
         log_forms=LogForms() if kind.is_simulated else log_forms(result.evidence),
         version=version or None,
         operations=len(result.evidence.history or ()),

@@ -17,6 +17,7 @@ from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.summary import REPORTED_LEADER, UNKNOWN_DESIGN
 from splitbrain.report.checker_table import STATUS_STYLES
 from splitbrain.report.clues import Section, evidence_sections
+from splitbrain.report.code_coverage import code_text
 from splitbrain.report.commands import command_line, command_to_repeat
 from splitbrain.report.coverage import pace_text
 from splitbrain.report.glyphs import Glyphs, glyphs_for
@@ -85,6 +86,8 @@ def coverage_lines(summary: HuntSummary) -> Iterator[str]:
         yield f"behaviours: {pace_text(coverage)}"
     elif tested.situations:
         yield f"situations: {situations_text(tested)}"
+    if summary.code is not None:
+        yield f"code: {code_text(summary.code)}"
     if coverage.never_reached:
         yield f"goals never reached: {', '.join(coverage.never_reached)}"
     elif coverage.goals:

@@ -14,8 +14,9 @@ from rich.text import Text
 
 from splitbrain.core.verdict import Status
 from splitbrain.report.checker_table import STATUS_STYLES
+from splitbrain.report.code_coverage import code_tables, code_text
 from splitbrain.report.commands import command_line
-from splitbrain.report.coverage import coverage_report, goals_report
+from splitbrain.report.coverage import coverage_report, goals_report, section
 from splitbrain.report.durations import clock_text
 from splitbrain.report.findings import coverage_lines, recheck_lines, show_findings
 from splitbrain.report.glyphs import glyphs_for
@@ -29,6 +30,7 @@ from splitbrain.store.summary_file import (
     HuntSummary,
     Summary,
     UnknownGroup,
+    lcov_of,
     page_of,
 )
 
@@ -39,6 +41,7 @@ LINE_LIMIT = 4000
 SEEDS_SHOWN = 5
 REASONS_SHOWN = 20
 REASON_LIMIT = 1000
+FUNCTIONS_SHOWN = 8
 UNKNOWN_SHOWN = 5
 UNKNOWN_SHOWN_HUNT = 3
 
@@ -121,6 +124,8 @@ def show_many_runs(
         if path is not None:
             if not isinstance(summary, HuntSummary):
                 console.print()
+            if lcov_of(path).is_file():
+                console.print(Text(f"code coverage in {lcov_of(path)}"), soft_wrap=True)
             if page_of(path).is_file():
                 console.print(Text(f"page in {page_of(path)}"), soft_wrap=True)
             console.print(Text(f"summary in {path}"), soft_wrap=True)
@@ -184,9 +189,14 @@ def _show_coverage(console: Console, summary: HuntSummary) -> None:
     if summary.tested is not None:
         sections = [goals_report(summary.coverage, glyphs)] if summary.coverage.goals else []
         sections += tested_report(summary.tested, glyphs)
-    for section in sections:
+    if summary.code is not None:
+        sections.append(section("code", glyphs.text(code_text(summary.code), TEXT_LIMIT), []))
+        for heading, rows in code_tables(summary.code).items():
+            cells = [[Text(glyphs.text(cell, TEXT_LIMIT)) for cell in row] for row in rows]
+            sections.append(section(heading, "", cells[:FUNCTIONS_SHOWN]))
+    for part in sections:
         console.print()
-        console.print(section)
+        console.print(part)
 
 
 def runs_text(summary: HuntSummary) -> str:

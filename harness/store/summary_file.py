@@ -19,6 +19,7 @@ from splitbrain.core.findings import NeededFault, Needs, Trigger
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Failure, Status
+from splitbrain.coverage.code_summary import CodeSummary
 from splitbrain.coverage.summary import CoverageSummary, Tested
 from splitbrain.store.reading import read_json_file
 from splitbrain.store.run_directory import RunDirectory, family_of, now_for_names, plan_to_value
@@ -132,6 +133,7 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     no_faults: bool = False
     doubts: Sequence[str] = ()
     tested: Tested | None = None
+    code: CodeSummary | None = None
 
     @property
     def all_doubts(self) -> Sequence[str]:
@@ -142,6 +144,11 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
 def page_of(file: Path) -> Path:
     """Return where the page of a summary is written."""
     return file.with_suffix(".html")
+
+
+def lcov_of(file: Path) -> Path:
+    """Return where the code coverage of a hunt is written, beside its summary."""
+    return file.with_suffix(".lcov")
 
 
 def read_summary(file: Path) -> tuple[Mapping[str, Value], Summary]:

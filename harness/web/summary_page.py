@@ -11,10 +11,12 @@ from urllib.parse import quote
 from splitbrain.checking.check import show_path
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.suspects import SUSPECTS
+from splitbrain.coverage.code_summary import CodeSummary
 from splitbrain.coverage.summary import Tested
 from splitbrain.findings.quoted import quoted_anomaly
 from splitbrain.report.account import Account
 from splitbrain.report.anomaly_card import Scene
+from splitbrain.report.code_coverage import code_tables, code_text
 from splitbrain.report.commands import command_to_repeat
 from splitbrain.report.coverage import pace_text, reached_text
 from splitbrain.report.findings import (
@@ -86,7 +88,7 @@ def campaign_page(file: Path, *, is_served: bool = True) -> str:
             (status, UNICODE.text(line, TEXT_LIMIT))
             for status, line in (recheck_lines(hunt) if hunt else ())
         ],
-        tables=_tested_tables(tested) if tested else (),
+        tables=_tested_tables(tested, hunt.code) if hunt and tested else (),
         goals=[
             (UNICODE.text(goal.goal, NAME_LIMIT), reached_text(goal)) for goal in coverage.goals
         ],
@@ -114,13 +116,16 @@ class _Store:
         return f"../{name}/{PAGE}" if (run / PAGE).is_file() else None
 
 
-def _tested_tables(tested: Tested) -> list[tuple[str, list[list[str]]]]:
+def _tested_tables(tested: Tested, code: CodeSummary | None) -> list[tuple[str, list[list[str]]]]:
     tables: dict[str, Sequence[Sequence[str]]] = {
         "Not tested": [*tested.untested.items()],
         "Observed": [*tested.observed.items()],
         f"Situations: {situations_text(tested)}": full_grid(tested),
         "Crash points": points_grid(tested),
     }
+    if code is not None:
+        tables["Code"] = [("own code", code_text(code))]
+        tables |= {heading.capitalize(): rows for heading, rows in code_tables(code).items()}
     return [
         (name, [[UNICODE.text(cell, TEXT_LIMIT) for cell in row] for row in rows])
         for name, rows in tables.items()

@@ -1,0 +1,55 @@
+"""Which code counts as run, and what hunts write about it."""
+
+from splitbrain.core.code_coverage import CodeCoverage, coverage_of
+from splitbrain.core.places import Function, Program
+from splitbrain.coverage.code_summary import lcov_lines, summary_of
+from splitbrain.report.code_coverage import code_tables, code_text
+
+PROGRAM = Program(
+    "db",
+    (
+        Function("serve", "/src/db/a.go", 40, (1, 2, 3), (10, 20, 30)),
+        Function("serve", "/src/db/b.go", 0, (7,), (35,)),  # `small`, inlined
+        Function("small", "/src/db/b.go", 8, (7,), (40,)),
+        Function("recover", "/src/db/a.go", 30, (11, 12), (50, 60)),
+        Function("tiny", "/src/db/a.go", 90, (21,), (70,)),
+        Function("large", "/src/db/a.go", 50, (31, 32), (80, 90)),
+    ),
+)
+FAULT_NS = 100
+RUN = coverage_of(PROGRAM, {10: 5, 35: 6, 20: FAULT_NS, 50: 200}, FAULT_NS)
+
+
+def test_a_summary_counts_lines_and_names_the_largest_functions_first():
+    code = summary_of(RUN)
+    assert code_text(code) == "4 of 9 lines ran (44 %), 2 of them only under faults"
+    assert [*code_tables(code).values()] == [
+        [["large", "db/a.go:31", "2 lines"], ["tiny", "db/a.go:21", "1 line"]],
+        [["recover", "db/a.go:11", "2 lines"]],
+    ]
+
+
+def test_a_line_that_one_run_reaches_without_faults_does_not_need_them():
+    calm = coverage_of(PROGRAM, {50: 900, 80: 900}, None)
+    for both in (RUN.merged(calm), calm.merged(RUN)):
+        assert both.only_under_faults == {("/src/db/a.go", 2)}
+        assert [function.name for function in both.never_ran()] == ["tiny"]
+
+
+def test_lcov_has_each_line_once_and_its_sums():
+    lines = [*lcov_lines(RUN)]
+    assert lines[lines.index("SF:/src/db/b.go") :] == [
+        *("SF:/src/db/b.go", "FN:7,small", "FNDA:1,small", "FNF:1", "FNH:1"),
+        *("DA:7,1", "LF:1", "LH:1", "end_of_record"),
+    ]
+    assert {"DA:3,0", "DA:11,1", "FNDA:0,large", "LF:8", "LH:3", "FNH:2"} <= {*lines}
+
+
+def test_a_program_without_lines_is_counted_by_functions_and_has_no_lcov():
+    functions = (Function("get", "", 10, (0,), (1,)), Function("put", "", 10, (0,), (2,)))
+    coverage = coverage_of(Program("db", functions, "has no source lines"), {1: 0}, None)
+    text = "1 of 2 functions ran (50 %), 0 of them only under faults; db has no source lines"
+    assert (code_text(summary_of(coverage)), [*lcov_lines(coverage)]) == (text, [])
+    stripped = coverage_of(Program("db", lack="is stripped"), {}, None)
+    assert code_text(summary_of(stripped)) == "not measured, since db is stripped"
+    assert summary_of(CodeCoverage()) is None
