@@ -111,6 +111,8 @@ def test_the_listed_files_are_those_of_a_run(reference: Path, stored: tuple[Path
         "data/NODE/PATH",
         "machine.json",
         "needs.json",
+        "code-coverage.json",
+        "other-runs.json",
     }
 
 
