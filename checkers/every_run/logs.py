@@ -5,6 +5,11 @@ only if it matches something, or if there were no logs.
 
 Patterns use RE2, whose time depends only on the length of the text. A stored run brings its own
 patterns, and with a backtracking engine one of them could run forever.
+
+A trace that is no crash is ignored if a fault explains its error or a cause of it: a disk error
+after a `disk` fault on the daemon's node, a wrong checksum or a truncated file after `corruption`
+there, and a lost connection, a timeout or an unknown host after any fault. Where others restart
+daemons, exits are not seen, so every trace of the main thread is a crash.
 """
 
 from __future__ import annotations

@@ -5,6 +5,11 @@ until a later fault happened to restart it. So each kind of operation is followe
 quiet period of the load, from the healing of all faults to the beginning of the next. A series of
 failures there is an outage if it goes on beyond the recovery bound, was tried at every node, and is
 too long to be chance, given how often that kind had failed before.
+
+A failure is an unknown outcome, or a `Fail` of an operation that has no condition. Where a
+condition may not hold, as for a compare-and-set, `Fail` counts only if the client has shown by
+`Ok(applied=False)` that it tells the two apart. Without that, even the unknown outcomes of
+operations that may block, and of users' own ones, do not count. Those of locks never do.
 """
 
 from __future__ import annotations

@@ -4,6 +4,11 @@ A system that stays down after a partition is as broken as one that returns wron
 "nothing succeeded" proves it only if healing is certain, operations were still tried, and the time
 limit has passed. `outages` applies the same to each kind of operation, and to earlier faults,
 and `node_outages` to each node.
+
+Operations count as tried if at least three that began after the time limit failed, or if they were
+tried throughout it. A run without faults is measured from the start of its load. If nothing ever
+succeeded the client may be at fault, so the system is accused only if it declares its bound, and
+either a fault was healed or Raft traces prove that there was no leader.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Finds keys that held acknowledged writes, and whose stream, topic or table no longer exists."""
+"""Finds keys that held acknowledged writes, and whose stream, topic or table no longer exists.
+
+Answers count once every fault is healed and the system has settled, or the time limit has passed.
+Before that, a server that does not know the key may only lag.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Finds keys that stay unusable after healing, while the rest of the system works."""
+"""Finds keys that stay unusable after healing, while the rest of the system works.
+
+Only errors that the system answered count, since a slow machine causes timeouts too. Timeouts and
+failed connections do count for a key that the system's own report names in quotes, as in `the queue
+"queue/14" has no leader`.
+"""
 
 from __future__ import annotations
 
