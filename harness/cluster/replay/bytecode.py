@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from splitbrain.cluster.agent_client import FOLDER
@@ -19,6 +19,8 @@ _HOSTS_PYTHON = "/usr/bin/python3"
 _HOSTS_MODULES = ("/usr/lib/python3", f"{FOLDER}/")
 """Directories of the modules that Debian's Python imports: its own, and the agent."""
 _LIMIT_S = 600.0
+_BATCH = 200
+"""Number of modules that one process compiles, in about a second. Ctrl-C waits for it."""
 _COMPILE = """
 import importlib.util, json, py_compile, sys
 mode = py_compile.PycInvalidationMode.UNCHECKED_HASH
@@ -28,21 +30,29 @@ for name, source in json.load(sys.stdin).items():
 """
 
 
-def compile_modules(sources: Mapping[str, Path], folder: Path) -> Iterator[tuple[str, Path]]:
+def compile_modules(
+    sources: Mapping[str, Path], folder: Path, check: Callable[[], None] = lambda: None
+) -> Iterator[tuple[str, Path]]:
     """Compile modules; yield the path in the guest and the file of each, in a fixed order.
 
     sources: the files by their paths in the guest. folder: where the compiled ones are written.
+    check: called between batches; it raises to give up.
     Files that are not valid Python are left out.
     """
     hosts = {name: path for name, path in sources.items() if name.startswith(_HOSTS_MODULES)}
     others = {name: path for name, path in sources.items() if name not in hosts}
     for python, modules in ((_HOSTS_PYTHON, hosts), (sys.executable, others)):
-        if not modules:
-            continue
-        names = json.dumps({name: str(path) for name, path in modules.items()})
-        done = run_tool((python, "-ISc", _COMPILE, str(folder)), stdin=names, limit_s=_LIMIT_S)
-        if done.returncode != 0:
-            message = f"{python} cannot compile the emulated machine's modules: {first_error(done)}"
-            raise SetupError(message)
+        listed = [(name, str(path)) for name, path in modules.items()]
+        for first in range(0, len(listed), _BATCH):
+            check()
+            _compile(python, dict(listed[first : first + _BATCH]), folder)
     for path in sorted(folder.rglob("*.pyc")):
         yield f"/{path.relative_to(folder)}", path
+
+
+def _compile(python: str, sources: Mapping[str, str], folder: Path) -> None:
+    names = json.dumps(sources)
+    done = run_tool((python, "-ISc", _COMPILE, str(folder)), stdin=names, limit_s=_LIMIT_S)
+    if done.returncode != 0:
+        message = f"{python} cannot compile the emulated machine's modules: {first_error(done)}"
+        raise SetupError(message)

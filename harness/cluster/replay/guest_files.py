@@ -8,7 +8,7 @@ import re
 import stat
 import sys
 import sysconfig
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache
 from importlib import resources
 from pathlib import Path
@@ -54,12 +54,16 @@ _EMPTY = ("dev", "home", "mnt", "proc", "root", "run", "sys", "tmp", "var/cache"
 
 
 def write_guest_files(
-    archive: Archive, packages: Sequence[str], homes: Iterable[str], modules: Path
+    archive: Archive,
+    packages: Sequence[str],
+    homes: Iterable[str],
+    modules: Path,
+    check: Callable[[], None] = lambda: None,
 ) -> None:
     """Write the guest's root file system.
 
     packages: with all that they depend on. homes: directories of this machine that it has too.
-    modules: the directory of the kernel's modules.
+    modules: the directory of the kernel's modules. check: called often; it raises to give up.
 
     Raises: SetupError if they are too many, before anything is written.
     """
@@ -73,12 +77,13 @@ def write_guest_files(
         mode = 0o600 if name == "shadow" else 0o644
         archive.add(f"etc/{name}", stat.S_IFREG | mode, text.encode())
     for name, path in copied.items():
+        check()
         archive.copy(path, name)
     agent = _PACKAGE / "cluster"
     copied |= {f"{AGENT_FOLDER}/{path.relative_to(agent)}": path for path in tree(agent / "agent")}
     sources = {name: path for name, path in copied.items() if path.suffix == ".py"}
     with TemporaryDirectory(prefix="splitbrain-bytecode-") as folder:
-        for name, path in compile_modules(sources, Path(folder)):
+        for name, path in compile_modules(sources, Path(folder), check):
             archive.copy(path, name)
     archive.add("var/lib/dpkg/status", stat.S_IFREG | 0o644, status_of(packages).encode())
     for name in ("info", "updates"):

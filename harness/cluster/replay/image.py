@@ -110,15 +110,24 @@ def ensure_image(
 
 
 def image_named(name: str, make: Callable[[Path], Image]) -> Image:
-    """Return an image of the cache. make: fills its directory, if it is not there yet."""
+    """Return an image of the cache. make: fills its directory, if it is not there yet.
+
+    If `make` fails or is stopped, its files are removed. Those of a process that was killed are
+    removed when an image is next asked for.
+    """
     folder = images_folder()
+    _remove_unfinished()
     with _locked(folder / f".{name}.lock"):
         image = cached_image(name)
         if image is None:
             require_room(folder)
             shutil.rmtree(folder / name, ignore_errors=True)
             (folder / name).mkdir()
-            image = make(folder / name)
+            try:
+                image = make(folder / name)
+            except BaseException:
+                shutil.rmtree(folder / name, ignore_errors=True)
+                raise
         image.keep()
         return image
 
@@ -205,13 +214,18 @@ def _make(
     say: Callable[[str], None],
     stopped: Callable[[], bool],
 ) -> Image:
+    def check() -> None:
+        if stopped():
+            why = "stopped while the emulated machine was made"
+            raise InterruptedRunError(why)
+
     began_s = time.monotonic()
     with _locked(images_folder() / ".kernel.lock"):
         kernel, modules = ensure_kernel()
     files = path / "files"
     with files.open("wb") as output:
         archive = Archive(output)
-        write_guest_files(archive, packages, homes, modules)
+        write_guest_files(archive, packages, homes, modules, check)
         archive.finish()
     size_mb = files.stat().st_size // _MB
     memory_mb = 2048 + 2 * size_mb
@@ -224,9 +238,7 @@ def _make(
         machine.boot(image.kernel, files, message, image.saved.memory)
         deadline_s = began_s + _BOOT_LIMIT_S
         while machine.state(wait_s=0.2) == "running" and time.monotonic() < deadline_s:
-            if stopped():
-                why = "stopped while the emulated machine was made"
-                raise InterruptedRunError(why)
+            check()
         if machine.state() == "running":
             why = f"the emulated machine was not ready within {_BOOT_LIMIT_S // 60:.0f} minutes"
             raise SetupError(why, advice="try again when this computer is less busy")
@@ -301,11 +313,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 def remove_leftovers() -> list[str]:
     """Remove what killed controllers left; return one line for each item."""
-    lines = []
-    for lock in sorted(images_folder().rglob(".*.lock")):
-        path = lock.with_name(lock.name[1:].removesuffix(".lock"))
-        if path.is_dir() and not (path / _COMPLETE).exists() and _remove_unlocked(path, lock):
-            lines.append(f"removed the unfinished image {path}")
+    lines = [f"removed the unfinished image {path}" for path in _remove_unfinished()]
     for path in sorted(Path(tempfile.gettempdir()).glob("splitbrain-replay-*")):
         with suppress(OSError):  # it has just been removed, or belongs to another user
             if time.time() - path.stat().st_mtime > _START_S and not is_running(path):
@@ -314,12 +322,22 @@ def remove_leftovers() -> list[str]:
     return lines
 
 
-def _remove_unlocked(path: Path, lock: Path) -> bool:
-    """Remove a directory unless a process has locked it; return whether it was removed."""
-    with lock.open("w") as file:
-        try:
+def _remove_unfinished() -> list[Path]:
+    """Remove the incomplete images and states that no process is making, and return them."""
+    folder, removed = images_folder(), []
+    for lock in sorted((*folder.glob(".*.lock"), *folder.glob("*/.*.lock"))):
+        path = lock.with_name(lock.name[1:].removesuffix(".lock"))
+        # Only what looks unfinished is locked: a lock keeps `_remove_old` from an image.
+        if not _is_unfinished(path):
+            continue
+        # The lock is held by its maker, or was removed together with its image.
+        with suppress(BlockingIOError, FileNotFoundError), lock.open("w") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return False
-        shutil.rmtree(path, ignore_errors=True)
-        return True
+            if _is_unfinished(path):  # its maker may have finished in the meantime
+                shutil.rmtree(path, ignore_errors=True)
+                removed.append(path)
+    return removed
+
+
+def _is_unfinished(path: Path) -> bool:
+    return path.is_dir() and not (path / _COMPLETE).exists()

@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from splitbrain.cluster.agent_client import FOLDER
 from splitbrain.cluster.replay.bytecode import compile_modules
 
@@ -38,3 +40,20 @@ def test_compiled_files_do_not_depend_on_times(tmp_path: Path):
     ]
     assert first == second
     assert len(first) == 1
+
+
+def test_compiling_can_be_given_up_between_batches(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("splitbrain.cluster.replay.bytecode._BATCH", 2)
+    (tmp_path / "source.py").write_text("x = 1")
+    sources = {f"/opt/{name}.py": tmp_path / "source.py" for name in "abc"}
+
+    def check() -> None:
+        if any((tmp_path / "stopped").rglob("*.pyc")):
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        list(compile_modules(sources, tmp_path / "stopped", check))
+    assert len(list((tmp_path / "stopped").rglob("*.pyc"))) == 2
+    assert len(list(compile_modules(sources, tmp_path / "whole"))) == 3

@@ -14,6 +14,7 @@ from splitbrain.cluster.replay.image import (
     KEPT,
     Image,
     _remove_old,
+    image_named,
     images_folder,
     remove_leftovers,
     saved_state,
@@ -81,3 +82,26 @@ def test_a_state_that_was_not_reached_leaves_no_files() -> None:
     with state.creating(image.saved):
         state.keep()
     assert state.exists
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, OSError])
+def test_an_image_that_was_not_finished_leaves_no_files(error: type[BaseException]) -> None:
+    def make(path: Path) -> Image:
+        (path / "files").touch()
+        raise error
+
+    with pytest.raises(error):
+        image_named("a", make)
+    assert not (images_folder() / "a").exists()
+
+
+def test_the_next_run_removes_what_a_killed_one_left_unfinished() -> None:
+    abandoned, in_progress = _image("a", is_complete=False), _image("b", is_complete=False)
+    state = _image("c", is_complete=True) / "state-1"
+    state.mkdir()
+    state.with_name(".state-1.lock").touch()
+    with in_progress.with_name(".b.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        image_named("d", lambda path: Image(path, memory_mb=1))
+    assert (abandoned.exists(), state.exists()) == (False, False)
+    assert (in_progress.exists(), state.parent.exists()) == (True, True)
