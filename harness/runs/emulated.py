@@ -32,12 +32,13 @@ from splitbrain.cluster.replay.private_files import apparent_secrets
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import HarnessError, InterruptedRunError, UsageError
 from splitbrain.core.evidence import MACHINE
-from splitbrain.core.fault import Schedule
+from splitbrain.core.fault import Prepares, Schedule
 from splitbrain.core.journal import Header, Phase
 from splitbrain.core.run import Monitor, Plan, Progress
 from splitbrain.core.value import Value
 from splitbrain.executors.origin import plugin_files, require_relative, write_files
 from splitbrain.nemeses.branch import Branch
+from splitbrain.nemeses.upgrade import Upgrade
 from splitbrain.runs.guest import FILES, OUTCOME, PROGRESS, SAID, Ended, GuestRequest, Settings
 from splitbrain.runs.plan import default_workload
 from splitbrain.runtime.completion import one_line
@@ -52,7 +53,7 @@ _POLL_S = 0.1
 _DEFAULT_LOAD: Mapping[str, Any] = {
     item.name: item.default
     for item in fields(Plan)
-    if item.name in ("time_limit_s", "rate_hz", "interval_s", "drawing")
+    if item.name in ("time_limit_s", "rate_hz", "interval_s", "drawing", "scenarios", "failover_s")
 }
 _WHY = ("setting {system} up, once for all seeds", "running up to the branch, once for all seeds")
 _MISSED = "the branch was not reached: change its condition, or its `seed`, which leads there"
@@ -284,15 +285,22 @@ def set_up_plan(plan: Plan, kinds: Sequence[str]) -> Plan:
 
     kinds: those of faults that were given, not drawn: they are needed even if no nemesis is named.
     """
+    needed = filter(_changes_set_up, (*plan.nemeses, *kinds))
     return replace(
         plan,
-        nemeses=tuple(dict.fromkeys((*plan.nemeses, *kinds, Branch.kind))),
+        nemeses=tuple(dict.fromkeys((*needed, Branch.kind))),
         seed=0,
         schedule=Schedule(()),
         resolved=None,
         operations=None,
         **_DEFAULT_LOAD,
     )
+
+
+def _changes_set_up(name: str) -> bool:
+    """Return whether a nemesis, or one of a package, needs something before the daemons start."""
+    nemeses = map(catalog.nemesis, catalog.expanded([name])[0])
+    return any(isinstance(nemesis, Prepares | Upgrade) for nemesis in nemeses)
 
 
 def saved_steps(plan: Plan, kinds: Sequence[str]) -> Sequence[Plan]:

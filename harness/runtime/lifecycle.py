@@ -100,7 +100,8 @@ class Lifecycle:
     """One run, from bringing up the cluster to tearing it down; call `perform` once.
 
     hosts: by default new ones. before_load: called once the system is set up; it returns the
-    experiment to continue with, which has the same system, but may have another seed and load.
+    experiment to continue with, which has the same system, but may have another seed and load,
+    and other nemeses, except for those that prepare the cluster.
     """
 
     def __init__(
@@ -318,16 +319,25 @@ class Lifecycle:
         """
         self._own_logs.begin(specs)
         self._observer.prepare()
-        testbed, nemeses = self._testbed(), self._experiment.nemeses
-        reasons = left_out(nemeses, self._experiment.optional, testbed, self._cluster)
-        self._left_out = reasons = {**without_data(self._experiment, specs), **reasons}
-        for kind, reason in reasons.items():
-            self._records.note("info", f"the nemesis {kind!r} is left out: {reason}")
-            self._monitor.message(f"no {kind} here: {reason}")
-        self._nemeses = {kind: item for kind, item in nemeses.items() if kind not in reasons}
+        testbed = self._testbed()
+        self._select_nemeses(specs, testbed)
         for nemesis in self._nemeses.values():
             if isinstance(nemesis, Prepares):
                 nemesis.prepare(testbed)
+
+    def _select_nemeses(self, specs: Specs, testbed: Testbed) -> None:
+        """Select the experiment's nemeses that can work; one that was selected before is kept."""
+        nemeses, earlier = self._experiment.nemeses, self._nemeses
+        reasons = left_out(nemeses, self._experiment.optional, testbed, self._cluster)
+        reasons = {**without_data(self._experiment, specs), **reasons}
+        for kind, reason in reasons.items():
+            if kind not in self._left_out:
+                self._records.note("info", f"the nemesis {kind!r} is left out: {reason}")
+                self._monitor.message(f"no {kind} here: {reason}")
+        self._left_out = reasons
+        self._nemeses = {
+            kind: earlier.get(kind, item) for kind, item in nemeses.items() if kind not in reasons
+        }
 
     def _load(self) -> None:
         self._run.write_json("facts.json", self._facts())
@@ -350,6 +360,7 @@ class Lifecycle:
         self._control.check()
         if self._before_load is not None:
             self._experiment = replace(self._before_load(), cluster=self._cluster)
+            self._select_nemeses(self._specs, self._testbed())
             self._choose_faults()
         load = self._experiment.load
         self._daemons = DaemonWatch(

@@ -30,6 +30,7 @@ from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.value import Value
 from splitbrain.hunt.trial import shrink_stored
+from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.emulated import as_stored, set_up_plan
 from splitbrain.runs.prepare import prepare
 from splitbrain.runtime.control import Control
@@ -258,10 +259,35 @@ def test_equal_plans_are_equal_in_every_byte() -> None:
         assert len({pickle.dumps(as_stored(item)) for item in (plan, as_stored(plan), whole)}) == 1
 
 
-def test_the_machine_knows_all_faults_of_a_given_schedule() -> None:
-    """Faults of kinds that are unknown when the system is set up would be left out."""
+def test_only_nemeses_that_prepare_the_hosts_need_their_own_set_up() -> None:
+    def set_up(*nemeses: str, given: tuple[str, ...] = ()) -> Plan:
+        return set_up_plan(Plan(system="raft", workload="register", nemeses=nemeses), given)
+
+    assert set_up() == set_up("kill") == set_up("partition", "clock", given=("pause",))
+    assert set_up("kill", "disk") == set_up("pause", given=("disk",)) != set_up()
+    prepared = prepare(set_up("kill", given=("disk",))).experiment
+    assert "disk" in prepared.nemeses
+    assert not prepared.schedule.faults
+
+
+def test_a_run_has_its_faults_after_a_set_up_that_did_not_know_them(tmp_path: Path) -> None:
     schedule = Schedule((Fault(id="a", kind="pause", start=At(0.5), duration_s=0.1),))
-    plan = Plan(system="raft", workload="register", nemeses=("partition",), schedule=schedule)
-    prepared = prepare(set_up_plan(plan, plan.kinds()))
-    assert prepared.experiment.nemeses.keys() == {"partition", "pause", "branch"}
-    assert not prepared.experiment.schedule.faults
+    plan = Plan(
+        system="raft",
+        workload="register",
+        cluster="sim",
+        node_count=3,
+        time_limit_s=1.0,
+        rate_hz=10.0,
+        schedule=schedule,
+    )
+    experiment = prepare(replace(plan, schedule=Schedule(()))).experiment
+    outcome = Lifecycle(
+        experiment,
+        RunDirectory(tmp_path),
+        NullMonitor(),
+        Control(),
+        before_load=lambda: prepare(plan).experiment,
+    ).perform()
+    assert outcome.failure is None
+    assert ("pause", "active") in {(item.kind, item.state) for _, item in outcome.evidence.faults}
