@@ -94,9 +94,10 @@ def test_correct_raft_is_valid_under_every_kind_of_fault() -> None:
 
 @pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("name", ["stale-read", "forgotten-vote", "unverified-commit"])
-def test_directed_schedule_finds_its_planted_bug(name: str) -> None:
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_directed_schedule_finds_its_planted_bug(name: str, seed: int) -> None:
     bug = catalog.bug(name)
-    result = simulate(catalog.plan_of_bug(bug, seed=1, cluster="sim"))
+    result = simulate(catalog.plan_of_bug(bug, seed=seed, cluster="sim"))
     assert result.failure is None
     assert result.status is Status.INVALID
     found = {anomaly.name for anomaly in result.verdicts[bug.checker].anomalies}
