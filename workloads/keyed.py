@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
@@ -19,7 +20,7 @@ from splitbrain.core.options import options_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
-from splitbrain.core.workload import Drawable, Floor, Load
+from splitbrain.core.workload import MOST_CONTENDERS, Drawable, Floor, Load
 from splitbrain.generators.base import Numbered
 from splitbrain.generators.keys import independent_keys
 from splitbrain.generators.limits import time_limit
@@ -239,9 +240,7 @@ def key_by_key(
     at_a_time, operations_per_key = keys
     if at_a_time > load.concurrency:
         raise UsageError(f"{at_a_time} concurrent keys need as many workers")
-    nodes = len(load.nodes)
-    least_workers = max(2 * nodes, LEAST_WORKERS_PER_KEY) if load.contended else nodes
-    at_a_time = at_a_time or max(1, load.concurrency // least_workers)
+    at_a_time = at_a_time or _usual_key_count(load)
     group_size = max(1, load.concurrency // at_a_time)
     before = name if prefix is None else prefix
     make_key = weighted(**make) if isinstance(make, Mapping) else make
@@ -253,3 +252,17 @@ def key_by_key(
         make_key=lambda number: f"{before}/{number}" if before else number,
     )
     return at_rate(operations, load, rng, worker_rate_hz, group_size=group_size)
+
+
+def _usual_key_count(load: Load) -> int:
+    """Return how many keys are in use at a time, so that each has two workers at every node.
+
+    If those are more than `MOST_CONTENDERS`, it has fewer, but still one at every node.
+    """
+    workers, nodes = load.concurrency, len(load.nodes)
+    with_one_per_node = max(1, workers // nodes)
+    if not load.contended:
+        return with_one_per_node
+    with_two_per_node = workers // max(2 * nodes, LEAST_WORKERS_PER_KEY)
+    checkable = math.ceil(workers / MOST_CONTENDERS)
+    return min(with_one_per_node, max(with_two_per_node, checkable))

@@ -106,7 +106,7 @@ _HELD_S = 3600.0
 @click.option(
     "--concurrency",
     metavar="NUMBER",
-    help="Number of concurrent clients, or `2n` for two per node.  [default: 10, at least 2n]",
+    help="Number of concurrent clients, or `2n` for two per node.  [default: 2n, from 10 to 18]",
 )
 @plan_option(
     "client-processes",

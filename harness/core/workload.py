@@ -47,6 +47,10 @@ class Load:
     """Whether several workers of each node share a key, and start operations together."""
 
 
+MOST_CONTENDERS = 18
+"""Contention puts no more workers on one key: the search for a linearization grows exponentially
+with the operations that are under way at once, and with 50 it does not end."""
+
 CONTENTION = "contention"
 """The fact of a run whose guarantee is about concurrency: what it means if no operations overlap.
 With `CONTENTION_REQUIRED` the run is unknown. With `CONTENTION_EXPECTED` it only gets a warning,

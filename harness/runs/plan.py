@@ -18,6 +18,7 @@ from splitbrain.core.roles import node_count
 from splitbrain.core.run import FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value
+from splitbrain.core.workload import MOST_CONTENDERS
 from splitbrain.nemeses.even_schedule import TURNS_FROM
 from splitbrain.nemeses.failover_schedule import draws_timetable, least_load_s
 from splitbrain.runs.prepare import failover_of
@@ -94,8 +95,8 @@ def _plan(options: PlanOptions, base: Plan | None) -> Plan:
 
 
 def with_two_clients_per_node(plan: Plan) -> Plan:
-    """Return a plan with enough clients to contend at every node, if its load is to contend."""
-    least = 2 * plan.node_count if plan.contended else 1
+    """Return a plan with two clients for each node, or as many as one key may have."""
+    least = min(2 * plan.node_count, MOST_CONTENDERS) if plan.contended else 1
     return replace(plan, concurrency=max(plan.concurrency, least))
 
 

@@ -158,7 +158,21 @@ def test_a_plan_of_an_earlier_release_keeps_its_load_and_verdict():
 
 def test_every_node_has_two_clients_unless_their_number_is_given():
     assert short_plan(node_count=9).concurrency == 18
+    assert short_plan(node_count=25).concurrency == 18
     assert short_plan(node_count=9, concurrency=4).concurrency == 4
     for seed in range(10):
         drawn = plan_of_seed(short_plan(node_count=5), seed)
         assert drawn.concurrency >= 2 * drawn.node_count
+
+
+@pytest.mark.parametrize(
+    ("nodes", "workers", "widest"),
+    [(1, 10, 5), (3, 10, 10), (9, 18, 18), (9, 35, 18), (25, 50, 25)],
+)
+def test_a_key_has_few_enough_clients_to_be_checked(nodes: int, workers: int, widest: int):
+    names = tuple(map(str, range(nodes)))
+    load = Load(seed=1, nodes=names, concurrency=workers, time_limit_s=0.1, contended=True)
+    clients: dict[Any, set[int]] = {}
+    for one in simulate(catalog.workload("register").main(load), workers=workers).operations:
+        clients.setdefault(one.key, set()).add(one.process)
+    assert max(map(len, clients.values())) == widest
