@@ -44,7 +44,7 @@ def first_screen(readme: str) -> dict[str, list[str]]:
     demo, tests, vagrant = (
         [re.sub(r"\s+#.*", "", line) for line in block.splitlines()]
         for language, block in _BLOCK.findall(readme.partition("\n## ")[0])
-        if language != "text"
+        if not language
     )
     return {"install": [*CLONE, *demo], "vagrant": vagrant, "tests": tests}
 

@@ -2,6 +2,10 @@
 
 Each has `COMMANDS`, the functions that the controller calls by name, and `heal(layer)`, which
 undoes one layer of its kind, or all for None, and returns a word for each thing undone.
+
+The programs behind a fault may die. Packets then pass unchanged, stress ends, and a traced daemon
+goes on with the call that was held. Name lookups fail until the fault is healed. A daemon whose
+faulty file system died gets I/O errors until it is restarted, but its data is intact.
 """
 
 from __future__ import annotations

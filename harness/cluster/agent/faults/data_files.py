@@ -1,4 +1,9 @@
-"""What happens to the data folders as a whole: a new disk, or a partly written page cache."""
+"""What happens to the data folders as a whole: a new disk, or a partly written page cache.
+
+The kernel may keep a file in units larger than a page, and then writes each of them back whole.
+Before Linux 6.5, and on an overlay such as the root of an embedded host, it does not tell how many
+pages are dirty, so the proof has no counts.
+"""
 
 from __future__ import annotations
 
