@@ -86,7 +86,7 @@ def run(faults, *anomalies):
 
 
 def hunted(runs, store=Path("store"), accepted=()):
-    hunt = Hunt(chooser=Branches(lambda _: PLAN), seed=0, store=store)
+    hunt = Hunt(chooser=Branches(lambda _: PLAN), first_seed=0, store=store)
     known = [finding.as_known_finding() for finding in accepted]
     for seed, result in enumerate(runs):
         trial = trial_result(replace(PLAN, seed=seed), result)

@@ -30,7 +30,7 @@ class CartParameters(msgspec.Struct, frozen=True, kw_only=True):
     ops_per_cart: Positive = 30
     """Operations before a cart is retired."""
     concurrent_carts: Count = 0
-    """Carts in use at a time; 0: as many as leave each two clients at every node."""
+    """Carts in use at a time; with 0, each gets two clients at every node."""
     adds: Positive = 6
     removals: Count = 1
     reads: Count = 2

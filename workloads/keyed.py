@@ -83,7 +83,7 @@ class KeyParameters(msgspec.Struct, frozen=True, kw_only=True):
     ops_per_key: Positive = 100
     """Operations before a key is retired; operations of unknown outcome may retire it earlier."""
     concurrent_keys: Count = 0
-    """Keys in use at a time; 0: as many as leave each two clients at every node."""
+    """Keys in use at a time; with 0, each gets two clients at every node."""
 
     @property
     def keys(self) -> tuple[int, int]:

@@ -55,7 +55,7 @@ class MutexParameters(KeyParameters, frozen=True, kw_only=True):
     """Parameters of the mutex workload."""
 
     held_ms: Count = 200
-    """How long a lock is held, on average; to test leases, longer than they last."""
+    """How long a lock is held, on average. To test leases, hold it longer than they last."""
 
 
 class Mutexes(KeyedWorkload[MutexParameters]):

@@ -22,7 +22,7 @@ class PingParameters(msgspec.Struct, frozen=True, kw_only=True):
     ops_per_chain: Positive = 20
     """Pings before the next chain is used, since the nodes of a chain may be unreachable."""
     concurrent_chains: Count = 0
-    """Chains in use at a time; 0: as many as leave each two clients at every node."""
+    """Chains in use at a time; with 0, each gets two clients at every node."""
 
 
 class PingChains(KeyedWorkload[PingParameters]):

@@ -20,9 +20,9 @@ class QuorumParameters(KeyParameters, frozen=True, kw_only=True):
     """
 
     promise: Literal["regular", "eventual", "strong"] = "regular"
-    """"regular": a read returns the latest preceding write or a concurrent one, which R+W>N
-    guarantees and R+W<=N does not; "eventual", which every choice of N, R and W guarantees: reads
-    may be stale, and the report says by how much; "strong": linearizable, on keys at that level."""
+    """With "regular", a read returns the latest preceding write or a concurrent one; that needs
+    R+W>N. With "eventual", reads may be stale, and the report says by how much. With "strong", the
+    keys are linearizable."""
     reads: Positive = 4
     writes: Positive = 3
 

@@ -77,8 +77,8 @@ class RegisterParameters(KeyParameters, frozen=True, kw_only=True):
         "eventual",
     ] = "linearizable"
     """The level to check for. With "eventual" a read may return any value that was written before.
-    "linearizable-writes" is that, and "ordered-sequential" is "sequential", with writes and
-    compare-and-sets that are linearizable among themselves."""
+    "linearizable-writes" adds to that, and "ordered-sequential" adds to "sequential", that writes
+    and compare-and-sets are linearizable among themselves."""
 
     def __post_init__(self) -> None:
         if not self.reads + self.writes:

@@ -31,7 +31,7 @@ class SupervisionParameters(msgspec.Struct, frozen=True, kw_only=True):
     ops_per_family: Positive = 100
     """Operations before the next supervisor and worker are used."""
     concurrent_families: Count = 0
-    """Families in use at a time; 0: as many as leave each two clients at every node."""
+    """Families in use at a time; with 0, each gets two clients at every node."""
     increments: Positive = 8
     reads: Positive = 4
     failures: Count = 4

@@ -104,7 +104,7 @@ class TopicParameters(msgspec.Struct, frozen=True, kw_only=True):
     subscribers: Count = 0
     """Clients that subscribe, while the others publish; 0: half of them."""
     topics: Positive = 3
-    """N for the topics t/1/1 to t/N/N."""
+    """With the value N, the topics are t/1/1 to t/N/N."""
     kinds: tuple[Kind, ...] = KINDS
     """Kinds of filters, used in turn."""
     lasting_ms: Count = 4000

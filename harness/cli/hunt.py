@@ -227,7 +227,7 @@ def hunt(
         chooser=in_turn
         if kind.reproducible
         else Planner(plans, store, fixed, limit_s, avoided, has_accepted=bool(accepted_findings)),
-        seed=plans[0].seed,
+        first_seed=plans[0].seed,
         store=store,
         coverage=coverage,
         limit_s=limit_s,

@@ -79,8 +79,7 @@ class Hunt(Search):
     """A search with plans that vary, whose failures are shrunk."""
 
     chooser: Chooser
-    seed: int
-    """The seed of the first run."""
+    first_seed: int
     coverage: Coverage = field(default_factory=Coverage)
     limit_s: float | None = None
     fail_fast: bool = False
@@ -124,7 +123,7 @@ class Hunt(Search):
 
     @property
     def stored_as(self) -> Plan:
-        return replace(self.chooser.plan_of(self.seed), workload="hunt", scenarios=())
+        return replace(self.chooser.plan_of(self.first_seed), workload="hunt", scenarios=())
 
     @property
     def trial(self) -> Callable[[Plan], TrialResult]:
@@ -231,7 +230,7 @@ class Hunt(Search):
         return added
 
     def plans(self) -> Iterator[Plan]:
-        for seed in count(self.seed):
+        for seed in count(self.first_seed):
             self._over = self._why_over()
             if self.ended is not None:
                 return

@@ -73,7 +73,7 @@ def hunt(monkeypatch, tmp_path):
         machines.on_progress = lambda: setattr(state, "now_s", next(ticks))
         found = Hunt(
             chooser=Branches(lambda seed: replace(PLAN, seed=seed)),
-            seed=1,
+            first_seed=1,
             store=tmp_path,
             limit_s=limit_s,
             shrinks=False,

@@ -41,7 +41,7 @@ DIVERGED = Failure("raft", "divergent-commit")
 def begun(tmp_path: Path, **given) -> Hunt:
     return Hunt(
         chooser=Branches(lambda seed: replace(PLAN, seed=seed)),
-        seed=1,
+        first_seed=1,
         store=tmp_path,
         coverage=Coverage(),
         **given,

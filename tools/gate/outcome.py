@@ -117,7 +117,7 @@ def hunt(plan: Plan, seed: int, limit_s: float) -> Outcome:
     with tempfile.TemporaryDirectory(prefix="splitbrain-gate-") as store:
         found = Hunt(
             chooser=Branches(partial(plan_in_turn, plans_of(options))),
-            seed=seed_of_run(seed, 0),
+            first_seed=seed_of_run(seed, 0),
             store=Path(store),
             clock=processor_s,
             limit_s=limit_s,

@@ -87,7 +87,7 @@ def score_of(case: Case) -> Score:
         hunt = _VirtualHunt(
             chooser=_chooser(case, plans, Path(store)),
             # With the same seeds for all bugs, one lucky schedule would count dozens of times.
-            seed=seed_of_run(case.seed, crc32(bug.name.encode())),
+            first_seed=seed_of_run(case.seed, crc32(bug.name.encode())),
             store=Path(store),
             limit_s=case.limit_s,
             fail_fast=True,
