@@ -33,7 +33,7 @@ def test_the_case_fails_as_shown_and_passes_without_the_bug(repository: Path, tm
     assert "1 failed, 1 passed" in done.stdout, done.stdout
     assert "FAILED test_readme_case.py" in done.stdout
     printed = shape(done.stdout)
-    headline = sample.partition(" ×")[0]
+    headline = sample.partition(" \N{MULTIPLICATION SIGN}")[0]
     events = sample[sample.index("what happened") :].splitlines()
     for line in (headline, *events):
         assert shape(line) in printed, done.stdout
