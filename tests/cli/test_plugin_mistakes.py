@@ -6,13 +6,17 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from splitbrain import catalog
-from splitbrain.core.errors import UsageError
+from splitbrain.core.errors import DaemonStartError, UsageError
 from splitbrain.core.plugin_calls import with_timeout
 from splitbrain.core.polling import wait_until
+from splitbrain.core.system import DaemonSpec
+from splitbrain.runtime.control import Control
+from splitbrain.runtime.start_up import StartUp
 
 DEADLINE_S = 180
 OWN = """
@@ -131,3 +135,17 @@ def test_a_missing_extra_is_not_blamed_on_the_file(monkeypatch: pytest.MonkeyPat
     Path("kv.py").write_text("import splitbrain.system_under_test.protocols.redis\n")
     with pytest.raises(UsageError, match=r"package redis; pip install 'splitbrain\[databases\]'"):
         catalog.system("kv.py:Kv", {}, seed=0)
+
+
+@pytest.mark.parametrize(("exit_status", "is_advised"), [(1, True), (0, False)])
+def test_a_file_that_only_this_machine_has_is_to_be_mounted(
+    tmp_path: Path, exit_status: int, is_advised: bool
+) -> None:
+    file, cluster, hosts = tmp_path / "own.py", Mock(is_attached=False), Mock()
+    cluster.topology.nodes = ("n1",)
+    cluster.host.return_value.run.return_value.exit_status = exit_status
+    hosts.start.side_effect = DaemonStartError(f"n1: the daemon kv ended: cannot open '{file}'")
+    start = StartUp(cluster, hosts, Control(), 1.0, lambda _: None)
+    with pytest.raises(DaemonStartError) as raised:
+        start.perform(Mock(), {"n1": [DaemonSpec(name="kv", argv=("/bin/kv",))]})
+    assert str(raised.value).endswith(f"add --mount {file}") == is_advised
