@@ -58,7 +58,7 @@ def main(cluster: str, nodes: str = "3") -> int:
         runs = {file.parent.resolve() for file in folder.glob("store/*/*/plan.json")}
         ordered = sorted(runs, key=lambda run: (run / "plan.json").stat().st_mtime)
         rows = [(run.parent.name, seconds_of(run)) for run in ordered]
-    columns = ("up", "install", "daemons", "set-up", "down")
+    columns = ("up", "install", "daemons", "set-up")
     print(f"| test | {' | '.join(columns)} | share of the first set-up |")
     shares = [seconds["set-up"] / rows[0][1]["set-up"] for _, seconds in rows]
     for (test, seconds), share in zip(rows, shares, strict=True):

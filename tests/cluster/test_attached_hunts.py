@@ -8,10 +8,13 @@ from pathlib import Path
 import pytest
 
 from splitbrain.cli.main import run_command
+from splitbrain.cluster.inventory.attached import AttachedInventory
 from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
+from splitbrain.core.system import DaemonSpec
 from splitbrain.hunt.plans import plans_of
 from splitbrain.planner.planner import Planner
+from splitbrain.runs.node_data import keep_data
 from splitbrain.runs.plan import PlanOptions
 from splitbrain.store.run_directory import load_run
 
@@ -124,3 +127,15 @@ def test_a_hunt_stops_if_the_service_does_not_recover(hunt):
     assert "all faults are healed" in state
     (run,) = {file.parent.resolve() for file in Path("store").glob("*-register/*/result.json")}
     assert run.name in state
+
+
+@pytest.mark.embedded
+def test_a_run_says_why_it_has_kept_no_data_files_of_a_service(foreign, tmp_path):
+    cluster = AttachedInventory(foreign.file("no-data", nodes={"n1": {}}))
+    specs = {"n1": [DaemonSpec(name="kv", argv=(), ready_port=8000)]}
+    try:
+        cluster.up()
+        (note,) = keep_data(cluster, specs, tmp_path, limit_mb=1, age_s=60)
+    finally:
+        cluster.down()
+    assert "add `data_dirs=" in note

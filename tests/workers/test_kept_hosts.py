@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import replace
 
 import pytest
 
 from splitbrain import catalog
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.observed import OBSERVED
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import call_of
+from splitbrain.runs.kept_hosts import KeptHosts
+from splitbrain.runs.prepare import prepare
 from splitbrain.store.run_directory import load_run
 from splitbrain.workers.call import _HOSTS
 from splitbrain.workers.process import OWN
@@ -64,3 +69,16 @@ def test_runs_on_kept_hosts_begin_without_data(tmp_path):
         keys.append({operation.key for operation in evidence.history})
     assert keys[0].isdisjoint(keys[1])
     assert keys[0] & keys[2]
+
+
+@pytest.mark.embedded
+def test_data_directories_that_one_run_has_traced_are_given_to_the_next():
+    plan = replace(PLAN, observes=True)
+    traced = Evidence(facts={OBSERVED: {"data_dirs": {"redis": ["/srv/redis"]}}})
+    with contextlib.closing(KeptHosts()) as hosts:
+        hosts.note_data_dirs(plan, traced)
+        same, other = (
+            hosts.placed(prepare(one).experiment, shares_daemons=True).plan.data_dirs
+            for one in (replace(plan, seed=2), replace(plan, system="etcd"))
+        )
+    assert (same, other) == ({"redis": ("/srv/redis",)}, {})
