@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -133,7 +134,10 @@ class Commands(KeyedWorkload[CommandsParameters]):
         ways = [[item] for item in self._chosen(load, "singleton_driver")]
         ways += [[*repeated]] if repeated or not ways else []
         commands = (*rng.child("way").choice(ways), *self._chosen(load, "anytime"))
-        return at_rate(Drivers(commands, rng), load, rng, worker_rate_hz=1.0)
+        # Commands last long enough to overlap. If they began in bursts they would also end
+        # together, and a fault could fall into the pause between all of them.
+        staggered = replace(load, contended=False)
+        return at_rate(Drivers(commands, rng), staggered, rng, worker_rate_hz=1.0)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         last = [*self._chosen(load, "finally"), *self._chosen(load, "eventually")]

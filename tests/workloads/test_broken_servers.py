@@ -75,7 +75,7 @@ RESERVE = """#!/bin/sh
 cd "$TMPDIR"
 {lock}
 mkdir reserved || exit 1
-sleep 0.02
+sleep 0.2
 rmdir reserved
 """
 
