@@ -18,6 +18,7 @@ NAMES_LIMIT_BYTES = 4 * 1024 * 1024
 _FOREIGN_FILE = re.compile(
     r"^/(?:usr/(?:include|lib|local/include)|rustc|rust/deps)/|/\.?cargo/(?:registry|git)/"
     r"|/(?:rustlib|sysroot|include/c\+\+|_?deps|vendor|third[_-]?party|external)/|\.pb\.(?:cc|h)$"
+    r"|\.(?:[sS]|asm)$"  # a line of assembly may begin after a prefix, inside an instruction
 )
 _SCOPES = ("DW_TAG_namespace", "DW_TAG_class_type", "DW_TAG_structure_type")
 

@@ -106,10 +106,15 @@ def functions_with_lines(image: Image, symbols: Sequence[Symbol]) -> tuple[Funct
     """
     addresses, units = [symbol.address for symbol in symbols], own_units(image)
     rows_by_symbol: defaultdict[Symbol, list[Row]] = defaultdict(list)
-    for row in (row for unit in units for row in unit.rows(_ATOMIC_FILE)):
-        symbol = symbols[bisect.bisect(addresses, row[0]) - 1]
-        if 0 <= row[0] - symbol.address < symbol.size:
-            rows_by_symbol[symbol].append(row)
+    # Several units may describe an inline function, with different instructions. The linker keeps
+    # the first copy, and points the lines of the others to it as well.
+    first_unit: dict[Symbol, Unit] = {}
+    for unit in units:
+        for row in unit.rows(_ATOMIC_FILE):
+            symbol = symbols[bisect.bisect(addresses, row[0]) - 1]
+            is_inside = 0 <= row[0] - symbol.address < symbol.size
+            if is_inside and first_unit.setdefault(symbol, unit) is unit:
+                rows_by_symbol[symbol].append(row)
     source = _SourceFunctions(units, rows_by_symbol)
     functions: list[Function] = []
     for symbol, rows in rows_by_symbol.items():

@@ -62,6 +62,27 @@ def test_a_function_that_the_linker_dropped_has_no_place_in_other_code(tmp_path)
     assert lines == {line_of("int main", source)}
 
 
+def test_of_two_copies_of_an_inline_function_only_the_linked_one_has_places(tmp_path):
+    """The linker points the lines of both to it, though their instructions may differ."""
+    bodies = {"kept": ["movl $1, %eax"], "dropped": ["nop"] * 5}  # five bytes each
+    for name, instructions in bodies.items():
+        lines = "".join(f'    asm volatile("{it}");\n' for it in instructions)
+        caller = "main" if name == "kept" else "other"
+        text = f"inline void both() {{\n{lines}}}\nint {caller}() {{ both(); return 0; }}\n"
+        (tmp_path / f"{name}.cc").write_text(text)
+    subprocess.run(["c++", "-g", "kept.cc", "dropped.cc"], cwd=tmp_path, check=True)
+    functions = [it for it in read(tmp_path / "a.out").functions if it.name == "both"]
+    assert [Path(function.file).name for function in functions] == ["kept.cc"]
+
+
+def test_assembly_has_no_places_since_a_line_may_begin_inside_an_instruction(tmp_path):
+    source = tmp_path / "prefixed.s"
+    body = "main:\n.byte 0xf0\nincl (%rsi)\nret\n"
+    source.write_text(f".globl main\n.type main, @function\n{body}.size main, .-main\n")
+    program = read(compiled(tmp_path, "-g", "-Wl,-znoexecstack", source=source))
+    assert [name for _, name in program.places()] == ["main"]
+
+
 def test_without_lines_functions_are_the_places_and_the_program_says_what_it_lacks(tmp_path):
     program = read(compiled(tmp_path))
     assert {name for _, name in program.places()} >= {"main", "work", "never_called"}
