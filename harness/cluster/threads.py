@@ -201,8 +201,10 @@ class AgentThreads(HostFacet[_Job]):
         if wait(wanted.values(), _READING_S).not_done:
             raise StillInjectingError("the programs of its daemons are being read")
         for digest, future in wanted.items():
-            if future.exception() is not None:
-                del self._programs[digest]  # the next fault tries again
+            if (error := future.exception()) is not None:
+                del self._programs[digest]  # the next call tries again
+                if isinstance(error, HarnessError):  # such as that of a child that has ended
+                    raise NotInjectedYetError(f"a program could not be read: {error}") from error
             if digest not in self._names:
                 self._names[digest] = dict(future.result().places())
         return {digest: future.result() for digest, future in wanted.items()}

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import subprocess
+import sys
 
 import pytest
-from compiled_programs import compiled, line_of
+from compiled_programs import COUNTER, compiled, line_of
 from one_daemon import output, running, under
 
 from splitbrain import catalog
@@ -16,6 +19,7 @@ from splitbrain.core.facets import Skew
 from splitbrain.core.fault import At, Fault
 from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec
+from splitbrain.symbols.program import read_program
 
 RACE, REPORT = (f"counter.c:{line_of(text)}" for text in ("the race", "the report"))
 PID = (
@@ -42,21 +46,58 @@ while True:
     os.unlink(file.name)
     time.sleep(0.01)
 """
+SILENT_CALLER = """
+import pathlib, socket, time
+caller, state = socket.socket(socket.AF_UNIX), pathlib.Path("/var/lib/own/state")
+caller.connect("/run/splitbrain/tracer.socket")
+seen, deadline = set(), time.monotonic() + 30
+while len(seen) < 4 and time.monotonic() < deadline:
+    seen.add(state.read_text()), time.sleep(0.05)
+print("it works" if len(seen) == 4 else "it stands")
+"""
+COMES_AND_LEAVES = """
+import os, subprocess, sys, time
+from splitbrain.cluster.agent import code_files, tracer
+daemon = subprocess.Popen([sys.argv[1]], stdout=subprocess.PIPE)
+daemon.stdout.readline()
+site = (code_files.digest_of(sys.argv[1]), int(sys.argv[2]))
+own = tracer.Tracer(lambda: {daemon.pid: "own"})
+(file,), memory = code_files.of_process(daemon.pid), os.open(f"/proc/{daemon.pid}/mem", 0)
+try:
+    for _ in range(50):
+        own.breakpoints.arm([site])
+        own.search()
+        first = os.pread(memory, 1, file.address - file.offset + site[1])
+        assert first != b"\\xcc", "there is a breakpoint, though no thread has stopped yet"
+        while (stop := own.next_stop(time.monotonic() + 0.01)) is None:
+            assert os.path.exists(f"/proc/{daemon.pid}/exe"), "the daemon has died"
+        own.resume(stop.thread)
+        own.leave()
+        time.sleep(0.001)
+finally:
+    daemon.kill()
+"""
 
 
 @contextlib.contextmanager
-def counter(folder, *flags):
-    argv = ("/opt/counter", "/var/lib/own")
+def started(files):
+    """Yield a node with some files, the first of which is its daemon."""
+    argv = (next(iter(files)), "/var/lib/own")
     spec = DaemonSpec(name="own", argv=argv, ready_line="ready", data_dirs=argv[1:])
     cluster = Embedded(node_count=1)
     with cluster.entered():
         try:
             cluster.up()
-            cluster.host("n1").put(compiled(folder, "-g", *flags).read_bytes(), argv[0], mode=0o755)
+            for path, file in files.items():
+                cluster.host("n1").put(file.read_bytes(), path, mode=0o755)
             cluster.start({"n1": [spec]})
             yield cluster
         finally:
             cluster.down()
+
+
+def counter(folder, *flags):
+    return started({"/opt/counter": compiled(folder, "-g", *flags)})
 
 
 def state(cluster):
@@ -151,6 +192,48 @@ def test_no_breakpoint_outlives_the_tracer_or_the_controller(tmp_path, ending):
             await_work(cluster)
         assert output(cluster, f"echo {PID}") == pid
         assert "the tracer on n1" in cluster.threads.failure
+
+
+@pytest.mark.embedded
+def test_a_library_may_be_deleted_or_unloaded_while_it_has_breakpoints(tmp_path):
+    source = COUNTER.with_name("loader.c")
+    library = compiled(tmp_path, "-g", "-DLIBRARY", "-shared", "-fPIC", source=source)
+    files = {"/opt/loader": compiled(tmp_path, source=source), "/opt/libtwice.so": library}
+
+    def await_more(state):
+        def count():
+            states = output(cluster, "cat /var/lib/own/states").split()
+            assert "harmed" not in states
+            return states.count(state)
+
+        before = count()
+        await_true(lambda: count() > before + 30)
+
+    with started(files) as cluster:
+        with under(cluster, "thread-pause", at="twice", most_ms=1):
+            output(cluster, "rm /opt/libtwice.so; touch /var/lib/own/fork")  # as a new build does
+            await_more("forked")
+            output(cluster, "touch /var/lib/own/unload")
+            await_more("unloaded")
+        await_more("unloaded")
+
+
+@pytest.mark.embedded
+def test_the_tracer_goes_on_while_a_caller_is_silent(tmp_path):
+    """So is a keeper that the tracer itself has stopped between `connect` and `send`."""
+    with counter(tmp_path) as cluster, under(cluster, "thread-pause", at="before *", most_ms=1):
+        call = ("/usr/bin/python3", "-ISc", SILENT_CALLER)
+        assert cluster.host("n1").run(call).stdout == b"it works\n"
+
+
+@pytest.mark.embedded
+def test_a_thread_that_is_born_while_the_tracer_comes_meets_no_breakpoint_alone(tmp_path):
+    program = compiled(tmp_path, "-g", source=COUNTER.with_name("breeder.c"))
+    (tmp_path / "run/splitbrain").mkdir(parents=True)
+    offsets = read_program("own", program.read_bytes()).offsets_at("live")
+    argv = [sys.executable, "-c", COMES_AND_LEAVES, program, str(offsets[0])]
+    environment = {**os.environ, "SPLITBRAIN_ROOT": str(tmp_path)}
+    subprocess.run(argv, env=environment, check=True, timeout=120)
 
 
 @pytest.mark.embedded

@@ -56,7 +56,8 @@ class _Memory:
     """That of a traced process. While this object is open, the tracer's death pauses it."""
 
     def __init__(self, pid: int) -> None:
-        self.codes: list[_Code] = []
+        self._pid = pid
+        self._codes: list[_Code] = []
         self.descriptor = os.open(f"/proc/{pid}/mem", os.O_RDWR | os.O_CLOEXEC)
         self._pipe = os.pipe()
         for end in self._pipe:  # whichever is closed first signals the owner of the other
@@ -64,8 +65,16 @@ class _Memory:
             fcntl.fcntl(end, _SET_SIGNAL, signal.SIGSTOP)
             fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
 
+    def codes(self) -> list[_Code]:
+        """Return its files with breakpoints, and forget the libraries that it has closed."""
+        self._codes = [it for it in self._codes if not code_files.is_unloaded(self._pid, it.file)]
+        return self._codes
+
+    def add(self, code: _Code) -> None:
+        self._codes.append(code)
+
     def write(self, site: Site, byte: bytes) -> None:
-        for code in self.codes:
+        for code in self.codes():
             if code.digest == site[0] and (address := code.address_of(site[1])) is not None:
                 with contextlib.suppress(OSError):  # it is ending
                     os.pwrite(self.descriptor, byte, address)
@@ -96,13 +105,13 @@ class Breakpoints:
             self._armed[digest] |= offsets
             self._ever[digest] |= offsets
             for memory in self._memories.values():
-                for code in memory.codes:
+                for code in memory.codes():
                     if code.digest == digest:
                         _set(memory.descriptor, code, offsets)
 
     def take(self, pid: int, address: int) -> Site | None:
         """Remove and return the breakpoint that a process has reached; None if it is not ours."""
-        for code in self._memories[pid].codes if pid in self._memories else ():
+        for code in self._codes_of(pid):
             offset = address - code.file.address + code.file.offset
             if offset in self._ever[code.digest] and code.address_of(offset) is not None:
                 original = self._originals[code.digest][offset : offset + 1]
@@ -114,16 +123,23 @@ class Breakpoints:
                 return code.digest, offset
         return None
 
-    def adopt(self, pid: int, *, is_copy: bool = False) -> None:
-        """Set the breakpoints in a process, or in the files that it has loaded since.
-
-        is_copy: it was forked, and has those of its parent.
-        """
-        known = {code.file for code in self._memories[pid].codes} if pid in self._memories else ()
+    def adopt(self, pid: int) -> None:
+        """Set the breakpoints in a process, or in the files that it has loaded since."""
+        known = {code.file.address for code in self._codes_of(pid)}
         for file in code_files.of_process(pid) if self._ever else ():
             with contextlib.suppress(OSError):  # it is ending
-                if file not in known and (digest := code_files.digest_of(file.path)) in self._ever:
-                    self._add(pid, _Code(file, digest), is_copy=is_copy)
+                is_new = file.address not in known
+                if is_new and (digest := code_files.digest_of(file.path)) in self._ever:
+                    self._add(pid, _Code(file, digest), is_copy=False)
+
+    def inherit(self, child: int, parent: int) -> None:
+        """Note a forked process. It has its parent's breakpoints, also in files that are gone."""
+        for code in self._codes_of(parent):
+            with contextlib.suppress(OSError):  # it is ending
+                self._add(child, code, is_copy=True)
+
+    def _codes_of(self, pid: int) -> list[_Code]:
+        return self._memories[pid].codes() if pid in self._memories else []
 
     def _add(self, pid: int, code: _Code, *, is_copy: bool) -> None:
         if code.digest not in self._originals:
@@ -132,7 +148,7 @@ class Breakpoints:
         if pid not in self._memories:
             self._memories[pid] = _Memory(pid)
         memory = self._memories[pid]
-        memory.codes.append(code)
+        memory.add(code)
         if self._is_lifted:
             _restore(memory.descriptor, code.file, self._originals[code.digest])
         elif not is_copy:
@@ -147,7 +163,7 @@ class Breakpoints:
         """Take the breakpoints out of all processes, until these are adopted after `forget_all`."""
         self._is_lifted = True
         for memory in self._memories.values():
-            for code in memory.codes:
+            for code in memory.codes():
                 with contextlib.suppress(OSError):  # it is ending
                     _restore(memory.descriptor, code.file, self._originals[code.digest])
 

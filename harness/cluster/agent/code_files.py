@@ -19,6 +19,7 @@ _INTERPRETERS = re.compile(
     r"|deno|bun|(?:ba|da|z|a)?sh|busybox|tini|dumb-init|sudo|su|runuser|env|sleep|tee|cat"
 )
 _SHORTEST_NAME = 4
+_DELETED = " (deleted)"
 _DIGESTS = paths.VOLATILE / "code-digests.json"
 
 
@@ -32,6 +33,8 @@ class CodeFile(NamedTuple):
     size: int
     offset: int
     """Where the pages begin in the file."""
+    inode: int
+    is_library: bool
 
 
 def of_process(pid: int) -> list[CodeFile]:
@@ -44,12 +47,26 @@ def of_process(pid: int) -> list[CodeFile]:
         return []
     found = []
     for line in paths.read_text(f"/proc/{pid}/maps").splitlines():
-        addresses, access, offset, _, _, file = [*line.split(maxsplit=5), ""][:6]
+        addresses, access, offset, _, inode, file = [*line.split(maxsplit=5), ""][:6]
         if access == "r-xp" and (file == program or _belongs_to(file, program)):
             first, end = (int(address, 16) for address in addresses.split("-"))
-            path = f"/proc/{pid}/exe" if file == program else f"/proc/{pid}/root{file}"
-            found.append(CodeFile(_name_of(file), path, first, end - first, int(offset, 16)))
+            if file == program:
+                path = f"/proc/{pid}/exe"
+            elif file.endswith(_DELETED):  # only the machine's real root may open this
+                path = f"/proc/{pid}/map_files/{first:x}-{end:x}"
+            else:
+                path = f"/proc/{pid}/root{file}"
+            where = (first, end - first, int(offset, 16), int(inode))
+            found.append(CodeFile(_name_of(file), path, *where, is_library=file != program))
     return found
+
+
+def is_unloaded(pid: int, file: CodeFile) -> bool:
+    """Return whether a process has closed a library, so that its addresses may hold other data."""
+    maps = paths.read_text(f"/proc/{pid}/maps") if file.is_library else ""
+    rows = (line.split() for line in maps.splitlines() if f" {file.inode} " in line)
+    starts = (int(row[0].partition("-")[0], 16) - int(row[2], 16) for row in rows)
+    return bool(maps) and file.address - file.offset not in starts
 
 
 def digest_of(path: str) -> str:
@@ -70,11 +87,11 @@ def digest_of(path: str) -> str:
 
 
 def _name_of(file: str) -> str:
-    return file.removesuffix(" (deleted)").rpartition("/")[2]
+    return file.removesuffix(_DELETED).rpartition("/")[2]
 
 
 def _belongs_to(library: str, program: str) -> bool:
-    if not library.startswith("/") or library.endswith(" (deleted)"):
+    if not library.startswith("/"):
         return False
     stem = re.split(r"[-_.]", _name_of(library).removeprefix("lib"))[0]
     is_namesake = len(stem) >= _SHORTEST_NAME and _name_of(program).startswith(stem)

@@ -3,9 +3,13 @@
 The programs need no preparation. A thread that stops for any other reason, such as a signal, goes
 on at once, as it would without a tracer.
 
-Leaving is the hard part. A thread may have reached a breakpoint just before that was removed, and
-would die of the SIGTRAP that is on its way. So each thread is stopped once more, and is let go only
-when it has no such signal pending.
+Two moments are hard: coming and leaving. A thread that is seized in the middle of `clone` starts a
+thread that is not traced, and would die at a breakpoint. So a process gets its breakpoints only
+once each of its threads has stopped, and no further one has turned up.
+
+On leaving, a thread may have reached a breakpoint just before that was removed, and would die of
+the SIGTRAP that is on its way. So each thread is stopped once more, and is let go only when it has
+no such signal pending.
 """
 
 from __future__ import annotations
@@ -71,6 +75,8 @@ class Tracer:
         self._daemon_of: dict[int, str] = {}
         self._launchers: set[int] = set()
         """The processes of the agent that start a daemon. They become part of it by exec."""
+        self._just_seized: set[int] = set()
+        """The threads that have not stopped since they were seized."""
         self._way = _CONT
         self._searched_s = self._checked_s = 0.0
         self._buffer = ctypes.create_string_buffer(_CALL.size)
@@ -154,6 +160,7 @@ class Tracer:
             _acknowledge(thread)
             self._forget(thread)
             return None
+        self._settle(thread)
         pid = self._process_of.get(thread) or self._meet(thread)
         daemon = self._daemon_of.get(pid, "")
         # First step back: if this process died in between, the thread would skip an instruction.
@@ -206,15 +213,24 @@ class Tracer:
                 for thread in new:
                     if self._ptrace(_SEIZE, thread, 0, _OPTIONS) == 0:
                         self._process_of[thread], self.refusal = pid, None
-                        if self._way == _SYSCALL:
-                            self._ptrace(_INTERRUPT, thread, 0, 0)
+                        self._just_seized.add(thread)
+                        self._ptrace(_INTERRUPT, thread, 0, 0)
                     elif not self._process_of:
                         self.refusal = os.strerror(ctypes.get_errno())
         except OSError:  # it has just ended
             return False
+        if any(self._process_of.get(thread) == pid for thread in self._just_seized):
+            return False
         others = (_status(thread) for thread in tried - self._process_of.keys())
         ours = str(os.getpid())
         return all(it.get("State", "X")[0] in "XZ" or it["TracerPid"] == ours for it in others)
+
+    def _settle(self, thread: int) -> None:
+        """Note that a thread has stopped or ended. After the last new one, search again at once."""
+        if thread in self._just_seized:
+            self._just_seized.remove(thread)
+            if not self._just_seized:
+                self._searched_s = 0.0
 
     def _meet(self, thread: int) -> int:
         """Note a thread that a traced one has started; return its process."""
@@ -227,8 +243,10 @@ class Tracer:
             self._daemon_of[pid] = self._daemon_of.get(parent, "")
             if parent in self._launchers:
                 self._launchers.add(pid)
-            else:
-                self.breakpoints.adopt(pid, is_copy=True)
+            elif parent in self._process_of:
+                self.breakpoints.inherit(pid, parent)
+            else:  # its parent was killed during the fork
+                self.breakpoints.adopt(pid)
         return pid
 
     def _begin_program(self, pid: int) -> None:
@@ -242,6 +260,7 @@ class Tracer:
 
     def _forget(self, thread: int) -> None:
         self.stopped.discard(thread)
+        self._settle(thread)
         if self._process_of.pop(thread, None) == thread:
             self._daemon_of.pop(thread, None)
             self._launchers.discard(thread)

@@ -16,6 +16,7 @@ import fcntl
 import json
 import os
 import resource
+import select
 import signal
 import socket
 import time
@@ -56,11 +57,13 @@ class Job(Protocol):
 def begin(kind: str, request: dict[str, Any]) -> dict[str, Any]:
     """Start the job of a "layer" unless it runs; return its report. Raises: RefusedError."""
     background.stop(paths.FINDER)  # it has a tracer of its own, and matters less than a fault
-    for _ in range(2):  # a tracer whose last job has just ended takes no new one
-        if (answer := _ask({"do": "begin", "kind": kind, **request})) is not None:
-            return answer
+    asked = {"do": "begin", "kind": kind, **request}
+    if (answer := _ask(asked)) is None:  # also a tracer whose last job has just ended gives none
         _start()
-    raise RefusedError(f"the tracer has failed: {failure()}")
+        answer = _ask(asked)
+    if answer is None:
+        raise RefusedError(f"the tracer has failed: {failure()}")
+    return answer
 
 
 def report(kind: str, layer: str) -> dict[str, Any] | None:
@@ -175,6 +178,18 @@ def _repair() -> None:
                 process.send_signal(signal.SIGCONT)  # also if its SIGSTOP is still on its way
 
 
+def _signal_input(end: socket.socket) -> None:
+    """Have SIGIO sent to this process whenever something comes."""
+    fcntl.fcntl(end, fcntl.F_SETOWN, os.getpid())
+    fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+
+
+def _has_input(connection: socket.socket) -> bool:
+    poll = select.poll()
+    poll.register(connection, select.POLLIN)
+    return bool(poll.poll(0))
+
+
 class _Server:
     """The tracer's process: it passes stops on to the jobs, and answers the agent's commands."""
 
@@ -182,15 +197,17 @@ class _Server:
         self._listener = listener
         self._jobs: dict[tuple[str, str], Job] = {}
         self._tracer = Tracer(self._processes)
-        fcntl.fcntl(listener, fcntl.F_SETOWN, os.getpid())
-        fcntl.fcntl(listener, fcntl.F_SETFL, os.O_NONBLOCK | os.O_ASYNC)
+        self._callers: list[socket.socket] = []
+        """Those whose request has not come. One may be a keeper that waits for the tracer."""
+        _signal_input(listener)
         _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
 
     def run(self) -> None:
         try:
             self._listener.settimeout(_LIMIT_S)  # for the command that has started it
-            self._answer(self._listener.accept()[0])
+            while not self._jobs:  # the watchdog or a keeper may call first
+                self._answer(self._listener.accept()[0])
             self._listener.setblocking(False)
             self._answer_waiting()
             while self._jobs:
@@ -198,7 +215,8 @@ class _Server:
         except Exception as error:  # noqa: BLE001 - the controller reports any error
             paths.write_whole(_FAILURE, f"{type(error).__name__}: {error}")
         finally:
-            self._listener.close()
+            for end in (self._listener, *self._callers):
+                end.close()
             self._jobs.clear()
             self._release()
             self._tracer.leave()
@@ -228,8 +246,13 @@ class _Server:
 
     def _answer_waiting(self) -> None:
         with contextlib.suppress(BlockingIOError):
-            while self._jobs:
-                self._answer(self._listener.accept()[0])
+            while True:
+                self._callers.append(self._listener.accept()[0])
+                _signal_input(self._callers[-1])
+        for caller in [*self._callers]:
+            if self._jobs and _has_input(caller):
+                self._callers.remove(caller)
+                self._answer(caller)
 
     def _answer(self, connection: socket.socket) -> None:
         with connection, connection.makefile("rb") as lines, contextlib.suppress(ConnectionError):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import signal
 from typing import Any
 
 from .. import daemons, keeper, paths, processes, servers, tracing
@@ -50,6 +51,9 @@ def resume(request: dict[str, Any]) -> dict[str, Any]:
     """Resume daemons; return the ids of the processes that were stopped, by daemon."""
     result = {name: processes.continue_all(identity(name)) for name in request["names"]}
     for name in request["names"]:
+        if pause_mark(name).exists():  # when a tracer comes or leaves, it seems to run for a moment
+            for process in processes.of_daemon(identity(name)):
+                process.send_signal(signal.SIGCONT)
         pause_mark(name).unlink(missing_ok=True)
     if not any(stopped(name) for name in known()):
         paths.forget(INTENT)
