@@ -36,12 +36,17 @@ class Faults(DataclassChecker):
     needs = frozenset({Need.FAULTS})
 
     def check(self, evidence: Evidence) -> Verdict:
-        """Return unknown if most faults or a kind were missed, or one was bypassed or unhealed."""
+        """Return unknown if a kind, a place or most faults were missed, or one bypassed or left."""
         everything = fault_lives(evidence.faults)
         lives = [life for life in everything if life.state != FaultState.EXPIRED]
         has_enough = self.enough is not None and self.enough <= sum(one.took_hold for one in lives)
         problems = [] if has_enough else [*_mostly_missed(evidence, lives)]
         problems += [*self._never(lives), *_unhealed(lives)]
+        problems += [  # such as that of a test whose line a new build no longer has
+            f"{life.id} paused no thread at the place that it names"
+            for life in lives
+            if life.missed and life.names_places
+        ]
         problems += [
             f"{life.id} did not hit the system: {life.unproved}"
             for life in lives

@@ -105,7 +105,7 @@ class AgentThreads(HostFacet[_Job]):
     def _heal(self, node: str, layer: str) -> None:
         job = self._layers.on(node)[layer]
         report = self._collect(node, layer, job, ends=True)
-        if "ended" in report and not job.request["once"]:
+        if "ended" in report and not (job.request["once"] or self.failure):
             self.failure = f"the tracer on {node} ended during {layer}: {report['ended']}"
         now_ns = time.monotonic_ns()
         self._ended += [

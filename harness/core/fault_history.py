@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from splitbrain.core.effects import OF_OLDER_RUNS, Effect
 from splitbrain.core.fault import is_bypassed, unproved
 from splitbrain.core.journal import FaultEvent, FaultState
+from splitbrain.core.places import EVERYWHERE
 from splitbrain.core.value import Value
 
 _UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
@@ -106,10 +107,19 @@ class FaultLife:
         """For a fault that pauses threads at only one place, that place; else ""."""
         if Effect.PAUSES_THREADS not in self.effects:
             return ""
-        params = _object(_object(_object(self.resolved).get("fault")).get("params"))
-        paused = _object(_object(self.proof).get("paused")).values()
+        params, paused = self._params, _object(_object(self.proof).get("paused")).values()
         first = next((str(_object(item).get("at", "")) for item in paused), "")
         return first if params.get("once") or params.get("at") in (first, [first]) else ""
+
+    @property
+    def names_places(self) -> bool:
+        """Whether it was to pause threads at certain places only."""
+        is_everywhere = self._params.get("at", EVERYWHERE) == EVERYWHERE
+        return Effect.PAUSES_THREADS in self.effects and not is_everywhere
+
+    @property
+    def _params(self) -> Mapping[str, Value]:
+        return _object(_object(_object(self.resolved).get("fault")).get("params"))
 
     def overlaps(self, from_ns: int, until_ns: int) -> bool:
         """Return whether it took hold, and nodes can have felt it at any time of a period."""

@@ -23,6 +23,7 @@ from splitbrain.symbols.image import Image, NoLinesError
 _FOREIGN_NAME = re.compile(
     r"(?:std|boost|absl|google|fmt)::|_|(?:de)?register_tm_clones|frame_dummy|(?:je|tc|mi)_"
 )
+_LIBRARY_NAME = re.compile(r"<?(?:std|core|alloc)::")
 _RUST_MAIN = re.compile(r"([^\W_]+)\w*::main")
 _ATOMIC_FILE = re.compile(r"/(?:atomic\.rs|atomic_base\.h)$")
 _RUST_HASH = re.compile(r"::h[0-9a-f]{16}.*")
@@ -133,19 +134,23 @@ class _SourceFunctions:
     """Tells to which function a line belongs. Compilers inline most that have only one caller."""
 
     def __init__(self, units: Sequence[Unit], rows: Mapping[Symbol, Sequence[Row]]) -> None:
-        starts: defaultdict[str, dict[int, str]] = defaultdict(dict)
+        # By file and first line, the name of a function and whether it was inlined.
+        starts: defaultdict[str, dict[int, tuple[str, bool]]] = defaultdict(dict)
         for symbol, ((_, file, line), *_) in rows.items():
-            if "closure" not in symbol.name and "operator()" not in symbol.name:
-                starts[file][line] = ""
+            is_closure = "closure" in symbol.name or "operator()" in symbol.name
+            if not (is_closure or _LIBRARY_NAME.match(symbol.name)):
+                starts[file][line] = (symbol.name, False)
         for file, line, name in inlined_functions(units):
-            starts[file][line] = name
+            starts[file][line] = (name, True)
         self._starts = {file: sorted(its.items()) for file, its in starts.items()}
 
     def name_at(self, file: str, line: int, *, within: str) -> str:
         starts = self._starts.get(file, [])
         index = bisect.bisect(starts, line, key=lambda start: start[0])
-        name = starts[index - 1][1] if index else ""
-        return name if name and name != within.rpartition("::")[2] else within
+        name, is_inlined = starts[index - 1][1] if index else (within, False)
+        if _LIBRARY_NAME.match(within):  # a closure, such as that of a thread
+            return name
+        return name if is_inlined and name != within.rpartition("::")[2] else within
 
 
 def _places(rows: Sequence[Row]) -> Iterator[Row]:

@@ -75,6 +75,13 @@ def test_of_two_copies_of_an_inline_function_only_the_linked_one_has_places(tmp_
     assert [Path(function.file).name for function in functions] == ["kept.cc"]
 
 
+def test_a_closure_in_a_function_of_the_library_is_named_after_its_author(tmp_path):
+    lines = ["#include <thread>", "volatile int sink;", "int main() {", "std::thread([] {"]
+    (tmp_path / "own.cc").write_text("\n".join([*lines, "sink = 1;", "}).join();", "}"]))
+    subprocess.run(["c++", "-O2", "-g", "-pthread", "own.cc"], cwd=tmp_path, check=True)
+    assert "own.cc:5 in main" in dict(read(tmp_path / "a.out").places()).values()
+
+
 def test_assembly_has_no_places_since_a_line_may_begin_inside_an_instruction(tmp_path):
     source = tmp_path / "prefixed.s"
     body = "main:\n.byte 0xf0\nincl (%rsi)\nret\n"
