@@ -64,6 +64,7 @@ class AgentCluster(Cluster, Generic[H]):
         self.resets: AgentResets | None = AgentResets(self.host, addresses)
         self.threads: AgentThreads | None = AgentThreads(self.host, addresses)
         self._observing: dict[str, Mapping[str, Value]] = {}
+        self._found_data: dict[str, Value] = {}
         environment = ChainMap(self._variables, {} if real_clock else {**ENVIRONMENT})
         self.daemons: AgentDaemons = AgentDaemons(self.host, addresses, environment)
 
@@ -125,10 +126,20 @@ class AgentCluster(Cluster, Generic[H]):
     def followed_logs(self, node: str) -> Mapping[str, Value]:
         return ask(self.host(node), "followed-logs", {})
 
+    def _keep_found_data(self, node: str) -> None:
+        """Fetch the data directories that a node has inferred, before a boot makes it forget."""
+        request = self._observing.get(node, {})
+        if request.get("watches"):
+            try:
+                self._found_data[node] = ask(self.host(node), "observe", request)["data_dirs"]
+            except RemoteError as error:
+                logger.warning("%s does not report where its data is: %s", node, error)
+
     def _inject_again(self, node: str) -> None:
         """Restore the observer and the faults of a node that has booted."""
         if node in self._observing:
-            self.observe(node, self._observing[node])
+            request = {**self._observing[node], "found": self._found_data.pop(node, {})}
+            ask(self.host(node), "observe", request)
         for facet in (self.network, self.clocks, self.stress, self.disks, self.dns, self.threads):
             if facet is not None:
                 facet.apply_again(node)

@@ -232,6 +232,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         Raises: SetupError when it does not come back, HarnessError when it may not be restarted.
         """
         with self._reboot_locks[node], self.daemons.rebooting([node]):
+            self._keep_found_data(node)
             began_s = time.monotonic()
             proof = self._reboot(node)
             self._restore_layers(node)
@@ -259,6 +260,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
             for node in chosen:
                 stack.enter_context(self._reboot_locks[node])
             stack.enter_context(self.daemons.rebooting(chosen))
+            on_nodes(chosen, self._keep_found_data)
             on_nodes(chosen, lambda node: canaries[node].write(self.host(node)))
             sizes = on_nodes(chosen, lambda node: self._ask_about_files(node, "file-sizes", {}))
             began_s = time.monotonic()

@@ -237,6 +237,24 @@ os.replace("/var/lib/new", "/var/lib/old")
         finally:
             disks.stop()
 
+    def test_inferred_data_is_still_known_after_a_power_cut(self, disks, wait_until):
+        script = "mkdir -p /var/lib/own; exec 3>>/var/lib/own/wal; echo data >&3; echo ready"
+        own = DaemonSpec(
+            name="own", argv=("/bin/sh", "-c", f"{script}; exec sleep 600"), ready_line="ready"
+        )
+        request = {"watches": True, "data_dirs": {}, "logs": []}
+        disks.start({"n3": [own]})
+        try:
+            wait_until(lambda: disks.observe("n3", request)["data_dirs"], "the data is found")
+            for _ in range(2):
+                wait_until(lambda: disks.data_paths("n3"), "the daemon has its file")
+                disks.host("n3").run(("sh", "-c", "echo unsynced >>/var/lib/own/wal"))
+                assert "/var/lib/own/wal" in disks.hosts.cut_power(["n3"])["n3"]["shortened"]
+            assert disks.observe("n3", request)["data_dirs"] == {"own": ["/var/lib/own"]}
+        finally:
+            disks.observe("n3", {**request, "watches": False})
+            disks.stop()
+
     def test_power_cut_that_loses_nothing_is_an_error(self, disks, monkeypatch):
         real = Canary.write
 

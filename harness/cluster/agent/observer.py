@@ -23,11 +23,14 @@ def observe(request: dict[str, Any]) -> dict[str, Any]:
     """Return what has been observed, and start or stop the observer.
 
     request: "watches": whether it is to run; "data_dirs": those inferred so far, by daemon; "logs":
-        files that are no data; "is_brief": whether another node traces the same daemons for longer.
+        files that are no data; "is_brief": whether another node traces the same daemons for longer;
+        "found": the data directories that this node had inferred before it booted.
     """
     given, names = request["data_dirs"], daemon_records.known()
     if given != paths.read_json(paths.GIVEN_DATA):
         paths.write_whole(paths.GIVEN_DATA, json.dumps(given))
+    if request.get("found"):
+        paths.write_whole(paths.FOUND_DATA, json.dumps(request["found"]))
     states = {p.state for n in names for p in processes.of_daemon(daemon_records.identity(n))}
     report = paths.read_json(_REPORT) or {}
     report.setdefault("data_dirs", paths.read_json(paths.FOUND_DATA) or {})
