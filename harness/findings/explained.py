@@ -80,7 +80,7 @@ def accepted_as(
     if not accepted or run.plan is None:
         return None
     until_ns = _seen_ns(anomaly)
-    lives = [life for life in fault_lives(run.evidence.faults) if (life.begun_ns or 0) <= until_ns]
+    lives = [life for life in fault_lives(run.evidence.faults) if life.earliest_ns <= until_ns]
     triggers = triggers_of(anomaly, lives, run.plan.node_count)
     crashes = {name for _, item in found_anomalies(run.verdicts) for name in _signatures(item)}
     symptoms = [Symptom(*failure, name) for name in _signatures(anomaly)] or [Symptom(*failure)]
@@ -134,7 +134,7 @@ def _finding_of(
 ) -> str | None:
     """Return the name of the finding that explains all these anomalies of one kind, or None."""
     until_ns = min(map(_seen_ns, anomalies))
-    lives = [life for life in fault_lives(evidence.faults) if (life.begun_ns or 0) <= until_ns]
+    lives = [life for life in fault_lives(evidence.faults) if life.earliest_ns <= until_ns]
     found = [
         finding
         for finding in findings
@@ -221,8 +221,8 @@ def _is_caused(finding: KnownFinding, plan: Plan, lives: Sequence[FaultLife]) ->
         needed = min(given if isinstance(given, int) and given else cause.nodes, plan.node_count)
         own = [life for life in lives if life.took_hold and life.hit(*cause.effects)]
         together = (
-            [life for life in own if (life.begun_ns or 0) <= at_ns <= (life.healed_ns or inf)]
-            for at_ns in (life.begun_ns or 0 for life in own)
+            [life for life in own if life.earliest_ns <= at_ns <= (life.healed_ns or inf)]
+            for at_ns in (life.earliest_ns for life in own)
         )
         if not any(len(nodes_hit(some, *cause.effects)) >= needed for some in together):
             return False

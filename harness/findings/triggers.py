@@ -155,7 +155,7 @@ def _is_hit(
     """Return whether a node was under one of these effects at some time of an operation."""
     return any(
         node in fault.hit(*effects)
-        and (fault.begun_ns or 0) < (operation.end_ns or inf)
+        and fault.earliest_ns < (operation.end_ns or inf)
         and operation.start_ns < (fault.healed_ns or inf)
         for fault in faults
     )

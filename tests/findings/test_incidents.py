@@ -5,8 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from failing_runs import ALL, POWER, crash, missed, outage, run
+from msgspec import structs
 
 from splitbrain.core.findings import Trigger
+from splitbrain.core.journal import FaultState
 from splitbrain.core.run import MatchedFinding
 from splitbrain.findings.accepted import AcceptedFinding
 from splitbrain.findings.incidents import incidents_of
@@ -122,3 +124,16 @@ def test_a_crash_does_not_explain_wrong_answers_with_another_trigger():
     later = missed("lost-write", 52, 55)
     own = replace(missed("thin-air-read", 10, 22), signature="a")
     assert divided([FAILOVER, WRONG_CLOCK], own, later) == [["a"], ["lost-write"]]
+
+
+def test_a_node_is_not_away_while_its_trap_only_waits():
+    second = 10**9
+    stale = missed("stale-read", 3 * second, 12 * second)
+    crashed = run([("file-crash", "n1", 9 * second, 10 * second)], stale)
+    active, healed = (event for _, event in crashed.evidence.faults)
+    was_set = structs.replace(active, state=FaultState.INJECTING, time_ns=second)
+    fired = structs.replace(active, proof={"held": {"n1": {"call": "write", "file": "wal"}}})
+    evidence = replace(crashed.evidence, faults=tuple(enumerate((was_set, fired, healed))))
+    [incident] = incidents_of(replace(crashed, evidence=evidence))
+    assert incident.triggers == incidents_of(crashed)[0].triggers
+    assert Trigger.LAGGING_NODE not in incident.triggers
