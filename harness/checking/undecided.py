@@ -56,7 +56,17 @@ def _failing_s(evidence: Evidence) -> float | None:
     history = evidence.history
     if not history or not (is_ok := history.outcome == OK_CODE).any():
         return None
-    grave = (life for life in fault_lives(evidence.faults) if not {*life.effects} <= MILD)
+    grave = [life for life in fault_lives(evidence.faults) if not {*life.effects} <= MILD]
     worked_ns = int(history.end_ns.items[is_ok].max())
     from_ns = max([worked_ns, *(life.healed_ns or 0 for life in grave)])
-    return (int(history.start_ns.max()) - from_ns) / NS
+    until_ns = int(history.start_ns.max())
+    served_ns = int(history.start_ns[is_ok].max())
+    if any(life.took_hold and life.at_ns > served_ns for life in grave):
+        until_ns = max(until_ns, _waited_until_ns(evidence))
+    return (until_ns - from_ns) / NS
+
+
+def _waited_until_ns(evidence: Evidence) -> int:
+    """Return when the run gave up on its system, which it may have awaited without operations."""
+    has_settle_phase = evidence.phase_start_ns("settle") is not None
+    return evidence.phase_start_ns("collect" if has_settle_phase else "heal") or 0

@@ -25,6 +25,7 @@ from splitbrain.core.journal import INTERRUPTED, Phase
 from splitbrain.core.plugin_calls import with_timeout
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
+from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import goals_in, reached
@@ -33,6 +34,7 @@ from splitbrain.report.page import PAGE
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.early_stop import early_stop, require_streamed
 from splitbrain.runs.kept_hosts import on_kept_hosts
+from splitbrain.runs.late_stop import LateStop
 from splitbrain.runs.prepare import Prepared, prepare
 from splitbrain.runs.run_log import logging_to
 from splitbrain.runtime.completion import one_line
@@ -177,9 +179,21 @@ def _live(
 
     with collected_interrupts() as pressed:
         run_thread = (hosts or FreshHosts(world)).in_thread(live)
-        _wait(run_thread, pressed, control, say)
+        _wait(run_thread, pressed, control, say, _may_stop_late(experiment, run))
         outcome = run_thread.result()
         return replace(outcome, interrupted=outcome.interrupted or bool(pressed))
+
+
+def _may_stop_late(experiment: Experiment, run: RunDirectory) -> Callable[[], bool]:
+    """Return a test for whether a run whose time is up may stop now; only those of hunts wait."""
+    if experiment.patience_s is None:
+        return lambda: True
+
+    def bound_s() -> float:
+        pace = experiment.cluster.topology.pace
+        return recovery_bound_s({**experiment.system.facts, **experiment.facts, "pace": pace})
+
+    return LateStop(run.follow_journal(), bound_s).is_due
 
 
 def _wait(
@@ -187,6 +201,7 @@ def _wait(
     pressed: Sequence[int],
     control: Control,
     say: Callable[[str], None],
+    may_stop_late: Callable[[], bool],
 ) -> None:
     """Wait until the run is over and handle Ctrl-C; the third one ends it in any state.
 
@@ -195,7 +210,7 @@ def _wait(
     answered = 0
     while not wait([run], WAIT_S).done:
         control.look()
-        if time_is_up():
+        if time_is_up() and not control.stopped and may_stop_late():
             control.stop("time is up")
         while answered < len(pressed):
             answered += 1

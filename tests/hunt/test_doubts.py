@@ -12,7 +12,10 @@ from sickly_store import BOUND_S, sickly_plan
 
 from splitbrain.checking.undecided import UndecidedOutage, undecided_outage
 from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
+from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.findings import Symptom
+from splitbrain.core.history import History
+from splitbrain.core.journal import Complete, FaultEvent, FaultState, Phase
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status, unknown
 from splitbrain.executors.job import ExecutorLostError, executed, packed
@@ -24,6 +27,7 @@ from splitbrain.hunt.search import search
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.pytest_plugin import Hunted
 from splitbrain.report.hunt_ci_files import write_ci_files
+from splitbrain.runs.late_stop import LateStop
 from splitbrain.runs.simulate import simulate
 from splitbrain.workers import pool
 from splitbrain.workers.call import Call
@@ -148,3 +152,47 @@ def test_a_run_that_is_stopped_during_an_outage_leaves_it_open(for_s, is_open):
     stopped = replace(run, interrupted=True, verdicts={"recovery": unknown("too few")})
     assert (undecided_outage(stopped) is not None) == is_open
     assert undecided_outage(run) is None  # it has a verdict
+
+
+def test_waiting_for_a_dead_system_to_settle_counts_as_its_outage():
+    kill = Fault(id="last", kind="kill", start=At(1.0), target=["n1", "n2"])
+    run = simulate(sickly_plan("down", schedule=Schedule((kill,))))
+    settle_ns = run.evidence.phase_start_ns("settle")
+    history = History.of(one for one in run.evidence.history if one.start_ns < settle_ns)
+
+    def stopped_after(waited_s):
+        stop = Phase(name="collect", time_ns=settle_ns + round(waited_s * 1e9))
+        phases = [item for item in run.evidence.phases if item[1].time_ns <= settle_ns]
+        evidence = replace(run.evidence, history=history, phases=(*phases, (0, stop)))
+        verdicts = {"recovery": unknown("too few")}
+        return replace(run, interrupted=True, evidence=evidence, verdicts=verdicts)
+
+    assert undecided_outage(stopped_after(BOUND_S / 2)) is not None
+    assert undecided_outage(stopped_after(BOUND_S / 6)) is None
+
+
+@pytest.mark.parametrize("recovers", [True, False])
+def test_a_late_run_goes_on_until_it_serves_again_or_its_outage_is_long(recovers):
+    records, time = [], SimpleNamespace(now_s=0.0)
+    stop = LateStop(lambda at: (records[at:], len(records)), lambda: 30.0, lambda: time.now_s)
+
+    def is_due_after(*new, waited_s=0.0):
+        records.extend(new)
+        time.now_s += waited_s
+        return stop.is_due()
+
+    def fault(state):
+        return FaultEvent(fault="cut", kind="power", state=state, time_ns=0)
+
+    def success(invoke):
+        return Complete(invoke=invoke, outcome="ok", time_ns=0)
+
+    assert is_due_after(None, success(0), fault(FaultState.PLANNED))
+    assert not is_due_after(None, fault(FaultState.ACTIVE), success(3))  # it began before
+    assert not is_due_after(waited_s=100.0)
+    assert not is_due_after(fault(FaultState.HEALED))
+    assert not is_due_after(waited_s=10.0)
+    if recovers:
+        assert is_due_after(None, success(len(records)))
+    else:
+        assert is_due_after(waited_s=2.0)
