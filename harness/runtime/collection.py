@@ -26,6 +26,8 @@ from splitbrain.runtime.own_logs import OwnLogs
 from splitbrain.store.log_file import TEXT_LIMIT_BYTES, log_of
 from splitbrain.store.run_directory import TRACE_LIMIT_BYTES
 
+_NO_LOGIN = "splitbrain logs in to attached hosts only if their inventory allows `faults`"
+
 
 def expected_evidence(
     system: System,
@@ -138,6 +140,8 @@ class Collector:
 
     def _logs(self, node: str) -> Iterator[Log]:
         for spec in self.specs.get(node, ()):
+            if self.cluster.is_attached and spec.logs and not self.cluster.log_paths(node, spec):
+                self.warn(f"log not collected: {', '.join(spec.logs)}: {_NO_LOGIN}", node)
             for name, path in _log_files(self.cluster, node, spec):
                 try:
                     yield self._log(node, name, path)

@@ -12,7 +12,7 @@ import pytest
 from splitbrain.cli.main import run_command
 from splitbrain.cluster.agent_client import ask
 from splitbrain.cluster.inventory.attached import AttachedInventory
-from splitbrain.core.exit_code import BAD_USAGE, FAILED, VALID
+from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, VALID
 from splitbrain.core.system import DaemonSpec
 
 pytestmark = pytest.mark.embedded
@@ -26,6 +26,20 @@ IN_A_SUITE = """
 def test_kv(splitbrain):
     run = splitbrain.run(system="kv.py", time_limit_s=3, concurrency=4)
     assert run.valid, run.explanation
+"""
+WITH_LOG = """
+from dataclasses import replace
+
+from kv import Kv
+
+
+class WithLog(Kv):
+    def daemons(self, node, topology):
+        return [replace(it, logs=("/opt/kv-*.log",)) for it in super().daemons(node, topology)]
+
+    def version(self, topology):  # it is asked for once the run has begun
+        topology.control("n1").run(["sh", "-c", "echo 'panic: new' >>/opt/kv-1.log"])
+        return "1"
 """
 SHORT = ("--time-limit", "6", "--interval", "2", "--concurrency", "4", "--json")
 
@@ -153,3 +167,17 @@ def test_only_inventories_can_be_attached(run):
     code, printed = run("embedded")
     assert code == BAD_USAGE
     assert "--attach is for --cluster HOSTS.toml alone" in printed
+
+
+def test_declared_logs_count_from_the_start_of_the_run_or_are_said_to_be_unread(
+    run, running, foreign
+):
+    (running / "with_log.py").write_text(WITH_LOG)
+    foreign.cluster.host("n1").put(b"panic: older\npanic: old\n", "/opt/kv-1.log")
+    options = ("--system", "with_log.py:WithLog", "--time-limit", "1", "--nemesis", "none")
+    code, printed = run(with_faults(foreign.file("logs"), "pause"), *options)
+    assert code == INVALID, printed
+    assert "in line 1 of its log: panic: new" in printed
+    assert "panic: old" not in printed
+    _, printed = run(foreign.file("no-logs"), *options)
+    assert "log not collected: /opt/kv-*.log: splitbrain logs in" in printed
