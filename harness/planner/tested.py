@@ -80,7 +80,9 @@ def _observed(known: Knowledge, kinds: Sequence[FaultKind]) -> Iterator[tuple[st
         yield "usual nodes", str(known.usual.plan.node_count)
     for role, surveys in experience.surveys.items():
         design = known.design_of(role or None)
-        is_guess = design.leadership is not Leadership.UNKNOWN and not is_confirmed(surveys)
+        # Shards that fail over look like one elected leader, however often they are surveyed.
+        is_sure = is_confirmed(surveys) and design.leadership is not Leadership.ELECTED
+        is_guess = design.leadership is not Leadership.UNKNOWN and not is_sure
         yield f"design of {role}" if role else "design", _marked(str(design), is_guess=is_guess)
     if reports_leader(known.usual.system):
         yield "leader", REPORTED_LEADER

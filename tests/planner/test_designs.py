@@ -24,6 +24,7 @@ from splitbrain.findings.incidents import Incident
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.planner.design import (
+    SECOND_VOTE_AFTER_RUNS,
     Design,
     Leadership,
     design_of,
@@ -173,6 +174,12 @@ def test_a_spoiled_survey_is_outvoted():
     assert majority_of([LEADERLESS, ELECTED]) == Design()
     assert majority_of([FIXED, Design(Leadership.FIXED, "n1")]) == Design()
     assert majority_of([LEADERLESS, ELECTED, ELECTED]) == ELECTED
+
+
+def test_an_elected_leader_stays_a_guess_since_shards_that_fail_over_look_the_same(plans, tmp_path):
+    planner = Planner(plans(), tmp_path, ["node_count"])
+    hunted(planner, SECOND_VOTE_AFTER_RUNS + 4, ELECTED)
+    assert planner.tested().observed["design"] == "an elected leader (a guess)"
 
 
 @pytest.mark.thorough(after=1)
