@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections import deque
 from dataclasses import replace
 from itertools import islice
 
 from splitbrain.checkers.every_run.daemon_exits import Exit, log_lines
+from splitbrain.core import node_time
+from splitbrain.core.controller_pause import NS
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.fault_history import FaultLife, fault_lives
-from splitbrain.core.node_time import NodeTime, dated_lines
+from splitbrain.core.node_time import NodeTime
 
 _DATED_LINES = 200
 """A timestamp further up says little about the time of a crash."""
@@ -26,14 +27,26 @@ def crash_time_text(evidence: Evidence, log: Log, line: int, ending: Exit | None
     how, time_ns = "at", exit_time_ns(evidence, log.node, ending)
     if time_ns is None:
         how = "last timestamp at"
-        lines = deque(islice(log_lines(log), line), maxlen=_DATED_LINES)
-        excerpt = replace(log, text="\n".join(lines) + "\n", whole=log.pieces())
-        *_, (time_ns, _) = dated_lines(excerpt, NodeTime(evidence))
+        time_ns, _ = logged_between(evidence, log, line)
     if time_ns is None:
         return ""
     if time_ns < evidence.origin_ns:
         return f" ({how} start-up)"
     return f" ({how} {(time_ns - evidence.origin_ns) / 1e9:.2f} s, {_faults_text(lives, time_ns)})"
+
+
+def logged_between(evidence: Evidence, log: Log, line: int) -> tuple[int | None, int | None]:
+    """Return the times between which a line was written, by the timestamps at it or around it."""
+    first = max(0, line - _DATED_LINES)
+    lines = islice(log_lines(log), first, line + _DATED_LINES)
+    # Only "\n" ends a line here, so other line breaks must not shift the count.
+    text = "".join(" ".join(one.splitlines()) + "\n" for one in lines)
+    dated = [*node_time.log_lines(replace(log, text=text, whole=log.pieces()), NodeTime(evidence))]
+    own = dated[line - first - 1 :] or dated[-1:]
+    later = next((one for one in own if one.is_dated), None)
+    if later is None or later.time_ns is None:
+        return own[0].time_ns, None
+    return own[0].time_ns, later.time_ns + NS * later.is_coarse
 
 
 def exit_time_ns(evidence: Evidence, node: str, ending: Exit | None) -> int | None:

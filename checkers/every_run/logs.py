@@ -24,7 +24,7 @@ from typing import Any
 import re2
 
 from splitbrain.checkers.every_run.crash_reports import Crash, read_crash
-from splitbrain.checkers.every_run.crash_times import crash_time_text, exit_time_ns
+from splitbrain.checkers.every_run.crash_times import crash_time_text, exit_time_ns, logged_between
 from splitbrain.checkers.every_run.daemon_exits import Exit, find_exits
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, report_lines
 from splitbrain.checkers.every_run.stack_frames import logged_stack
@@ -519,6 +519,9 @@ def _anomaly(match: _Match, count: int, evidence: Evidence) -> Anomaly:
     line |= {"text": match.text, "pattern": match.pattern}
     if (time_ns := exit_time_ns(evidence, log.node, ending)) is not None:
         line["time_ns"] = time_ns
+    elif evidence.origin_ns is not None:
+        between = logged_between(evidence, log, match.line)
+        line |= {"between_ns": [*between]} if between != (None, None) else {}
     if match.is_final:
         line["stays_down"] = True
     if match.crash.former_signature is not None:

@@ -88,6 +88,9 @@ def period_of(anomaly: Anomaly) -> tuple[float, float]:
     if not operations:
         times = [item.get("time_ns") for item in anomaly.evidence if isinstance(item, dict)]
         known = [time for time in times if isinstance(time, int)]
+        match anomaly.evidence:
+            case [{"between_ns": [int() | None as after_ns, int() | None as before_ns]}]:
+                return after_ns or -inf, before_ns or inf  # a log line, by timestamps around it
         if anomaly.name in OUTAGES:
             return (min(known), max(known)) if known else (inf, inf)
         return -inf, inf  # the records of nodes have the times of their own clocks

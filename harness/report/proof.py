@@ -18,7 +18,7 @@ from splitbrain.report.indented import table_of
 ROWS_SHOWN = 12
 COLUMNS_LIMIT = 16
 CELL_LIMIT = 28
-BOOKKEEPING = frozenset({"boot", "boot_ns", "wall_ns", "time_ns"})
+BOOKKEEPING = frozenset({"boot", "boot_ns", "wall_ns", "time_ns", "between_ns"})
 """Fields of a trace record that only show time and boot of a node; `--json` includes them."""
 
 
