@@ -123,7 +123,7 @@ class AgentThreads(HostFacet[_Job]):
         return report
 
     def _note(self, node: str, layer: str, job: _Job, report: Mapping[str, Any]) -> None:
-        now_ns = time.monotonic_ns()
+        now_ns = time.monotonic_ns() - round(report.get("late_s", 0) * _NS)
         with self._noting:
             job.waits = report["waits"]
             for place, ago_s in report["reached"]:

@@ -76,6 +76,7 @@ def report(request: dict[str, Any]) -> dict[str, Any]:
     "reached": the places that ran for the first time, each with the seconds since.
     "pauses": place, seconds since, and length in seconds or null.
     "waits": why there may be none.
+    "late_s": how long ago those seconds were counted. Ending the tracer takes time.
     "ended": instead of these, why the tracer is gone.
     "left": whether a dead tracer had left breakpoints.
     """
@@ -84,6 +85,8 @@ def report(request: dict[str, Any]) -> dict[str, Any]:
         found = reports[0] if reports else None
     else:
         found = tracing.report(INTENT, request["layer"])
+    if found:
+        found["late_s"] = time.monotonic() - found["now_s"]
     were_left = breakpoints.WERE_LEFT.exists()
     breakpoints.WERE_LEFT.unlink(missing_ok=True)
     return {**(found or {"ended": tracing.failure()}), "left": were_left}
@@ -212,7 +215,7 @@ class Pauses:
         self._reached, self._pauses = [], []
         refusal = self._tracer.refusal
         waits = f"its daemons cannot be traced: {refusal}" if refusal else None
-        return {"reached": reached, "pauses": pauses, "waits": waits}
+        return {"reached": reached, "pauses": pauses, "waits": waits, "now_s": now_s}
 
 
 JOB = Pauses
