@@ -36,7 +36,7 @@ WERE_LEFT = paths.VOLATILE / "breakpoints-were-left"
 """Exists once a tracer has died and left some."""
 
 _INT3 = b"\xcc"
-_RUN_OF_INT3 = re.compile(_INT3 + b"+")
+_RUN_OF_INT3 = re.compile(_INT3 + _INT3 + b"*")  # a literal start is found much faster
 _BLOCK = 16 * mmap.PAGESIZE
 _SET_SIGNAL = 10
 

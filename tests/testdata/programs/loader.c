@@ -1,4 +1,4 @@
-/* Uses a library that lies beside it, and exits if that goes wrong. Files in its folder give orders:
+/* Uses a library that lies beside it, and exits if that goes wrong. Files give it orders:
  * after "fork" children use the library, and after "unload" data takes the library's place.
  * With -DLIBRARY this file is that library.
  */
@@ -43,7 +43,8 @@ int main(int count, char **arguments) {
     }
     dlclose(library);
     void *page = (void *)((uintptr_t)twice & -sizeof pattern);
-    mmap(page, sizeof pattern, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1, 0);
+    int flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED;
+    mmap(page, sizeof pattern, PROT_READ | PROT_WRITE, flags, -1, 0);
     memset(pattern, 0xCC, sizeof pattern); /* which looks like breakpoints */
     memcpy(page, pattern, sizeof pattern);
     for (;;)
