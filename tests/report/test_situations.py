@@ -36,5 +36,5 @@ def test_of_many_crash_points_those_that_came_are_shown():
         *(Covered("crash", "any", f"at delete {number}", 0) for number in range(20)),
         Covered("crash", "any", "at write log", 3),
     )
-    first = lines.index("crash points 12 of 21; `splitbrain serve` shows all") + 2
+    first = lines.index("crash points 12 of 21; the hunt's page shows all") + 2
     assert lines[first : first + 2] == ["at write log 3", "at delete 0 0"]

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import textwrap
 import threading
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -115,7 +116,10 @@ def test_a_run_is_read_back_with_all_that_it_left(run: RunDirectory):
     assert stored.evidence.traces == evidence.traces
     assert stored.evidence.dumps == evidence.dumps
     assert stored.evidence.facts == {"initial": None, "big": 2**70}
-    assert set(stored.evidence.logs or ()) == set(evidence.logs or ())
+    first, second = evidence.logs
+    # A byte that is no UTF-8 stays in the file, and is read as Latin-1.
+    assert (run.path / "logs/n1/raft.log").read_bytes() == b"caf\xc3\xa9 \xff\n"
+    assert set(stored.evidence.logs) == {replace(first, text="caf\u00e9 \u00ff\n"), second}
     assert resolved_of(stored.evidence) == (RESOLVED,)
 
 
