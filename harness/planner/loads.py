@@ -17,6 +17,7 @@ class RunLoad:
     is_heavy: bool = False
     """It has the cluster's full rate."""
     has_one_key: bool = False
+    has_many_keys: bool = False
     lags_far: bool = False
     is_single: bool = False
     is_gentle: bool = False
@@ -41,10 +42,12 @@ RACING_TRANSACTIONS = RunLoad(is_heavy=True, is_gentle=True, workloads=(TRANSACT
 """Races between transactions need many operations, and no outage."""
 ONE_KEY = RunLoad(is_heavy=True, has_one_key=True)
 """A system that fails over slowly serves little under faults, so its first run looks for races."""
-RACING_THREADS = RunLoad(is_heavy=True, pauses_threads=True)
-"""A pause shows a race only if other requests come meanwhile, and rare code needs many writes."""
-RACING_ON_ONE_KEY = replace(RACING_THREADS, has_one_key=True, workloads=(REGISTER,))
-"""Most races also need those requests to have the same key."""
+RACING_ON_ONE_KEY = RunLoad(
+    is_heavy=True, pauses_threads=True, has_one_key=True, workloads=(REGISTER,)
+)
+"""A pause shows a race only if other requests come meanwhile, mostly for the same key."""
+RACING_ON_MANY_KEYS = RunLoad(is_heavy=True, pauses_threads=True, has_many_keys=True)
+"""A race in a flush harms older data, which further writes to one key would soon replace."""
 
 SLOW_FAILOVER_S = 5.0
 """With a slower failover, most of a run with faults is an outage."""
@@ -63,8 +66,8 @@ def load_of(number: int, failover_s: float, weights: Weights) -> RunLoad:
         HEAVY: weights.heavy_runs,
         FAR_BEHIND: weights.far_behind_runs,
         RACING_TRANSACTIONS: weights.transaction_runs,
-        RACING_ON_ONE_KEY: weights.race_runs * 2 / 3,
-        RACING_THREADS: weights.race_runs / 3,
+        RACING_ON_ONE_KEY: weights.race_runs / 2,
+        RACING_ON_MANY_KEYS: weights.race_runs / 2,
     }
     turns: Counter[RunLoad] = Counter()
     chosen = LIGHT

@@ -293,8 +293,12 @@ class Planner:
             base = with_parameter(base, "sends", 5)  # the writes of a log
         if load.has_one_key and not is_survey:
             base = with_parameter(base, "concurrent_keys", 1)
+        if load.has_many_keys and "concurrency" not in fixed:  # each key needs a client
+            base = with_parameter(with_parameter(base, "concurrent_keys", 5), "ops_per_key", 10)
         # Some bugs need several options together.
         plan = plan_of_seed(base, seed, fixed, all_options=load.lags_far or number % 2 == 1)
+        if load.pauses_threads and "concurrency" not in fixed:
+            plan = replace(plan, concurrency=max(plan.concurrency, FEW_CLIENTS))
         return replace(plan, node_count=1) if load.is_single else plan
 
     def _with_load(self, plan: Plan, times: Times, left_s: float, *, is_heavy: bool) -> Plan:

@@ -212,7 +212,8 @@ def test_some_runs_look_for_races_and_have_other_faults_only_at_a_paused_thread(
         assert all(scenario.injects[0].params["once"] for scenario in others)
     later = {it.kind for plan in racing for one in plan.scenarios[1:-1] for it in one.injects[1:]}
     assert {"kill", "power", "partition"} <= later
-    assert sum(plan.parameters.get("concurrent_keys") == 1 for plan in racing) >= 4
+    assert Counter(plan.parameters["concurrent_keys"] for plan in racing) == {1: 3, 5: 3}
+    assert min(plan.concurrency for plan in racing) >= 12
     assert 0 < sum(bool(pauses_of(plan)) for plan in plans if plan not in racing) < 10
 
 
