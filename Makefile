@@ -26,6 +26,7 @@
 ## make test-lowest         the lowest versions that pyproject.toml allows work
 ## make test-node-python    the agent and its faults on hosts that have only Python 3.9
 ## make fuzz                inputs that no reader expects, FUZZ_S=60 seconds each; finds: build/fuzz/found
+## make mutate              the share of 200 small mistakes in the code that the tests notice: MUTATE='--seed 2'
 ##
 ## make gate                finds every planted bug, and nothing in correct systems: docs/development/gate.md
 ## make gate-ci             a short gate: 2 seeds a pair, 1 a bug, eight minutes
@@ -52,6 +53,7 @@ LINKED := $(VENV)/.linked-$(LISTING)
 
 FUZZ_S ?= 60
 FUZZ ?=
+MUTATE ?=
 READERS := edn jsonl log parquet run
 SEEDS ?= 1000
 BUGS ?= 100
@@ -115,6 +117,16 @@ fuzz: install
 # A fixed seed and number of inputs. Which inputs follow from them depends on the code.
 fuzz-ci:
 	@$(MAKE) fuzz FUZZ='-seed=1 -runs=2000'
+
+# Its tools get a folder of their own, since nothing else needs them.
+build/mutate/.installed: constraints.txt | install
+	@rm -rf build/mutate
+	@$(BIN)/python -m pip install --quiet --constraint constraints.txt --target build/mutate cosmic-ray coverage
+	@touch $@
+
+.PHONY: mutate
+mutate: build/mutate/.installed
+	@PYTHONPATH=build/mutate $(BIN)/python tests/mutation/mutate.py $(MUTATE)
 
 gate: install
 	$(AS_ROOT) $(BIN)/python -m splitbrain.gate --seeds $(SEEDS) --bugs $(BUGS) --drawn $(DRAWN) \

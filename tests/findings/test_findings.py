@@ -159,6 +159,7 @@ def test_every_report_has_the_findings_and_marks_what_is_untested(tmp_path):
     assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == [*"3101"]
 
 
+@pytest.mark.thorough
 def test_the_fixture_hunts(splitbrain):
     small = {"cluster": "sim", "nodes": 3, "time_limit": 4, "rate": 40, "workers": 1, "seed": 1}
     hunt = splitbrain.hunt(

@@ -1,0 +1,68 @@
+"""Draws mutants at random from all that Cosmic Ray can make of some files."""
+
+from __future__ import annotations
+
+import ast
+import random
+import warnings
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from cosmic_ray import plugins
+from cosmic_ray.ast import ast_nodes, get_ast
+from cosmic_ray.mutating import mutate_code
+from cosmic_ray.operators.operator import Operator
+
+
+@dataclass(frozen=True)
+class Mutant:
+    """The source of a file with one small mistake. kind: the sort of mistake."""
+
+    path: Path
+    line: int
+    kind: str
+    source: str
+
+    def __str__(self) -> str:
+        before, after = self.path.read_text().splitlines(), self.source.splitlines()
+        old = before[self.line - 1].strip()
+        new = after[self.line - 1].strip() if len(after) == len(before) else "(removed)"
+        return f"{self.path}:{self.line}\n    - {old}\n    + {new}"
+
+
+def drawn(paths: Sequence[Path], seed: int) -> Iterator[Mutant]:
+    """Yield all mutants in random order, except those that do not compile or only change a type."""
+    classes = map(plugins.get_operator, sorted(plugins.operator_names()))
+    operators = [operator() for operator in classes if not operator.arguments()]
+    places = [(path, *place) for path in paths for place in _places(path, operators)]
+    random.Random(seed).shuffle(places)
+    for path, operator, occurrence, line in places:
+        original = path.read_text()
+        source = mutate_code(original, operator, occurrence)
+        if source is not None and _behaviour(source) not in (None, _behaviour(original)):
+            yield Mutant(path, line, type(operator).__name__.partition("_")[0], source)
+
+
+def _places(path: Path, operators: Sequence[Operator]) -> Iterator[tuple[Operator, int, int]]:
+    """Yield each possible mutation: its operator, its number among that one's, and its line."""
+    tree = get_ast(path.read_text())
+    nodes = [node for node in ast_nodes(tree) if node.type not in ("name", "string", "newline")]
+    for operator in operators:
+        starts = (start for node in nodes for start, _ in operator.mutation_positions(node))
+        for occurrence, (line, _) in enumerate(starts):
+            yield operator, occurrence, line
+
+
+def _behaviour(source: str) -> str | None:
+    """Return a source's syntax tree without its type annotations; None if it does not compile."""
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            compile(source, "mutant", "exec")
+    except SyntaxError:
+        return None
+    tree = ast.parse(source)
+    for node in ast.walk(tree):
+        for field in {"annotation", "returns"}.intersection(node._fields):
+            setattr(node, field, None)
+    return ast.dump(tree)

@@ -1,0 +1,65 @@
+"""Makes small mistakes in the code of `scope.py`, and prints those that no test notices.
+
+Cosmic Ray makes the mutants. Its own runner would write each into the checkout, and run all tests
+in a new interpreter; `mutant_runs.py` keeps them in memory, and runs the tests that cover them.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections import Counter
+from collections.abc import Iterable
+from importlib import import_module
+from itertools import islice
+from pathlib import Path
+
+from covering_tests import CoveringTests
+from mutant_runs import OPTIONS, tests_pass
+from mutants import Mutant, drawn
+from scope import SOURCES, TESTS
+
+GOAL = 0.85
+_LIBRARIES = ("numpy", "msgspec", "hypothesis.strategies", "re2")
+"""Imported once, for all mutants."""
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--count", type=int, default=200, help="the size of the sample")
+    parser.add_argument("--seed", type=int, default=1, help="another seed draws another sample")
+    parser.add_argument("--only", default="", help="only files whose path contains this")
+    options = parser.parse_args()
+    sources = [path for path in _matching(SOURCES) if options.only in str(path)]
+    mutants = list(islice(drawn(sources, options.seed), max(0, options.count)))
+    if not mutants:
+        parser.error("there is no mutant: check --count, and --only against scope.py")
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # threads do not survive a fork
+    for name in _LIBRARIES:
+        import_module(name)
+    covering = CoveringTests.measure(sources, _matching(TESTS))
+    killed = Counter[str]()
+    for mutant in mutants:
+        killed[mutant.kind] += _is_killed(mutant, covering)
+    for kind, count in Counter(mutant.kind for mutant in mutants).most_common():
+        print(f"{killed[kind]:4} of {count:4}  {kind}")
+    share = killed.total() / len(mutants)
+    print(f"killed {killed.total()} of {len(mutants)} mutants, {share:.1%}; the goal is {GOAL:.0%}")
+    return int(share < GOAL)
+
+
+def _is_killed(mutant: Mutant, covering: CoveringTests) -> bool:
+    tests = covering.of(mutant.path, mutant.line)
+    if not tests_pass(mutant.path, mutant.source, tests, *OPTIONS):
+        return True
+    print(f"survived {len(tests)} tests: {mutant}", flush=True)
+    return False
+
+
+def _matching(patterns: Iterable[str]) -> list[Path]:
+    return sorted({path for pattern in patterns for path in Path().glob(pattern)})
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,46 @@
+"""The code that `make mutate` changes, and the tests that must notice it."""
+
+SOURCES = (
+    "checkers/every_run/*.py",
+    # What combines verdicts.
+    "checkers/shared/compose.py",
+    "harness/checking/judge.py",
+    "harness/checking/lost_evidence.py",
+    "harness/checking/overload.py",
+    "harness/core/verdict.py",
+    # What groups and accepts findings.
+    "harness/core/findings.py",
+    "harness/findings/*.py",
+    # What decides whether a file may be touched.
+    "harness/cluster/agent/birth.py",
+    "harness/cluster/agent/creations.py",
+    "harness/cluster/agent/ownership.py",
+    "harness/cluster/agent/shared_folders.py",
+)
+
+TESTS = (
+    "tests/checkers/test_availability_and_messages.py",
+    "tests/checkers/test_client_errors.py",
+    "tests/checkers/test_compose.py",
+    "tests/checkers/test_crash_*.py",
+    "tests/checkers/test_faults.py",
+    "tests/checkers/test_logs*.py",
+    "tests/checkers/test_*outages.py",
+    "tests/checkers/test_recovery*.py",
+    "tests/checkers/test_stats.py",
+    "tests/checkers/test_total_loss.py",
+    "tests/checking/test_gaps.py",
+    "tests/checking/test_judging.py",
+    "tests/checking/test_lost_evidence.py",
+    "tests/checking/test_overload*.py",
+    "tests/cluster/test_file_ownership.py",
+    "tests/core/test_log_encodings.py",
+    "tests/core/test_severity.py",
+    "tests/core/test_verdict_laws.py",
+    "tests/findings/test_*.py",
+    "tests/runs/test_known_findings.py",
+    "tests/runtime/test_every_node_serves.py",
+    "tests/workloads/test_contention.py",
+)
+"""Only their quick tests count. A test notices a mutant only if it runs the code in its own
+process, so tests that start commands or hosts do not belong here."""
