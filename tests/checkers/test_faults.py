@@ -168,6 +168,7 @@ def test_missed_faults_do_not_matter_if_enough_took_hold(missed, status):
         (200, 86, Status.VALID),
         (3, 2, Status.VALID),  # which happens on a busy machine
         (12, 1, Status.VALID),
+        (5, 3, Status.UNKNOWN),
     ],
 )
 def test_run_that_missed_most_faults_is_unknown(number, missed, status):

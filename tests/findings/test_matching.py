@@ -20,7 +20,8 @@ from failing_runs import (
     run,
 )
 
-from splitbrain.core.findings import FORMER_SIGNATURE, Needs, Symptom, Tally, Trigger
+from splitbrain.core.effects import Effect
+from splitbrain.core.findings import FORMER_SIGNATURE, NeededFault, Needs, Symptom, Tally, Trigger
 from splitbrain.findings.earlier import earlier_findings
 from splitbrain.findings.grouping import Findings, Occurrence
 from splitbrain.findings.incidents import Incident, incidents_of
@@ -278,3 +279,57 @@ def test_a_hunt_reports_and_remembers_what_it_finds_while_shrinking(tmp_path, mo
     }
     remembered = {earlier.triggers for earlier in earlier_findings(tmp_path, PLAN.system)}
     assert remembered == {(Trigger.POWER_CUT,), (Trigger.FULL_CRASH,)}
+
+
+def test_of_two_shrunk_findings_the_one_with_fewer_faults_is_kept():
+    def finding(seed, faults):
+        [one] = grouped("lost / wipe")
+        needs = Needs((NeededFault("wipe", Effect.LOSES_ALL_DATA),) * faults, Tally(1, 1))
+        one.kept = replace(shrunk("lost / wipe"), path=Path(str(seed)), needs=needs)
+        return one
+
+    for first, second, kept in ((2, 1, "1"), (1, 1, "0"), (1, 2, "0")):
+        older = finding(0, first)
+        older.absorb(finding(1, second))
+        assert older.kept.path == Path(kept)
+
+
+@pytest.mark.parametrize("first", [False, True])
+@pytest.mark.parametrize("second", [False, True])
+def test_a_joined_finding_was_known_if_either_was(first, second):
+    [older], [younger] = grouped("lost / wipe"), grouped("lost / wipe")
+    older.was_known, younger.was_known = first, second
+    older.absorb(younger)
+    assert older.summary("").known == (first or second)
+
+
+def test_findings_with_one_name_are_numbered_from_the_second():
+    findings = Findings()
+    for text in ("no room", "no room!", "no room?"):
+        findings.add(Occurrence(Incident(symptoms=(Symptom("", text),)), PLAN))
+    assert [entry.name for entry in findings.summaries()] == ["no-room", "no-room-2", "no-room-3"]
+
+
+def test_the_suspects_that_most_runs_have_come_first():
+    kill, wipe, cut, pause = (
+        NeededFault("", effect)
+        for effect in (
+            Effect.ENDS_PROCESS,
+            Effect.LOSES_ALL_DATA,
+            Effect.CUTS_MESSAGES,
+            Effect.PAUSES_PROCESS,
+        )
+    )
+    findings = Findings()
+    for suspects in ((kill, wipe, cut, pause), (pause, cut), (pause,)):
+        finding = findings.add(
+            Occurrence(Incident(symptoms=(SYMPTOMS["vote"],), suspects=suspects), PLAN)
+        )
+    assert finding.suspects() == [pause, cut, kill]
+
+
+def test_a_finding_that_was_joined_leads_to_the_one_that_has_its_runs():
+    findings = grouped("lost / outage slowness", "lost / clock slowness")
+    first, second = findings
+    findings.add_shrunk(second, second.example, shrunk("lost / slowness"))
+    assert (findings.current(second), findings.absorbed, len(findings)) == (first, [second], 1)

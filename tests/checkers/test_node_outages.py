@@ -1,0 +1,302 @@
+"""A node that served must serve again, unless it has a reason not to."""
+
+from __future__ import annotations
+
+import itertools
+import math
+import random
+from dataclasses import replace
+
+import pytest
+from scaling import scaled
+from timed_runs import NODES, fault, ns, op, timed_run
+
+from splitbrain.checkers.every_run.node_outages import UNLIKELY, Service, with_node_outages
+from splitbrain.checkers.every_run.outages import CHANCE, chance_of_series
+from splitbrain.core.evidence import CLIENTS, Log
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.history import History
+from splitbrain.core.verdict import valid
+
+BOUND, END = 10, 90
+PARTITION = fault("partition", 40, 45)
+KILL_LATER = fault("kill", 70, 71)
+
+
+def run_of(outcome_at, faults=(PARTITION,), kinds=("write",), error="no leader", **fields):
+    """Return a run in which each node gets each kind every second, unless its outcome is None."""
+    operations = [
+        op(at, outcome, f=f, node=node, error=None if outcome == "ok" else error)
+        for at in range(END)
+        for node in NODES
+        for f in kinds
+        if (outcome := outcome_at(node, at, f))
+    ]
+    return timed_run(operations, faults, **fields)
+
+
+def judged(evidence):
+    return with_node_outages(valid(recovery_s=0.0), evidence.history, evidence, float(BOUND))
+
+
+def down(begin=40, until=END, node="n1"):
+    return lambda asked, at, _: "fail" if asked == node and begin <= at < until else "ok"
+
+
+def by_definition(outcomes, faulty):
+    """Return the status, whether there is a warning, and the gravest series of one node."""
+    all_series, series, pasts, since = [], None, None, None
+    for at, outcome in enumerate(outcomes):
+        if outcome == "ok":
+            pasts = outcomes[: at + 1], [outcomes[t] for t in range(at + 1) if t not in faulty]
+            series = since = None
+        if at in faulty:
+            series, since = None, at + 1
+        elif outcome == "fail" and pasts:
+            if series is None:
+                series = []
+                all_series.append((series, at if since is None else since, pasts))
+            series.append(at)
+    found = []
+    for series, since, pasts in all_series:
+        outlasts = sum(at >= since + BOUND for at in series) >= 3
+        is_last = "ok" not in outcomes[series[-1] :]
+        chance = min(
+            math.prod(
+                (past.count("fail") + 1 + n) / (len(past) + 2 + n) for n in range(len(series))
+            )
+            for past in pasts
+        )
+        is_open = is_last and series[-1] > max(faulty)
+        if (series[-1] - since >= BOUND or is_open) and not (outlasts and chance > UNLIKELY):
+            found.append((outlasts, is_last, chance, series))
+    if not found:
+        return "valid", False, None
+    outlasts, is_last, chance, series = max(found, key=lambda item: item[:2])
+    if not outlasts:
+        return "valid", len(series) >= 10 and chance <= CHANCE, series
+    return "invalid" if is_last and chance <= CHANCE else "unknown", False, series
+
+
+def test_outages_of_a_node_equal_those_of_the_definition():
+    seen = set()
+    for seed in range(scaled(600)):
+        rng = random.Random(seed)
+        outcomes = ["ok"] * rng.choice([1, 3, 30, 70])
+        while len(outcomes) < END:
+            outcomes += [rng.choice(["ok", "fail", "fail"])] * rng.randint(1, 16)
+        spans = [(at, at + rng.randint(1, 6)) for at in rng.sample(range(5, 80), rng.randint(1, 2))]
+        evidence = run_of(
+            lambda node, at, _, outcomes=outcomes: outcomes[at] if node == "n2" else "ok",
+            [fault("partition", *span) for span in spans],
+        )
+        faulty = {at for span in spans for at in range(*span)}
+        status, warns, series = by_definition(outcomes[:END], faulty)
+        verdict = judged(evidence)
+        assert (verdict.status, bool(verdict.warnings)) == (status, warns), seed
+        outages = Service(evidence.history, evidence, BOUND).outages()
+        found = [(it.node, [*evidence.history.start_ns[it.rows] // ns(1)]) for it in outages]
+        assert found == ([("n2", series)] if series else []), seed
+        seen.add(status)
+    assert seen == {"valid", "unknown", "invalid"}
+
+
+def test_an_outage_is_reported_with_its_length_its_error_and_operations_from_all_of_it():
+    verdict = judged(run_of(down()))
+    (anomaly,) = verdict.anomalies
+    for part in ("at n1 for 44.0 s", "partition-40", "45 were tried", "45 ended with: no leader"):
+        assert part in anomaly.explanation
+    assert [one.start_ns for one in anomaly.operations] == [ns(45), ns(67), ns(89)]
+    assert verdict.stats["recovery_s"] is None
+
+
+@pytest.mark.parametrize(
+    ("failures", "status", "warnings"), [(9, "valid", 0), (10, "valid", 1), (13, "invalid", 0)]
+)
+def test_a_node_that_fails_until_the_end_is_named_and_after_the_bound_accused(
+    failures, status, warnings
+):
+    verdict = judged(run_of(down(END - failures)))
+    assert (verdict.status, len(verdict.warnings)) == (status, warnings)
+
+
+def test_a_node_that_came_back_by_itself_says_when():
+    verdict = judged(run_of(down(until=70)))
+    assert (verdict.status, verdict.stats["recovery_s"]) == ("unknown", 0.0)
+    assert "served again after 25.0 s" in verdict.reasons[0]
+
+
+@pytest.mark.parametrize(
+    ("later", "status"),
+    [
+        (KILL_LATER, "invalid"),
+        (fault("kill", 70, 71, ["n2"]), "unknown"),
+        (fault("pause", 70, 71), "unknown"),
+        (fault("kill", 80, 81), "unknown"),  # it had come back before
+    ],
+)
+def test_only_a_restart_of_the_node_itself_counts_as_its_cure(later, status):
+    assert judged(run_of(down(until=71), (PARTITION, later))).status == status
+
+
+def test_a_daemon_that_exited_excuses_only_an_outage_before_the_last_fault():
+    logs = (Log(node="n1", daemon="db", text="splitbrain: it ended by itself with status 1"),)
+    assert judged(run_of(down(until=71), (PARTITION, KILL_LATER), logs=logs)).valid
+    assert judged(run_of(down(), logs=logs)).status == "invalid"
+
+
+@pytest.mark.parametrize(("served", "status"), [(0, "invalid"), (4, "invalid"), (6, "valid")])
+def test_a_node_may_refuse_once_others_have_taken_over_half_of_its_work(served, status):
+    def outcome_at(node, at, f):
+        if node == "n2":
+            return "ok" if at >= 45 and (at - 45) % 10 < served else "fail"
+        return down()(node, at, f)
+
+    assert judged(run_of(outcome_at)).status == status
+
+
+@pytest.mark.parametrize(("asked", "status"), [(("n3",), "valid"), (("n2", "n3"), "invalid")])
+def test_a_node_that_nobody_asks_may_have_taken_over(asked, status):
+    def outcome_at(node, at, f):
+        if node != "n1" and at >= 40 and node not in asked:
+            return None
+        return "fail" if node == "n2" else down()(node, at, f)
+
+    assert judged(run_of(outcome_at)).status == status
+
+
+def test_no_node_is_singled_out_if_the_others_do_not_serve_either():
+    assert judged(run_of(lambda _node, at, _f: "ok" if at < 40 else "fail")).valid
+
+
+@pytest.mark.parametrize(("redirects", "status"), [(22, "invalid"), (23, "valid")])
+def test_a_node_may_send_its_clients_on_to_the_leader_in_most_answers(redirects, status):
+    evidence = run_of(down())
+    history = History.of(
+        replace(one, error="not the leader")
+        if one.error and one.start_ns >= ns(END - redirects)
+        else one
+        for one in evidence.history
+    )
+    assert judged(replace(evidence, history=history)).status == status
+
+
+@pytest.mark.parametrize(("last_read_s", "kinds"), [(88, ["write"]), (76, ["write"]), (75, [])])
+def test_one_kind_is_blamed_only_if_the_node_served_others_in_the_second_half(last_read_s, kinds):
+    """The writes fail from 45 s to 89 s. Ten reads must succeed from 67 s on."""
+
+    def outcome_at(node, at, f):
+        if f == "read":
+            return "ok" if at <= last_read_s else None
+        return down()(node, at, f)
+
+    evidence = run_of(outcome_at, kinds=("read", "write"))
+    outages = Service(evidence.history, evidence, 20).outages()
+    assert [outage.kind for outage in outages if outage.from_ns == ns(45)] == kinds
+
+
+@pytest.mark.parametrize("kind", [GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON])
+@pytest.mark.parametrize(("node", "status"), [("n1", "valid"), ("n2", "invalid")])
+def test_a_node_whose_daemon_is_reported_as_down_is_not_reported_twice(kind, node, status):
+    note = Gap(kind, "it is down", node, "db").to_note(0)
+    assert judged(run_of(down(), notes=[note])).status == status
+
+
+@pytest.mark.parametrize(("settle_s", "status"), [(77, "invalid"), (78, "valid")])
+def test_the_bound_begins_anew_when_a_daemon_was_started_again(settle_s, status):
+    note = Gap(GapKind.RESTARTED_DAEMON, "it was started again", "n1", "db").to_note(0)
+    faults = (fault("pause", 20, 21), PARTITION)
+    evidence = run_of(down(), faults, phases={"main": 0, "settle": settle_s}, notes=[note])
+    assert judged(evidence).status == status
+
+
+def test_nodes_that_got_no_operation_since_the_last_healing_are_named():
+    last_asked = {"n1": 44, "n2": 45, "n3": END}
+    faults = (fault("pause", 20, 21), PARTITION)
+    evidence = run_of(lambda node, at, _: "ok" if at <= last_asked[node] else None, faults)
+    assert Service(evidence.history, evidence, BOUND).not_asked_again() == ["n1"]
+
+
+@pytest.mark.parametrize("clients", [None, {"concurrency": 0, "nodes": [*NODES]}])
+def test_a_run_that_did_not_record_its_clients_accuses_no_node(clients):
+    assert judged(run_of(down(), facts={CLIENTS: clients})).valid
+
+
+def test_the_chance_of_a_series_follows_the_rule_of_succession():
+    for length, answers, failures in itertools.product(range(5), repeat=3):
+        steps = ((failures + n + 1) / (answers + failures + n + 2) for n in range(length))
+        assert chance_of_series(length, answers, failures) == pytest.approx(math.prod(steps))
+
+
+def test_the_chance_of_an_outage_is_judged_by_the_earlier_operations_of_its_own_node():
+    def outcome_at(node, at, f):
+        if node == "n1" and at < 40:
+            return "ok" if at % 4 == 3 else "fail"
+        return down()(node, at, f)
+
+    evidence = run_of(outcome_at)
+    (outage,) = Service(evidence.history, evidence, BOUND).outages()
+    assert outage.chance == pytest.approx(chance_of_series(45, answers=10, failures=30))
+
+
+def tenths(count, at):
+    return "ok" if at % 10 < count else "fail"
+
+
+def test_others_have_taken_over_if_their_shares_grew_by_half_of_what_the_node_had():
+    """Shares are in tenths. They hold before the fault, or from its healing on."""
+    seen = set()
+    for seed in range(scaled(300)):
+        rng = random.Random(seed)
+        before = {"n1": rng.choice([7, 9]), "n2": rng.randint(0, 10), "n3": rng.randint(0, 10)}
+        after = {"n1": 0, "n2": rng.randint(1, 10), "n3": rng.randint(0, 10)}
+
+        def outcome_at(node, at, f, before=before, after=after):
+            if f == "read":  # another kind, which is served alike everywhere, does not count
+                return "ok"
+            return tenths((before if at < 40 else after)[node], at) if not 40 <= at < 50 else "fail"
+
+        evidence = run_of(outcome_at, [fault("partition", 40, 50)], kinds=("read", "write"))
+        outages = Service(evidence.history, evidence, BOUND).outages()
+        gained = sum(max(0, after[node] - before[node]) for node in ("n2", "n3"))
+        is_replaced = 2 * gained > before["n1"]
+        assert ("n1" not in {outage.node for outage in outages}) == is_replaced, seed
+        seen.add(is_replaced)
+    assert seen == {True, False}
+
+
+@pytest.mark.parametrize(
+    ("n2_serves", "status"),
+    [
+        (range(END), "invalid"),
+        (range(8, END), "valid"),  # it began to serve in an earlier failover
+        (range(8), "invalid"),
+    ],
+)
+def test_who_served_at_first_is_judged_by_the_time_before_any_fault(n2_serves, status):
+    def outcome_at(node, at, f):
+        if node == "n2":
+            return "ok" if at in n2_serves else "fail"
+        return down()(node, at, f)
+
+    evidence = run_of(outcome_at, (fault("kill", 6, 8), PARTITION))
+    outages = Service(evidence.history, evidence, BOUND).outages()
+    assert ("n1" in {outage.node for outage in outages}) == (status == "invalid")
+
+
+def test_the_time_before_the_first_election_does_not_lower_the_shares():
+    def outcome_at(node, at, f):
+        return "fail" if at < 25 or 40 <= at < 50 else down()(node, at, f)
+
+    assert "at n1" in judged(run_of(outcome_at)).reasons[0]
+
+
+@pytest.mark.parametrize(("n2_at_first", "status"), [("ok", "invalid"), ("fail", "valid")])
+def test_a_kind_that_began_after_the_first_fault_is_compared_with_other_kinds(n2_at_first, status):
+    def outcome_at(node, at, f):
+        if f == "write":
+            return down()(node, at, f) if at >= 8 else None
+        return "ok" if node != "n2" or at >= 8 else n2_at_first
+
+    faults = (fault("kill", 6, 8), PARTITION)
+    assert judged(run_of(outcome_at, faults, kinds=("read", "write"))).status == status

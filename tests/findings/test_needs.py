@@ -1,0 +1,54 @@
+"""What experiments show about the faults that a finding needs."""
+
+from __future__ import annotations
+
+from itertools import combinations, product
+
+import pytest
+
+from splitbrain.core.effects import Effect
+from splitbrain.core.findings import NeededFault, Needs, Tally, faults_text, is_decisive
+
+KILL = NeededFault("kill", Effect.ENDS_PROCESS, 1, "one node")
+PAUSE = NeededFault("pause", Effect.PAUSES_PROCESS, 1, "the leader")
+
+
+def test_runs_decide_if_failures_would_seldom_fall_on_those_with_faults_by_chance():
+    for runs, controls in product(range(6), repeat=2):
+        for failed in range(runs + 1):
+            ways = [*combinations(range(runs + controls), failed)]
+            alike = sum(all(run < runs for run in way) for way in ways)
+            expected = 20 * alike <= len(ways)
+            assert is_decisive(Tally(failed, runs), Tally(0, controls)) == expected
+            assert is_decisive(Tally(failed, runs), Tally(1, controls + 1))
+
+
+@pytest.mark.parametrize(
+    ("needs", "beginning"),
+    [
+        (Needs((), Tally(1, 1)), "needs no fault: 1 of 1 run "),
+        (Needs((), Tally(1, 2)), "needs no fault: 1 of 2 runs "),
+        (Needs((KILL,), Tally(3, 3), Tally(0, 3)), f"needs {KILL}: 3 of 3 runs with it, 0 of 3"),
+        (
+            Needs((KILL, PAUSE), Tally(3, 3), Tally(0, 3)),
+            f"needs {KILL} and {PAUSE}: 3 of 3 runs with them",
+        ),
+        (Needs((KILL,), Tally(3, 3), Tally(0, 3), is_minimal=False), "needs at most"),
+        (Needs((KILL,), Tally(3, 3), Tally(1, 3)), "does not need"),
+        (Needs((KILL,), Tally(1, 1), Tally(0, 1), is_exact=True), f"needs {KILL}"),
+        (Needs((KILL,), Tally(1, 1), Tally(0, 1)), "occurs with"),
+        (Needs((KILL,), Tally(3, 3)), f"occurs with {KILL}: 3 of 3 runs; not tested"),
+        (Needs((KILL,), Tally(0, 3), Tally(0, 3)), "occurred with"),
+    ],
+)
+def test_a_finding_is_said_to_need_no_more_than_the_runs_show(needs, beginning):
+    assert str(needs).startswith(beginning)
+
+
+def test_faults_are_listed_once_with_their_number_and_a_users_fault_by_its_name():
+    own = NeededFault("drop-link", Effect.CUTS_MESSAGES)
+    assert (
+        faults_text([KILL, PAUSE, KILL, own])
+        == f"{KILL} (2 times), {PAUSE} and the fault drop-link"
+    )
+    assert str(KILL).endswith(" of one node")
