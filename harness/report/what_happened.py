@@ -206,7 +206,9 @@ class _Context:
             text = f"{fault_name(fault)} was begun, but is counted as missed{why}"
             return Step(time_ns=fault.at_ns, kind=StepKind.FAULT, text=text, fault=fault)
         text = hit_text(fault, self._leaders_hit_by(fault), self._nodes)
-        if is_slow(fault, (step.time_ns for step in self._proof)):
+        if fault.held_calls and fault.shape == "start":  # that kill may itself be the cause
+            text += f" (after a kill and restart at {account.moment(fault.earliest_ns)})"
+        elif is_slow(fault, (step.time_ns for step in self._proof)):
             text += f" (injection began at {account.moment(fault.injected_ns)})"
         if fault.unproved is not None:
             text += " (unproved)"

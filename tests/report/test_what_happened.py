@@ -211,6 +211,13 @@ def test_a_trap_does_nothing_until_it_fires():
     )
 
 
+def test_a_trap_for_the_start_names_the_kill_before_it():
+    proof = {"held": {"n1": {"call": "write", "file": "wal"}}}
+    trap = replace(fault("f", "file-power", ("n1",), (100, 200, 300)), proof=proof, shape="start")
+    lines = told(evidence_with([]), [trap], WRITTEN, READ)
+    assert any(line.endswith("write of wal (after a kill and restart at 100 ms)") for line in lines)
+
+
 def test_an_outage_has_its_last_success_and_its_first_failure():
     failure = {"outcome": Outcome.FAIL, "error": "no leader"}
     refused = operation(3, "n1", 600, 602, **failure)
