@@ -236,6 +236,8 @@ def hunt(
         valid_mb=keep_valid,
         known=earlier,
         accepted=[finding.as_known_finding() for finding in accepted_findings],
+        # With accepted findings some runs have no faults, and a short hunt may have only these.
+        wants_faults=bool(accepted_findings and plans[0].nemeses),
     )
     runner = _runner(search, plans, workers, dask)
     slow = "a new emulated machine takes minutes to make, and to set each system up"

@@ -88,6 +88,8 @@ class Hunt(Search):
     """The room that is left for valid runs; of further ones only summaries are kept."""
     known: Sequence[EarlierFinding] = ()
     accepted: Sequence[KnownFinding] = ()
+    wants_faults: bool = False
+    """Whether the hunt proves nothing without faults. Any run that plans faults sets it."""
     findings: Findings = field(default_factory=Findings)
     version: str | None = None
     """As the system reports it."""
@@ -110,7 +112,6 @@ class Hunt(Search):
     code: CodeCoverage = field(default_factory=CodeCoverage)
     """Which of the system's own code has run."""
     _passing_logs: LogForms = field(default_factory=LogForms)
-    _wants_faults: bool = False
     _has_observed: bool = False
     _over: str | None = None
     _refused: dict[str, TrialResult] = field(default_factory=dict)
@@ -177,7 +178,7 @@ class Hunt(Search):
     @property
     def no_faults(self) -> bool:
         """Whether faults were wanted, and none took hold in a run with a verdict."""
-        return self._wants_faults and not self.faults.total() and not self.failures
+        return self.wants_faults and not self.faults.total() and not self.failures
 
     @property
     def patience_s(self) -> float | None:
@@ -250,7 +251,7 @@ class Hunt(Search):
 
     def count(self, result: TrialResult) -> None:
         super().count(result)
-        self._wants_faults |= bool(result.plan.nemeses)
+        self.wants_faults |= bool(result.plan.nemeses)
         self.branched += result.branched
         self.version = self.version or result.version
         if result.status is not Status.UNKNOWN:

@@ -29,6 +29,7 @@ from splitbrain.pytest_plugin import Hunted
 from splitbrain.report.hunt_ci_files import write_ci_files
 from splitbrain.runs.late_stop import LateStop
 from splitbrain.runs.simulate import simulate
+from splitbrain.store.summary_file import NO_FAULTS
 from splitbrain.workers import pool
 from splitbrain.workers.call import Call
 from splitbrain.workers.machine import Report
@@ -196,3 +197,9 @@ def test_a_late_run_goes_on_until_it_serves_again_or_its_outage_is_long(recovers
         assert is_due_after(None, success(len(records)))
     else:
         assert is_due_after(waited_s=2.0)
+
+
+def test_a_hunt_that_wants_faults_is_unknown_if_its_runs_planned_none(tmp_path):
+    found = Hunt(chooser=Branches(lambda _: PLAN), first_seed=1, store=tmp_path, wants_faults=True)
+    found.take(TrialResult(plan=PLAN, status=Status.VALID))
+    assert (found.exit_code, found.doubts) == (UNKNOWN, [NO_FAULTS])
