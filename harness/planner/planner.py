@@ -141,6 +141,7 @@ class Planner:
         kinds = self._knowledge.usual_kinds()
         self._has_faults = bool(kinds)
         self._faultless_every = 0
+        self._earlier_runs = self._turns.runs.total()
         if kinds and (has_accepted or avoided):
             is_all = all(kind.is_avoided(avoided) for kind in kinds)
             self._faultless_every = FAULTLESS_IF_ALL_AVOIDED if is_all else FAULTLESS_EVERY
@@ -196,7 +197,8 @@ class Planner:
     def _planned(self, seed: int, left_s: float) -> Plan:
         rng, number = Keyed.of(seed, "planner"), self._turns.runs.total() + 1
         avoided = self._repeats.avoided(rng.child("avoided"))
-        if self._faultless_every and (number - 2) % self._faultless_every == 0:
+        own_number = number - self._earlier_runs  # a short hunt may have time for only one run
+        if self._faultless_every and (own_number - 2) % self._faultless_every == 0:
             return self._without_faults(seed, number, left_s)
         load = self._load_of(number, avoided)
         survey_with = None
