@@ -113,11 +113,11 @@ class NeededFault(msgspec.Struct, frozen=True):
     """How many nodes it hit."""
     target: str = ""
     """Those nodes in words, such as "the leader" or "all nodes"."""
-    place: str = ""
-    """Where it pauses threads, if that is one place."""
+    place: str | msgspec.UnsetType = msgspec.UNSET
+    """Where it pauses threads, if that is one place. Other faults do not have this key in JSON."""
 
     def __str__(self) -> str:
-        if self.place:
+        if isinstance(self.place, str):
             return f"a thread paused {place_text(self.place)}"
         # A user's fault keeps its name: "a partition" would name a fault that was never planned.
         row = EFFECTS[self.effect if self.kind in OF_OLDER_RUNS else Effect.UNKNOWN]
@@ -145,13 +145,16 @@ class Needs(msgspec.Struct, frozen=True):
     """Of the same runs without any fault."""
     is_minimal: bool = True
     """False unless it has passed without each one of the faults, and with kills for power cuts."""
-    is_exact: bool = False
-    """Whether its runs repeat exactly, so that one with the faults and one without decide."""
+    is_exact: bool | msgspec.UnsetType = msgspec.UNSET
+    """True if its runs repeat exactly, so that one with the faults and one without decide.
+
+    Otherwise JSON does not have this key: scripts compare `needs` with what they stored earlier.
+    """
 
     @property
     def is_decided(self) -> bool:
         """Whether the runs show that the faults matter, or that they do not."""
-        if self.is_exact or not self.faults:
+        if self.is_exact is True or not self.faults:
             return True
         return is_decisive(self.with_faults, self.without_faults)
 

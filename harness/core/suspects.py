@@ -15,6 +15,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf
 
+import msgspec
+
 from splitbrain.core.effects import LASTING, MILD, Effect, gravest
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.findings import OUTAGES, NeededFault
@@ -159,7 +161,7 @@ def described(fault: FaultLife, node_count: int, *, knows_leader: bool = True) -
             target = _TARGET_NAMES[name]
         case _:
             target = "one node" if count == 1 else f"{count} nodes"
-    return NeededFault(fault.kind, effect, count, target, fault.place)
+    return NeededFault(fault.kind, effect, count, target, fault.place or msgspec.UNSET)
 
 
 def _had_effect(fault: FaultLife) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import combinations, product
 
+import msgspec
 import pytest
 
 from splitbrain.core.effects import Effect
@@ -43,6 +44,16 @@ def test_runs_decide_if_failures_would_seldom_fall_on_those_with_faults_by_chanc
 )
 def test_a_finding_is_said_to_need_no_more_than_the_runs_show(needs, beginning):
     assert str(needs).startswith(beginning)
+
+
+def test_what_an_earlier_release_stored_is_written_again_unchanged():
+    stored = {
+        "faults": [{"kind": "kill", "effect": "ends-process", "nodes": 1, "target": "the leader"}],
+        "with_faults": {"failed": 1, "runs": 1},
+        "without_faults": {"failed": 0, "runs": 1},
+        "is_minimal": True,
+    }
+    assert msgspec.json.decode(msgspec.json.encode(msgspec.convert(stored, Needs))) == stored
 
 
 def test_faults_are_listed_once_with_their_number_and_a_users_fault_by_its_name():
