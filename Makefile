@@ -33,7 +33,7 @@
 ## make planner             the planner of hunts beside random schedules, in the simulator: benchmarks/planner.md
 ## make findings            reproduces known findings on real databases: docs/findings.md
 ## make recall              hunts releases with publicly known bugs: docs/recall.md; six hours: ONLY=etcd
-## make blind               hunts 24 mistakes of two stores that the hunt does not know; an hour: ONLY=seen
+## make blind               hunts 30 mistakes of four stores that the hunt does not know; an hour: ONLY=seen
 ## make verdicts            each database with no option has a verdict; 90 minutes: ONLY='nats etcd'
 SHELL := /bin/sh
 # Compiling the sources and packages anew with each start would take most of the tests' time.
