@@ -5,7 +5,7 @@ They are observations, and no verdict rests on them. Only experiments say what a
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
 
@@ -63,3 +63,13 @@ class OtherRuns(msgspec.Struct, frozen=True, kw_only=True):
     passing: LogForms = LogForms()
     failing: LogForms = LogForms()
     """Of the runs with the same finding."""
+
+
+class Window(msgspec.Struct, frozen=True):
+    """Where the cause of an anomaly is expected."""
+
+    from_ns: float
+    """The beginning of the earliest suspected fault."""
+    until_ns: float
+    """When the anomaly was complete."""
+    nodes: Collection[str] = ()

@@ -15,11 +15,11 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
-from splitbrain.core.clues import Clue, LogForms, OtherRuns
+from splitbrain.core.clues import Clue, LogForms, OtherRuns, Window
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.fault_history import fault_lives
@@ -63,17 +63,6 @@ _OUR_MARK = "splitbrain: "
 """The agent notes exits in the log. Reports tell those already."""
 _ERROR_ALARM = 2.0
 _DIGITS = str.maketrans("", "", "0123456789")
-
-
-@dataclass(frozen=True, slots=True)
-class Window:
-    """Where the cause of an anomaly is expected."""
-
-    from_ns: float
-    """The beginning of the earliest suspected fault."""
-    until_ns: float
-    """When the anomaly was complete."""
-    nodes: Collection[str] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,13 +6,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.core.clues import Clue, Clues, OtherRuns
+from splitbrain.core.clues import Clue, Clues, OtherRuns, Window
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.file_damage import file_damage
 from splitbrain.core.suspects import likeliest, nodes_of, period_of, suspects_of
 from splitbrain.core.verdict import Anomaly
-from splitbrain.coverage.unusual_lines import Window, unusual_lines
 from splitbrain.report.durations import moment_text
 from splitbrain.report.what_happened import HEADING
 from splitbrain.store.other_runs_file import read_other_runs
@@ -41,6 +40,9 @@ def clues_of(evidence: Evidence, anomaly: Anomaly, run: Path | None = None) -> C
 
     run: the directory in which a hunt or `shrink` may have left the logs of other runs.
     """
+    # Here, so that `check` of a history without an anomaly starts quickly.
+    from splitbrain.coverage.unusual_lines import unusual_lines  # noqa: PLC0415
+
     faults = fault_lives(evidence.faults)
     others = OtherRuns() if run is None else read_other_runs(run)
     suspects = [suspect.fault for suspect in suspects_of(anomaly, faults)]
