@@ -37,6 +37,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Anomaly, Status
 from splitbrain.coverage import behaviour
 from splitbrain.coverage.goals import Goal, reached
+from splitbrain.report.account import Account
 from splitbrain.report.leaders import NodeRecords, elections
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.report.page import excerpt
@@ -217,7 +218,7 @@ def test_stored_traces_in_pieces_show_the_same(tmp_path, make_pieces_small):
         return (
             behaviour.behaviours_of(evidence),
             reached(goals, evidence),
-            events(evidence, faults),
+            events(Account.of(evidence)),
             elections(evidence, records),
             [records.time_of(record) for record in traces["n1"].records[::7]],
         )

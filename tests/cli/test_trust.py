@@ -124,6 +124,7 @@ from splitbrain.system_under_test.reference.raft.system import RaftSystem
 class Seen(RaftSystem):
     def client(self, vocabulary, topology):
         print(*topology.addresses.values())
+        return super().client(vocabulary, topology)
 
 if __name__ == "__main__":
     prepare(Plan(system="seen.py:Seen", workload="register"))
