@@ -149,7 +149,7 @@ class LastingCluster(SshCluster[R]):
         self._kept = _Kept(originals=fingerprint(self._mounts) if self.is_kept else "")
 
     def _provide(self) -> None:
-        """Give the hosts the packages and the mounted files of a run, unless they have them."""
+        """Put the packages and the mounted files of a run on the hosts, unless they are there."""
         hosts, kept = self._reached(), self._kept
         if not kept.packages.issuperset(self._packages):
             self._show("the system's packages")

@@ -168,7 +168,7 @@ def search(
 
 
 def _watch_workers(series: Search, runner: Runner, before: str | None) -> str | None:
-    """Say when the last worker has gone, and return that line for as long as none is back.
+    """Report that the last worker has gone, and return that line until one is back.
 
     Raises: ExecutorLostError if the search is to end meanwhile, since its runs never would.
     """

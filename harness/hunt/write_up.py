@@ -60,7 +60,7 @@ def forget_absorbed(findings: Findings) -> None:
 
 
 def write_up(hunt: HuntState, finding: Finding, passing: LogForms) -> None:
-    """Give a finding the evidence of the run that it quotes, and a folder for maintainers.
+    """Add the evidence of the quoted run to a finding, and write its folder for maintainers.
 
     passing: what the valid runs of the hunt have logged.
     """

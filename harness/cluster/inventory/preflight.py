@@ -304,7 +304,7 @@ def _check_requirements(entry: NodeEntry, output: Mapping[str, str], condition: 
 
 
 def _check_kernel(output: Mapping[str, str], condition: Condition) -> None:
-    """Find out whether a host is a container, or the machine on which the controller runs."""
+    """Record whether a host is a container, or the machine on which the controller runs."""
     if "container" in output:
         condition.shares_kernel = "is a container"
         condition.reboots_alone = output["container"] == shared_kernel.OWN_PROCESSES
