@@ -94,6 +94,10 @@ class StoreError(HarnessError):
     """The store cannot be written or read: a full disk, a missing or foreign directory."""
 
 
+RUN_IS_STOPPING = "the run is being stopped"
+"""The reason of a `RemoteError` for a command that the harness itself has ended."""
+
+
 class RemoteError(HarnessError):
     """A command on a node failed, or the node could not be reached.
 

@@ -30,6 +30,7 @@ from splitbrain.core.crash import (
     located_error,
 )
 from splitbrain.core.errors import (
+    RUN_IS_STOPPING,
     HarnessError,
     InterruptedRunError,
     PluginError,
@@ -250,8 +251,10 @@ class _Call:
         is_main = threading.current_thread() is threading.main_thread()
         if isinstance(error, Abandoned) or (is_main and is_interruption(error)):
             return False
-        if isinstance(error, RemoteError):  # commands of a nemesis fail when other faults hit
-            return self.role != "nemesis" and error_location(error) is not None
+        if isinstance(error, RemoteError):
+            # Commands of a nemesis fail when other faults hit, and any when the run is stopped.
+            is_excused = self.role == "nemesis" or error.reason == RUN_IS_STOPPING
+            return not is_excused and error_location(error) is not None
         return not isinstance(error, HarnessError)
 
     def raised(self, error: BaseException) -> PluginError:

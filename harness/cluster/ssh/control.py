@@ -33,7 +33,7 @@ from splitbrain.cluster.ssh.connection import (
 )
 from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.cluster.ssh.transport import SharedTransport
-from splitbrain.core.errors import RemoteError
+from splitbrain.core.errors import RUN_IS_STOPPING, RemoteError
 from splitbrain.core.host import Completed
 
 progress = logging.getLogger("splitbrain.progress")
@@ -58,7 +58,6 @@ exec 4>&1
 read=$({ { tail -c "+$(($2 + 1))" -- "$1"; echo $? >&3; } | head -c "$3" >&4; } 3>&1)
 [ "$read" -eq 0 ] || [ "$read" -eq 141 ]
 """
-_STOPPING = "the run is being stopped"
 _GET_REFUSALS = {74: "there is no such file", 75: "it is not a regular file"}
 
 # Arguments: folder, file, mode, size. An interrupted stream must not leave a truncated file.
@@ -249,11 +248,11 @@ class SshHost:
     def _call(self, argv: Sequence[str], timeout_s: float) -> _Call:
         call = _Call(self.node, tuple(argv), timeout_s, self._obstacle_now)
         if self._is_interrupted:
-            raise call.failed(_STOPPING)
+            raise call.failed(RUN_IS_STOPPING)
         return call
 
     def _obstacle_now(self) -> str | None:
-        return _STOPPING if self._is_interrupted else self._obstacle()
+        return RUN_IS_STOPPING if self._is_interrupted else self._obstacle()
 
     @contextlib.contextmanager
     def _channel(self, call: _Call) -> Iterator[paramiko.Channel]:
