@@ -378,7 +378,8 @@ def test_the_double_charge_of_the_manual_is_found_and_repaired(repository, capsy
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
     [line] = re.findall(r"^splitbrain (run .*--nemesis kill.*)$", page, re.MULTILINE)
     command = [*shlex.split(line), "--time-limit", "10", "--concurrency", "4", "--json"]
-    assert run_command(command) == INVALID
+    # So short a run may have one kill, which can come while no card is being charged.
+    assert any(run_command(command) == INVALID for _ in range(5))
     [anomaly] = last_object(capsys)["checkers"]["assertions"]["anomalies"]
     assert re.match(r"'no order is charged twice' .*eventually_check.py:14", anomaly["explanation"])
     service = Path("payments/helper_service.py")

@@ -130,5 +130,6 @@ def test_a_hunt_finds_a_wrong_node_and_has_a_page(tmp_path):
     with contextlib.closing(StoreServer(tmp_path / "store")) as server:
         client = TestClient(server.application(), base_url="http://127.0.0.1:8400")
         page = client.get(f"/campaigns/{summary.parent.name}/{summary.name}").text
-    assert "echo: " in page
+    assert "foreign-answer" in page
+    assert "PLEASE ECHO" in page
     assert "Situations: " in page
