@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from container_engine import ContainerEngine, kill
+from short_hunt import assert_found, short_hunt
 
 pytestmark = pytest.mark.containers
 
@@ -124,6 +125,15 @@ services:
       --advertise-client-urls http://db1:2379
 volumes: {data: {}}
 """
+
+
+@pytest.mark.containers("docker")
+@pytest.mark.timeout(900)
+def test_a_hunt_reports_its_finding_and_leaves_nothing(engine):
+    Path(FILE).write_text(ONE_WITH_A_VOLUME)
+    hunt = ("splitbrain", "hunt", "--cluster", FILE, "--system=etcd", *short_hunt())
+    assert_found(engine.run(*hunt, check=False, timeout_s=800))
+    assert remains(engine) == {}
 
 
 def test_held_containers_are_entered_and_their_volumes_kept(engine, splitbrain):

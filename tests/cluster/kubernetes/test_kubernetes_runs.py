@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from kubernetes_cluster import HERE, KubernetesCluster
+from short_hunt import assert_found, short_hunt
 
 from splitbrain.core.polling import wait_until
 
@@ -194,6 +195,11 @@ def test_etcd_is_valid_under_random_faults_of_all_kinds(etcd):
         del etcd.cluster.environment["SPLITBRAIN_SKIP_BACKOFF"]
     assert {one["kind"] for one in faults_of(result) if not one["missed"]} == set(KINDS)
     assert etcd.left() == set()
+
+
+def test_a_hunt_reports_its_finding_and_leaves_nothing(etcd):
+    assert_found(etcd.splitbrain("hunt", "--system=etcd", "--yes", *short_hunt(), status=1))
+    etcd.await_nothing_left()
 
 
 def test_serializable_reads_are_stale(etcd):

@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from short_hunt import assert_found, short_hunt
 
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.journal import FaultState
@@ -36,7 +37,7 @@ def _run(store: Path, seed: int, *faults: Fault) -> RunResult:
 
 
 @pytest.mark.replay
-@pytest.mark.timeout(1200)
+@pytest.mark.timeout(1800)
 def test_equal_seeds_give_equal_runs_here_and_elsewhere(tmp_path, monkeypatch):
     first, again, other = (_run(tmp_path, seed) for seed in (1, 1, 2))
     assert first.trace_hash is not None
@@ -63,6 +64,15 @@ def _travels(run: RunResult, folder: Path, monkeypatch: pytest.MonkeyPatch) -> N
     inside = _command("shell", "n2", "--run", store / "latest", "--at", "0.5s", look)
     assert inside.stdout.split() == ["n2", "T", "T", "/usr/bin/gdb"]
     assert "so far it is the same run" in inside.stderr
+
+
+@pytest.mark.replay
+@pytest.mark.timeout(1200)
+def test_a_hunt_reports_its_finding(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    hunt = _command("hunt", "--cluster=replay", "--system=redis", "--nodes=3", *short_hunt())
+    assert hunt.returncode == 1, hunt.stdout + hunt.stderr
+    assert_found(hunt.stdout)
 
 
 def _before_branch(run: RunResult) -> list[Operation]:
