@@ -5,7 +5,9 @@ removing everything and believes each answer, would use up the time before it ha
 This search begins with the likeliest answer instead: the situation just before the anomaly, alone.
 If that passes it adds earlier faults, or repeats them. The smallest candidate that has failed is
 the best one. Smaller ones are derived from it, and each is run once before any is run again.
-Pauses of threads are narrowed in the same way, to the places that were paused nearest the anomaly.
+Pauses of threads are narrowed in the same way, to the places that were paused nearest the anomaly,
+and to the other lines of their functions: a thread that is paused while it holds a lock lines
+others up, which then meet in a race a few lines away.
 
 The last part of the time goes to an experiment: the best candidate, and the same load without it.
 """
@@ -50,6 +52,8 @@ DAMAGING_SUSPECTS = 2
 """More would delay the longer candidates, which have these faults too."""
 SITUATIONS_TRIED_ALONE = 4
 PLACES_TRIED_ALONE, PLACES_TRIED_TOGETHER = 2, (6, 24)
+FUNCTIONS_TRIED, NEIGHBOURS_TRIED_ALONE = 3, 8
+"""Functions of the likeliest places, and other lines in the first of them."""
 FAULTS_NAMED = 4
 """A line of progress names the faults of a candidate that has at most this many."""
 
@@ -83,6 +87,8 @@ class FaultSearch:
     """The smallest run that has failed."""
     _tried: dict[Run, Tried] = field(default_factory=dict)
     _plans: dict[Candidate, Plan] = field(default_factory=dict)
+    _earlier_places: Sequence[str] = ()
+    """Those of larger runs that have failed, which the best one may lack."""
 
     def run(self) -> None:
         """Search until nothing is left to try, or time is up."""
@@ -206,8 +212,21 @@ class FaultSearch:
         if self.places and any(map(self.excerpts.pauses_repeatedly, candidate.faults)):
             for place in self.places[:PLACES_TRIED_ALONE]:
                 yield replace(candidate, places=(place,))
+            functions = self._places_by_function()
+            for lines in functions[:FUNCTIONS_TRIED]:
+                yield replace(candidate, places=(*sorted(lines),))
             for count in PLACES_TRIED_TOGETHER:
                 yield replace(candidate, places=(*self.places[:count],))
+            if candidate.places:
+                for place in functions[0][:NEIGHBOURS_TRIED_ALONE]:
+                    yield replace(candidate, places=(place,))
+
+    def _places_by_function(self) -> Sequence[Sequence[str]]:
+        """Return the places of each function, the likeliest first. A system call stands alone."""
+        functions: dict[str, list[str]] = {}
+        for place in dict.fromkeys((*self.places, *self._earlier_places)):
+            functions.setdefault(place.rpartition(" in ")[2], []).append(place)
+        return [*functions.values()]
 
     def _with_earlier_damage(self, faults: frozenset[str]) -> Sequence[frozenset[str]]:
         """Pair the likeliest fault with each of a few that changed what a node has stored.
@@ -278,6 +297,7 @@ class FaultSearch:
         if attempt.shown is None or not self._is_gain(tried.candidate):
             self.discard(attempt)
             return
+        self._earlier_places = (*self.places, *self._earlier_places)
         self.best, self.suspects, self.places = tried, attempt.suspects, attempt.places
         if tried.candidate.rounds > 1:
             self.suspects = [*dict.fromkeys(map(id_in_first_round, attempt.suspects))]

@@ -174,6 +174,33 @@ def test_pauses_of_threads_are_narrowed_to_the_place_of_the_race(rank):
     )
 
 
+def test_the_race_is_found_beside_places_that_only_make_it_likelier():
+    """A thread that is paused with the lock lines others up, which then meet in the race."""
+    function = RACE.partition(" in ")[2]
+    with_lock = [f"store.go:1 in {function}", "log.go:1 in add"]
+
+    def outcome_of(plan):
+        at = next((step.params.get("at", [RACE]) for step in injects(plan)), [])
+        at = [at] if isinstance(at, str) else at
+        if RACE in at:
+            return replace(FAILED, places=[*with_lock, RACE] if len(at) > 1 else [RACE])
+        return replace(FAILED, places=with_lock) if set(with_lock) <= set(at) else PASSED
+
+    pauses = (Inject("thread-pause-1", "thread-pause", "all"), Sleep(20.0))
+    plan = replace(
+        HUNTED, nemeses=("thread-pause",), scenarios=(Scenario("", pauses, "throughout"),)
+    )
+    others = [f"other.go:{line} in serve{line}" for line in range(80)]
+    search = FaultSearch(
+        excerpts=excerpts_of(plan, run_of(plan)),
+        suspects=ids(plan),
+        places=[*with_lock, *others, RACE],
+        attempts=ScriptedPool(outcome_of).attempts,
+    )
+    search.run()
+    assert [step.params for step in injects(search.best.plan)] == [{"at": RACE}]
+
+
 def test_the_first_run_is_the_likeliest_situation_with_what_it_waited_for():
     _, pool = searched(cuts_power)
     first = next(iter(pool.ends_s)).call.plan
