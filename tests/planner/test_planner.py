@@ -255,7 +255,7 @@ def test_a_newcomer_is_told_what_to_add(tmp_path):
 
 @pytest.mark.thorough
 def test_a_single_node_crashes_while_writes_accumulate(tmp_path):
-    plans = hunted(Planner(planned(), tmp_path), 20)
+    plans = hunted(Planner(planned(), tmp_path), 48)  # few runs after the 16th get more nodes
     assert {plan.node_count for plan in plans} == {1, 3, 5}
     singles = [plan for plan in plans if plan.node_count == 1]
     assert {plan.workload for plan in singles} == {"set"}
