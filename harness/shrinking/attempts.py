@@ -24,6 +24,7 @@ from splitbrain.core.findings import (
     symptoms_of,
 )
 from splitbrain.core.observed import observed_in
+from splitbrain.core.places import pauses_in
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Played, Scenario
 from splitbrain.core.suspects import described, earliest, suspects_of
@@ -58,10 +59,12 @@ class Attempt:
     """None if the run could not start."""
     shown: Symptom | None = None
     """The name that the finding had in this run; None if it did not occur."""
+    anomalies: int = 0
+    """How many its checker has found, if it occurred."""
     suspects: Sequence[str] = ()
     """The ids of the faults before it, the likeliest first."""
     places: Sequence[str] = ()
-    """Where threads were paused before it, the likeliest first."""
+    """Where threads were paused, the likeliest cause first."""
     others: tuple[Incident, ...] = ()
     """The failures that belong to other findings."""
     why_not_counted: str | None = None
@@ -114,6 +117,7 @@ def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = (
     return Attempt(
         path=run.path,
         shown=shown,
+        anomalies=len(run.verdicts[shown.checker].anomalies) if shown else 0,
         suspects=suspects_in(run, shown or symptom),
         places=places_in(run, shown or symptom),
         others=unlike,
@@ -142,10 +146,10 @@ def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
 
 
 def places_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
-    """Return the places at which threads were paused before a finding, the likeliest first."""
+    """Return the places at which threads were paused, the likeliest cause of a finding first."""
     if (anomaly := _first_anomaly(run, symptom)) is None:
         return ()
-    pauses = Account.of(run.evidence).suspect_pauses(anomaly)
+    pauses = (*Account.of(run.evidence).suspect_pauses(anomaly), *pauses_in(run.evidence.facts))
     return [*dict.fromkeys(pause.place for pause in pauses)]
 
 

@@ -5,9 +5,7 @@ removing everything and believes each answer, would use up the time before it ha
 This search begins with the likeliest answer instead: the situation just before the anomaly, alone.
 If that passes it adds earlier faults, or repeats them. The smallest candidate that has failed is
 the best one. Smaller ones are derived from it, and each is run once before any is run again.
-Pauses of threads are narrowed in the same way, to the places that were paused nearest the anomaly,
-and to the other lines of their functions: a thread that is paused while it holds a lock lines
-others up, which then meet in a race a few lines away.
+Pauses of threads are narrowed in the same way, to the places that `place_search` proposes.
 
 The last part of the time goes to an experiment: the best candidate, and the same load without it.
 """
@@ -32,6 +30,7 @@ from splitbrain.shrinking.excerpts import (
     id_in_first_round,
     without_faults,
 )
+from splitbrain.shrinking.place_search import fewer_places, outdoes, rival_places
 from splitbrain.workers.pool import Run
 
 EXPERIMENT_RUNS = 4
@@ -51,9 +50,6 @@ ROUNDS = 3
 DAMAGING_SUSPECTS = 2
 """More would delay the longer candidates, which have these faults too."""
 SITUATIONS_TRIED_ALONE = 4
-PLACES_TRIED_ALONE, PLACES_TRIED_TOGETHER = 2, (6, 24)
-FUNCTIONS_TRIED, NEIGHBOURS_TRIED_ALONE = 3, 8
-"""Functions of the likeliest places, and other lines in the first of them."""
 FAULTS_NAMED = 4
 """A line of progress names the faults of a candidate that has at most this many."""
 
@@ -147,6 +143,7 @@ class FaultSearch:
         undecided = [best, NO_FAULTS] if is_open and not self.attempts.under_way else []
         return (
             self._least_tried(smaller, LEAST_TRIES)
+            or self._least_tried(self._rivals_of(best) if may_search else (), 1)
             or self._least_tried([best, NO_FAULTS], EXPERIMENT_RUNS)
             or self._least_tried(smaller, tries)
             or self._least_tried([] if is_certain or is_measuring else [best], 2 * EXPERIMENT_RUNS)
@@ -210,23 +207,30 @@ class FaultSearch:
 
     def _with_fewer_places(self, candidate: Candidate) -> Iterator[Candidate]:
         if self.places and any(map(self.excerpts.pauses_repeatedly, candidate.faults)):
-            for place in self.places[:PLACES_TRIED_ALONE]:
-                yield replace(candidate, places=(place,))
-            functions = self._places_by_function()
-            for lines in functions[:FUNCTIONS_TRIED]:
-                yield replace(candidate, places=(*sorted(lines),))
-            for count in PLACES_TRIED_TOGETHER:
-                yield replace(candidate, places=(*self.places[:count],))
-            if candidate.places:
-                for place in functions[0][:NEIGHBOURS_TRIED_ALONE]:
-                    yield replace(candidate, places=(place,))
+            for places in fewer_places(self.places, self._earlier_places, candidate.places):
+                yield replace(candidate, places=places)
 
-    def _places_by_function(self) -> Sequence[Sequence[str]]:
-        """Return the places of each function, the likeliest first. A system call stands alone."""
-        functions: dict[str, list[str]] = {}
-        for place in dict.fromkeys((*self.places, *self._earlier_places)):
-            functions.setdefault(place.rpartition(" in ")[2], []).append(place)
-        return [*functions.values()]
+    def _rivals_of(self, best: Candidate) -> Sequence[Candidate]:
+        """Return the best candidate with other places, if it has only one."""
+        if len(best.places) != 1 or not any(map(self.excerpts.pauses_repeatedly, best.faults)):
+            return ()
+        rivals = rival_places(
+            best.places[0],
+            (*self.places, *self._earlier_places),
+            lambda places: self._anomalies(replace(best, places=places)),
+        )
+        return [replace(best, places=places) for places in rivals]
+
+    def _anomalies(self, candidate: Candidate) -> float:
+        """Return how many anomalies an average run of a candidate has had; 0 before the first."""
+        ended = [tried.attempt for tried in self._runs_of(candidate) if tried.attempt]
+        return sum(attempt.anomalies for attempt in ended) / max(1, len(ended))
+
+    def _outdoes_best(self, candidate: Candidate) -> bool:
+        assert self.best is not None
+        best = self.best.candidate
+        is_rival = len(candidate.places) == 1 and replace(candidate, places=best.places) == best
+        return is_rival and outdoes(self._anomalies(candidate), self._anomalies(best))
 
     def _with_earlier_damage(self, faults: frozenset[str]) -> Sequence[frozenset[str]]:
         """Pair the likeliest fault with each of a few that changed what a node has stored.
@@ -294,7 +298,8 @@ class FaultSearch:
         tried.attempt = attempt
         outcome = attempt.text(self.attempts.symptom)
         self.say(f"candidate {len(self.ended)}: {self._text(tried)}: {outcome}")
-        if attempt.shown is None or not self._is_gain(tried.candidate):
+        is_better = self._is_gain(tried.candidate) or self._outdoes_best(tried.candidate)
+        if attempt.shown is None or not is_better:
             self.discard(attempt)
             return
         self._earlier_places = (*self.places, *self._earlier_places)

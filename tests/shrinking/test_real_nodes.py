@@ -201,6 +201,36 @@ def test_the_race_is_found_beside_places_that_only_make_it_likelier():
     assert [step.params for step in injects(search.best.plan)] == [{"at": RACE}]
 
 
+@pytest.mark.parametrize("width", [1, 2])
+@pytest.mark.parametrize(("in_race", "expected"), [(9, RACE), (2, "log.go:1 in add")])
+def test_a_place_in_another_function_wins_only_with_clearly_more_anomalies(
+    width, in_race, expected
+):
+    with_lock, function = "log.go:1 in add", RACE.partition(" in ")[2]
+
+    def outcome_of(plan):
+        at = next((step.params.get("at", [with_lock]) for step in injects(plan)), [])
+        at = [at] if isinstance(at, str) else at
+        if RACE in at:
+            return replace(FAILED, places=at, anomalies=in_race if len(at) == 1 else 2)
+        return replace(FAILED, places=at, anomalies=1) if with_lock in at else PASSED
+
+    pauses = (Inject("thread-pause-1", "thread-pause", "all"), Sleep(20.0))
+    plan = replace(
+        HUNTED, nemeses=("thread-pause",), scenarios=(Scenario("", pauses, "throughout"),)
+    )
+    others = [f"other.go:{line} in serve{line % 8}" for line in range(40)]
+    search = FaultSearch(
+        excerpts=excerpts_of(plan, run_of(plan)),
+        suspects=ids(plan),
+        places=[with_lock, *others, f"store.go:1 in {function}", RACE],
+        attempts=ScriptedPool(outcome_of, width).attempts,
+    )
+    search.run()
+    assert [step.params for step in injects(search.best.plan)] == [{"at": expected}]
+    assert search.tally(search.best.candidate).runs >= 4
+
+
 def test_the_first_run_is_the_likeliest_situation_with_what_it_waited_for():
     _, pool = searched(cuts_power)
     first = next(iter(pool.ends_s)).call.plan

@@ -1,0 +1,75 @@
+"""Chooses the places at which the runs of a shrink pause threads.
+
+The problem: a run has paused threads at a hundred places, and one of them is in the race. The
+pause nearest the anomaly is a good guess, but often a wrong one. A thread that is paused while it
+holds a lock lines others up, and these then meet in a race elsewhere. Such a place fails a run now
+and then, while a place in the race fails it many times.
+
+The method has two steps. `fewer_places` narrows the pauses to one place that fails at all. If that
+gives few anomalies, `rival_places` tries each function as a whole, and then the lines of those
+functions that gave more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+Places = tuple[str, ...]
+
+PLACES_TRIED_ALONE, PLACES_TRIED_TOGETHER = 2, (6, 24)
+FUNCTIONS_TRIED, LINES_TRIED_ALONE = 3, 8
+"""Functions of the likeliest places, and lines in one function."""
+RIVAL_FUNCTIONS = 16
+MANY_ANOMALIES = 4
+"""A place that gives so many in an average run needs no rival."""
+LEAST_RIVAL_ANOMALIES = 3
+"""One or two in a run may be luck."""
+
+
+def fewer_places(likeliest: Sequence[str], earlier: Sequence[str], now: Places) -> Iterator[Places]:
+    """Yield the sets of places that may fail too, the most promising first.
+
+    earlier: the places of larger runs that have failed. now: those of the best run; () for all.
+    """
+    for place in likeliest[:PLACES_TRIED_ALONE]:
+        yield (place,)
+    functions = _by_function((*likeliest, *earlier))
+    for lines in functions[:FUNCTIONS_TRIED]:
+        yield (*sorted(lines),)
+    for count in PLACES_TRIED_TOGETHER:
+        yield (*likeliest[:count],)
+    if now:
+        for place in functions[0][:LINES_TRIED_ALONE]:
+            yield (place,)
+
+
+def rival_places(
+    best: str, likeliest: Sequence[str], anomalies_at: Callable[[Places], float]
+) -> Iterator[Places]:
+    """Yield the sets of places that may give more anomalies than the best place.
+
+    anomalies_at: how many an average run with these places has had; 0 before the first.
+    """
+    to_beat = anomalies_at((best,))
+    if to_beat >= MANY_ANOMALIES:
+        return
+    functions = _by_function((best, *likeliest))[:RIVAL_FUNCTIONS]
+    wholes = [(*sorted(lines),) for lines in functions]
+    for whole in sorted(wholes, key=anomalies_at, reverse=True):
+        if anomalies_at(whole) > max(1, to_beat):
+            lines = functions[wholes.index(whole)]
+            yield from ((place,) for place in lines[:LINES_TRIED_ALONE])
+    yield from wholes
+
+
+def outdoes(anomalies: float, to_beat: float) -> bool:
+    """Return whether a rival has given clearly more anomalies than the best place."""
+    return anomalies >= max(LEAST_RIVAL_ANOMALIES, 2 * to_beat)
+
+
+def _by_function(places: Sequence[str]) -> Sequence[Sequence[str]]:
+    """Return the places of each function, in the given order. A system call stands alone."""
+    functions: dict[str, list[str]] = {}
+    for place in dict.fromkeys(places):
+        functions.setdefault(place.rpartition(" in ")[2], []).append(place)
+    return [*functions.values()]
