@@ -61,7 +61,7 @@ def _of_python(lines: Sequence[str], at: int) -> StackTrace:
     has_failed_handler = False
     while True:
         at += 1
-        while _line(lines, at).startswith(" ") and not _PYTHON.match(lines[at]):
+        while _comes_before_error(_line(lines, at)):
             if re.match(r"\s+\| \S", lines[at]):  # a member of an exception group
                 errors.append(lines[at])
             at += 1
@@ -73,6 +73,15 @@ def _of_python(lines: Sequence[str], at: int) -> StackTrace:
             return StackTrace(at + 1, tuple(errors), has_failed_handler)
         has_failed_handler |= link.startswith(_CONTEXT)
         at += 4
+
+
+def _comes_before_error(line: str) -> bool:
+    """Return whether a line of a traceback is a frame, or the header of another thread's.
+
+    Threads that fail at once mix their lines, and the first to finish may end the process.
+    """
+    is_indented = line.startswith(" ")
+    return not is_indented if _PYTHON.match(line) else is_indented
 
 
 def _line(lines: Sequence[str], at: int) -> str:

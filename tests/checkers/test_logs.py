@@ -124,6 +124,27 @@ def test_crash_after_a_disk_fault_on_the_same_node_is_ignored(struck, status):
     assert verdict.status is status
 
 
+HEADER = "Traceback (most recent call last):\n"
+IN_APPLY = '  File "/opt/db", line 35, in apply\n'
+
+
+@pytest.mark.parametrize("start", [HEADER * 2, HEADER * 3, HEADER + IN_APPLY + HEADER])
+@pytest.mark.parametrize(
+    ("error", "status"),
+    [
+        ("OSError: [Errno 28] No space left on device", Status.VALID),
+        ("KeyError: 'term'", Status.INVALID),
+    ],
+)
+def test_tracebacks_that_threads_write_at_once_are_judged_by_their_error(start, error, status):
+    resolved = {"nodes": ["n1"]}
+    step = FaultEvent(
+        fault="disk-1", kind="disk", state=FaultState.INJECTING, time_ns=1, resolved=resolved
+    )
+    logs = (Log(node="n1", daemon="db", text=f"{start}{IN_APPLY}{error}\n"),)
+    assert Logs().check(Evidence(logs=logs, faults=((0, step),))).status is status
+
+
 DISK_ABORT = """PANIC:  could not fsync file "pg_wal/000000010000000000000003": Input/output error
 LOG:  server process (PID 314) was terminated by signal 6: Aborted
 """
