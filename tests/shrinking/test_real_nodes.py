@@ -174,6 +174,22 @@ def test_pauses_of_threads_are_narrowed_to_the_place_of_the_race(rank):
     )
 
 
+def searched_pauses(outcome_of, places, width=1):
+    """Return the finished search of a run whose only fault pauses threads at these places."""
+    pauses = (Inject("thread-pause-1", "thread-pause", "all"), Sleep(20.0))
+    plan = replace(
+        HUNTED, nemeses=("thread-pause",), scenarios=(Scenario("", pauses, "throughout"),)
+    )
+    search = FaultSearch(
+        excerpts=excerpts_of(plan, run_of(plan)),
+        suspects=ids(plan),
+        places=places,
+        attempts=ScriptedPool(outcome_of, width).attempts,
+    )
+    search.run()
+    return search
+
+
 def test_the_race_is_found_beside_places_that_only_make_it_likelier():
     """A thread that is paused with the lock lines others up, which then meet in the race."""
     function = RACE.partition(" in ")[2]
@@ -186,18 +202,9 @@ def test_the_race_is_found_beside_places_that_only_make_it_likelier():
             return replace(FAILED, places=[*with_lock, RACE] if len(at) > 1 else [RACE])
         return replace(FAILED, places=with_lock) if set(with_lock) <= set(at) else PASSED
 
-    pauses = (Inject("thread-pause-1", "thread-pause", "all"), Sleep(20.0))
-    plan = replace(
-        HUNTED, nemeses=("thread-pause",), scenarios=(Scenario("", pauses, "throughout"),)
-    )
     others = [f"other.go:{line} in serve{line}" for line in range(80)]
-    search = FaultSearch(
-        excerpts=excerpts_of(plan, run_of(plan)),
-        suspects=ids(plan),
-        places=[*with_lock, *others, RACE],
-        attempts=ScriptedPool(outcome_of).attempts,
-    )
-    search.run()
+    places = [*with_lock, *others, RACE]
+    search = searched_pauses(outcome_of, places)
     assert [step.params for step in injects(search.best.plan)] == [{"at": RACE}]
 
 
@@ -215,18 +222,9 @@ def test_a_place_in_another_function_wins_only_with_clearly_more_anomalies(
             return replace(FAILED, places=at, anomalies=in_race if len(at) == 1 else 2)
         return replace(FAILED, places=at, anomalies=1) if with_lock in at else PASSED
 
-    pauses = (Inject("thread-pause-1", "thread-pause", "all"), Sleep(20.0))
-    plan = replace(
-        HUNTED, nemeses=("thread-pause",), scenarios=(Scenario("", pauses, "throughout"),)
-    )
     others = [f"other.go:{line} in serve{line % 8}" for line in range(40)]
-    search = FaultSearch(
-        excerpts=excerpts_of(plan, run_of(plan)),
-        suspects=ids(plan),
-        places=[with_lock, *others, f"store.go:1 in {function}", RACE],
-        attempts=ScriptedPool(outcome_of, width).attempts,
-    )
-    search.run()
+    places = [with_lock, *others, f"store.go:1 in {function}", RACE]
+    search = searched_pauses(outcome_of, places, width)
     assert [step.params for step in injects(search.best.plan)] == [{"at": expected}]
     assert search.tally(search.best.candidate).runs >= 4
 
