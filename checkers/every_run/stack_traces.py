@@ -81,7 +81,9 @@ def _comes_before_error(line: str) -> bool:
     Threads that fail at once mix their lines, and the first to finish may end the process.
     """
     is_indented = line.startswith(" ")
-    return not is_indented if _PYTHON.match(line) else is_indented
+    if _PYTHON.match(line):
+        return not is_indented  # an indented header begins an exception group
+    return is_indented
 
 
 def _line(lines: Sequence[str], at: int) -> str:
