@@ -80,7 +80,9 @@ class Clients:
 
     def write(self, value: str = "") -> list[Operation]:
         self._workers.run(limit(repeat(once("write", None, value)), 100))
-        history = [*from_journal(read_journal(self._path).records).history]
+        with self._journal.lock:  # a cancelled client may be writing the note on its late answer
+            records = read_journal(self._path).records
+        history = [*from_journal(records).history]
         new, self._seen = history[self._seen :], len(history)
         return new
 

@@ -151,7 +151,8 @@ class Bench:
         self.journal.close()
 
     def records(self) -> tuple[Record, ...]:
-        decoded = read_journal(self.path)
+        with self.journal.lock:  # a client that answers late may be writing its note
+            decoded = read_journal(self.path)
         assert decoded.dropped_bytes == 0
         return decoded.records
 
@@ -363,13 +364,13 @@ def test_stuck_threads_are_capped(bench: Bench, monkeypatch: pytest.MonkeyPatch)
     bench.answer = lambda *_: Ok(release.wait(DEADLINE_S))
     interpreter = bench.interpreter(concurrency=2, operation_timeout_s=0.01, grace_s=0.01)
     try:
-        with pytest.raises(HarnessError, match="4 threads are stuck"):
+        # The two workers are given up together or one by one, so the count may go from 3 to 5.
+        with pytest.raises(HarnessError, match=r"\b[45] threads are stuck"):
             interpreter.run(repeat(once("read")))
+        operations = bench.operations()
     finally:
         release.set()
-    outcomes = [
-        op.outcome for op in bench.operations() if "before it was sent" not in str(op.error)
-    ]
+    outcomes = [op.outcome for op in operations if "before it was sent" not in str(op.error)]
     assert set(outcomes) == {Outcome.INFO}
 
 

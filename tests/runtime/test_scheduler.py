@@ -35,7 +35,7 @@ from splitbrain.core.fault import (
     When,
     unproved,
 )
-from splitbrain.core.journal import FaultEvent, Note
+from splitbrain.core.journal import FaultEvent, Note, Record
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses import targets
@@ -124,9 +124,12 @@ class Stage:
         self.watched.append(start)
         return self.watches.pop(0)
 
+    def records(self) -> tuple[Record, ...]:
+        with self.journal.lock:  # the scheduler may be writing
+            return read_journal(self.path).records
+
     def events(self) -> list[FaultEvent]:
-        records = read_journal(self.path).records
-        return [record for record in records if isinstance(record, FaultEvent)]
+        return [record for record in self.records() if isinstance(record, FaultEvent)]
 
     def states(self, fault: str) -> list[str]:
         return [event.state for event in self.events() if event.fault == fault]
@@ -425,7 +428,7 @@ def test_an_injection_that_fails_is_undone_and_missed(stage: Stage, error: Excep
     stage.wait_for("c", "active")
     assert "a" not in stage.nemesis.broken
     assert stage.states("a") == ["planned", "injecting", "healing", "healed", "missed"]
-    notes = [r for r in read_journal(stage.path).records if isinstance(r, Note)]
+    notes = [r for r in stage.records() if isinstance(r, Note)]
     assert bool(notes) == isinstance(error, ZeroDivisionError)
     if notes:
         assert "a bug" in str(notes[0].data)
