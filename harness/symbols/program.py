@@ -21,7 +21,7 @@ from splitbrain.symbols.native_functions import functions_with_lines, symbols_of
 logger = logging.getLogger(__name__)
 
 LIMIT_BYTES = 512 * 1024 * 1024
-_EDITION = 2
+_EDITION = 3
 """Rises whenever other places are read from the same file."""
 _KEPT_PROGRAMS = 50
 

@@ -122,6 +122,39 @@ def test_a_stripped_go_program_has_the_lines_of_its_own_code(tmp_path, repositor
         assert tuple(lines[image.address_of(at)] for at in function.offsets) == function.lines
 
 
+SERVER_IN_GO = """package server
+
+import "os"
+
+//go:noinline
+func Serve() { os.Stdout.WriteString("serving") }
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("functions", "is_wrapper"), [(0, True), (2, True), (20, False)])
+def test_a_go_program_that_only_starts_a_module_has_its_lines(tmp_path, functions, is_wrapper):
+    """A program with code of its own merely uses that module, as a library."""
+    names = [f"step{number}" for number in range(functions)]
+    steps = "".join(f"//go:noinline\nfunc {name}() {{ server.Serve() }}\n" for name in names)
+    calls = "; ".join(f"{name}()" for name in names) or "server.Serve()"
+    module = "example.org/server"
+    (tmp_path / "server").mkdir()
+    (tmp_path / "server/go.mod").write_text(f"module {module}\n")
+    (tmp_path / "server/server.go").write_text(SERVER_IN_GO)
+    (tmp_path / "go.mod").write_text(
+        f"module example.com/build\nrequire {module} v0.0.0\nreplace {module} => ./server\n"
+    )
+    (tmp_path / "main.go").write_text(
+        f'package main\nimport "{module}"\n{steps}func main() {{ {calls} }}\n'
+    )
+    go = shutil.which("go", path=os.pathsep.join(go_folders()))
+    command = [go, "build", "-buildvcs=false", "-ldflags=-s", "-o", "program"]
+    subprocess.run(command, cwd=tmp_path, env=os.environ | {"CGO_ENABLED": "0"}, check=True)
+    files = {Path(it.file).name for it in read(tmp_path / "program").functions}
+    assert files == ({"main.go", "server.go"} if is_wrapper else {"main.go"})
+
+
 @pytest.mark.parametrize("content", [b"", b"#!/bin/sh\n", b"\x7fELF" + bytes(200)])
 def test_a_file_that_cannot_be_read_has_no_places(content):
     program = read_program("own", content)
