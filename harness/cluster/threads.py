@@ -165,6 +165,7 @@ class AgentThreads(HostFacet[_Job]):
             }
             request = {
                 **structs.asdict(pause),
+                "share": pause.share_among(len(nodes)),
                 "layer": layer,
                 "seed": f"{seed} {node}",
                 "daemons": [*daemons],

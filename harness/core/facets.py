@@ -274,6 +274,9 @@ class DataFiles(_Layered, Protocol):
         """
 
 
+_PAUSED_SHARE = 0.12
+
+
 class ThreadPause(_Fault, frozen=True, kw_only=True):
     """Where the threads of a daemon pause, and for how long."""
 
@@ -281,8 +284,8 @@ class ThreadPause(_Fault, frozen=True, kw_only=True):
     """Places, files or functions; see `core/places.py`."""
     least_ms: Annotated[float, msgspec.Meta(ge=0.1, le=60_000)] = 1.0
     most_ms: Annotated[float, msgspec.Meta(ge=0.1, le=60_000)] = 30.0
-    share: Annotated[float, msgspec.Meta(gt=0, le=1)] = 0.12
-    """Of a node's time, for all its pauses together."""
+    share: Annotated[float, msgspec.Meta(gt=0, le=1)] | None = None
+    """Of a node's time, for all its pauses together; for None see `share_among`."""
     once: bool = False
     """Whether just one thread pauses, until the fault is healed."""
     rare_s: Annotated[float, msgspec.Meta(ge=0, le=10)] = 0.0
@@ -299,6 +302,16 @@ class ThreadPause(_Fault, frozen=True, kw_only=True):
     @property
     def patterns(self) -> Sequence[str]:
         return [self.at] if isinstance(self.at, str) else self.at
+
+    def share_among(self, node_count: int) -> float:
+        """Return the share of each node's time, if so many nodes pause.
+
+        A pause on one node holds up the clients of the others, so pauses everywhere divide the
+        usual share. A named place keeps it, since often only the leader comes there.
+        """
+        if self.share is not None:
+            return self.share
+        return _PAUSED_SHARE / (node_count if self.at == EVERYWHERE else 1)
 
 
 class Threads(_Layered, Protocol):

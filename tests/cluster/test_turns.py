@@ -60,6 +60,34 @@ def test_the_end_of_rare_code_is_paused_about_as_often_as_its_beginning():
     assert last > first / 2
 
 
+def test_places_that_only_waited_for_the_first_stops_at_others_are_not_rare():
+    """Rare places are all armed again soon, and would hold a large program up once more."""
+    places = [f"request {line}" for line in range(5000)]
+    turns = Turns([*places, "flush"], {}, random.Random(1), 0.0, lengths_s=(0.1, 0.1), share=SHARE)
+    now_s = 0.0
+    for place in places:
+        now_s += 0.0002 + turns.reached(place, now_s)  # the paused thread has a lock
+    assert len(turns.due(now_s + 1)[0]) == 1
+    turns.reached("flush", now_s + 2)
+    assert "flush" in turns.due(now_s + 3)[0]
+
+
+def test_many_rare_places_share_a_bounded_number_of_stops():
+    """Timers of a large program run thousands of lines each second, and each stop costs time."""
+    places = [f"timer {line}" for line in range(3000)]
+    turns = Turns(places, {}, random.Random(1), 0.0, lengths_s=(0.001, 0.03), share=SHARE)
+    armed, stops = {*places}, Counter()
+    for step in range(1, 6001):
+        armed.update(turns.due(step / 100)[0])
+        if step % 100 == 0:
+            for place in sorted(armed):
+                turns.reached(place, step / 100)
+            stops.update(armed)
+            armed.clear()
+    assert stops.total() < 60 * len(places) / 5
+    assert min(stops[place] for place in places) >= 2
+
+
 def test_frequent_places_pause_one_thread_at_a_time():
     pauses = [
         (at_s, length_s) for at_s, place, length_s in imitate(repeated(), 5) if place in FREQUENT

@@ -15,7 +15,7 @@ from splitbrain import catalog
 from splitbrain.cluster.agent_client import ask
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.errors import HarnessError, UsageError
-from splitbrain.core.facets import Skew
+from splitbrain.core.facets import Skew, ThreadPause
 from splitbrain.core.fault import At, Fault
 from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec
@@ -256,6 +256,13 @@ def test_an_interpreted_program_pauses_at_its_system_calls():
             assert proof["paused"]["n1"] == {"at": "after sync of wal-*"}
             assert output(cluster, "ls /var/lib/own").startswith("wal-")
         assert cluster.threads.coverage(None) is None
+
+
+def test_only_pauses_everywhere_divide_the_usual_share_among_their_nodes():
+    usual = ThreadPause().share_among(1)
+    assert 5 * ThreadPause().share_among(5) == pytest.approx(usual)
+    assert ThreadPause(at="flush").share_among(5) == usual
+    assert ThreadPause(share=0.5).share_among(5) == 0.5
 
 
 @pytest.mark.parametrize(

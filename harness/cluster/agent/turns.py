@@ -9,7 +9,7 @@ armed again. At first all are armed. How long a place was armed tells whether it
 
 - Frequent places wait in a queue, those with the fewest pauses first. The next one is armed
   whenever there is time to spend, so each gets its turn.
-- A rare place is armed again at once, since it cannot be reached on demand. Rare places come in
+- A rare place is armed again soon, since it cannot be reached on demand. Rare places come in
   bursts, such as the hundred lines of a flush, and the first would use up the time of all. So each
   pauses only by chance, which is higher the rarer it is, and the fewer pauses it has had.
 
@@ -33,6 +33,14 @@ RARE_S = 0.1
 """A place that is not reached within this time is rare."""
 _REST_S = 0.25
 """A rare place is armed again after this time, so that a loop does not make it seem frequent."""
+_RESTED_HZ = 100
+"""So many rare places are armed again in a second, at most. Timers may run thousands of lines."""
+_RESTED_CREDIT_S = 2.0
+"""The allowance of so much time can be saved up, for the lines of a burst."""
+_RESTED_BATCH_S = 0.1
+"""Places that wait for the allowance are armed together, since each waking costs time too."""
+_GAP_S = 0.05
+"""The first stops are over once no new place is reached for so long."""
 _ARM_EVERY_S = 0.003
 """The least time between two places of the queue: each may cost a stop."""
 _RARE_CREDIT_S, _FREQUENT_CREDIT_S = 0.4, 0.05
@@ -60,6 +68,7 @@ class _Places(Generic[Place]):
         self._queue: list[tuple[int, float, Place]] = []
         self._resting: deque[tuple[float, Place]] = deque()
         self._next_turn_s = now_s
+        self._next_rested_s = -math.inf
 
     def passed(self, place: Place, now_s: float) -> None:
         """Take note that a thread which must not pause has reached a place."""
@@ -83,15 +92,46 @@ class _Places(Generic[Place]):
     def _arm(self, now_s: float, turn_s: float) -> tuple[list[Place], float]:
         """Arm the places that have rested, and from `turn_s` on the next of the queue."""
         due = []
-        while self._resting and self._resting[0][0] <= now_s:
+        self._next_rested_s = max(self._next_rested_s, now_s - _RESTED_CREDIT_S)
+        while self._resting and max(self._resting[0][0], self._next_rested_s) <= now_s:
             due.append(self._resting.popleft()[1])
+            self._next_rested_s += 1 / _RESTED_HZ
         turn_s = max(turn_s, self._next_turn_s)
         if self._queue and turn_s <= now_s:
             due.append(heapq.heappop(self._queue)[2])
             turn_s = self._next_turn_s = now_s + _ARM_EVERY_S
         self._armed_s.update(dict.fromkeys(due, now_s))
         rested_s = self._resting[0][0] if self._resting else math.inf
+        rested_s = max(rested_s, self._next_rested_s + _RESTED_BATCH_S)
         return due, min(rested_s, turn_s if self._queue else math.inf)
+
+
+class _FirstStops:
+    """The stops at the beginning, for as long as they follow each other without a gap.
+
+    A large program reaches thousands of places at once, and its threads need a second or more to
+    stop at them all. So even a place of each request is reached late, without being rare.
+    """
+
+    def __init__(self) -> None:
+        self._first_s: float | None = None
+        self._last_s = 0.0
+        self._are_over = False
+
+    def have_held_up(self, armed_at_s: float, now_s: float, free_s: float) -> bool:
+        """Take note of a stop; return whether it is a later one of them.
+
+        free_s: when the last pause ends. That is no gap, since all threads may wait for it.
+        """
+        if self._first_s is None:
+            self._first_s = self._last_s = now_s
+            return False
+        if now_s > max(self._last_s, free_s) + _GAP_S:
+            self._are_over = True
+        if self._are_over or armed_at_s > self._first_s:
+            return False
+        self._last_s = now_s
+        return True
 
 
 class Turns(_Places[Place]):
@@ -123,6 +163,7 @@ class Turns(_Places[Place]):
         """The part of their time that recent pauses at rare places have cost."""
         self._wanted_s = 0.0
         """The time that rare places have asked for lately, each multiplied by its weight."""
+        self._first_stops = _FirstStops()
 
     def due(self, now_s: float) -> tuple[list[Place], float]:
         """Return the places to arm now, and when to ask again."""
@@ -136,7 +177,8 @@ class Turns(_Places[Place]):
         if armed_s is None:
             return 0.0
         self._let_time_pass(now_s)
-        is_rare = armed_s >= RARE_S
+        is_held_up = self._first_stops.have_held_up(now_s - armed_s, now_s, self._free_s)
+        is_rare = armed_s >= RARE_S and not is_held_up
         length_s = self._rare_pause(place, armed_s, now_s) if is_rare else self._pause(now_s)
         if length_s:
             self._counts[place] = self._counts.get(place, 0) + 1
