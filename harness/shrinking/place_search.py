@@ -57,8 +57,8 @@ def rival_places(
     wholes = [(*sorted(lines),) for lines in functions]
     for whole in sorted(wholes, key=anomalies_at, reverse=True):
         if anomalies_at(whole) > max(1, to_beat):
-            lines = functions[wholes.index(whole)]
-            yield from ((place,) for place in lines[:LINES_TRIED_ALONE])
+            # All of them: the race is likely here, and their order says little about it.
+            yield from ((place,) for place in functions[wholes.index(whole)])
     yield from wholes
 
 

@@ -209,9 +209,11 @@ def test_the_race_is_found_beside_places_that_only_make_it_likelier():
 
 
 @pytest.mark.parametrize("width", [1, 2])
-@pytest.mark.parametrize(("in_race", "expected"), [(9, RACE), (2, "log.go:1 in add")])
+@pytest.mark.parametrize(
+    ("in_race", "lines", "expected"), [(9, 1, RACE), (9, 12, RACE), (2, 1, "log.go:1 in add")]
+)
 def test_a_place_in_another_function_wins_only_with_clearly_more_anomalies(
-    width, in_race, expected
+    width, in_race, lines, expected
 ):
     with_lock, function = "log.go:1 in add", RACE.partition(" in ")[2]
 
@@ -223,7 +225,8 @@ def test_a_place_in_another_function_wins_only_with_clearly_more_anomalies(
         return replace(FAILED, places=at, anomalies=1) if with_lock in at else PASSED
 
     others = [f"other.go:{line} in serve{line % 8}" for line in range(40)]
-    places = [with_lock, *others, f"store.go:1 in {function}", RACE]
+    beside = [f"store.go:{line + 1} in {function}" for line in range(lines)]
+    places = [with_lock, *others, *beside, RACE]
     search = searched_pauses(outcome_of, places, width)
     assert [step.params for step in injects(search.best.plan)] == [{"at": expected}]
     assert search.tally(search.best.candidate).runs >= 4
