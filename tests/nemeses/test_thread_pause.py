@@ -77,6 +77,28 @@ try:
 finally:
     daemon.kill()
 """
+DIES_DURING_A_PAUSE = """
+import os, signal, subprocess, sys, time
+from splitbrain.cluster.agent import code_files, tracer
+site = (code_files.digest_of(sys.argv[1]), int(sys.argv[2]))
+for _ in range(20):
+    daemon = subprocess.Popen([sys.argv[1], sys.argv[3]], stdout=subprocess.PIPE)
+    try:
+        daemon.stdout.readline()
+        if (child := os.fork()) == 0:
+            own = tracer.Tracer(lambda: {daemon.pid: "own"})
+            own.breakpoints.arm([site])
+            own.next_stop(time.monotonic() + 30)
+            own.breakpoints.arm([site])  # just where its thread stands
+            own.next_stop(time.monotonic() + 0.01)
+            os.kill(os.getpid(), signal.SIGKILL)
+        assert os.waitpid(child, 0)[1] == signal.SIGKILL
+        _, status = os.waitpid(daemon.pid, os.WUNTRACED)
+        assert os.WIFSTOPPED(status), f"the daemon has died of signal {os.WTERMSIG(status)}"
+    finally:
+        daemon.kill()
+        daemon.wait()
+"""
 
 
 @contextlib.contextmanager
@@ -226,14 +248,24 @@ def test_the_tracer_goes_on_while_a_caller_is_silent(tmp_path):
         assert cluster.host("n1").run(call).stdout == b"it works\n"
 
 
+def trace(script, program, place):
+    """Run a script with a program, the offset of a place in it, and a folder for its data."""
+    folder = program.parent
+    (folder / "run/splitbrain").mkdir(parents=True)
+    offsets = read_program("own", program.read_bytes()).offsets_at(place)
+    argv = [sys.executable, "-c", script, program, str(offsets[0]), folder]
+    environment = {**os.environ, "SPLITBRAIN_ROOT": str(folder)}
+    subprocess.run(argv, env=environment, check=True, timeout=120)
+
+
 @pytest.mark.embedded
 def test_a_thread_that_is_born_while_the_tracer_comes_meets_no_breakpoint_alone(tmp_path):
-    program = compiled(tmp_path, "-g", source=COUNTER.with_name("breeder.c"))
-    (tmp_path / "run/splitbrain").mkdir(parents=True)
-    offsets = read_program("own", program.read_bytes()).offsets_at("live")
-    argv = [sys.executable, "-c", COMES_AND_LEAVES, program, str(offsets[0])]
-    environment = {**os.environ, "SPLITBRAIN_ROOT": str(tmp_path)}
-    subprocess.run(argv, env=environment, check=True, timeout=120)
+    trace(COMES_AND_LEAVES, compiled(tmp_path, "-g", source=COUNTER.with_name("breeder.c")), "live")
+
+
+@pytest.mark.embedded
+def test_a_paused_thread_does_not_run_into_a_breakpoint_when_the_tracer_is_killed(tmp_path):
+    trace(DIES_DURING_A_PAUSE, compiled(tmp_path, "-g"), REPORT)
 
 
 @pytest.mark.embedded

@@ -5,11 +5,13 @@ process that reaches it, so none may outlive ours. Three things see to that:
 
 1. A tracer that ends in order removes them.
 2. If it is killed, the kernel pauses the processes before it lets them go. The tracer keeps a pipe
-   for each, whose closing sends that process SIGSTOP.
+   for each, whose closing sends that process SIGSTOP. Only one thread takes that signal, and the
+   others stop a moment later. A paused thread, which often stands on a breakpoint, would use that
+   moment, so it has a pipe of its own.
 3. `repair` then removes them. It needs no list: the file of a program has the original bytes.
 
-Only a thread that reaches a breakpoint while the tracer is dying gets a SIGTRAP. `repair` therefore
-records that it had to act, and the run then accuses nobody.
+Only a running thread that reaches a breakpoint while the tracer is dying gets a SIGTRAP. `repair`
+therefore records that it had to act, and the run then accuses nobody.
 """
 
 from __future__ import annotations
@@ -20,8 +22,9 @@ import mmap
 import os
 import re
 import signal
+import struct
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -38,7 +41,8 @@ WERE_LEFT = paths.VOLATILE / "breakpoints-were-left"
 _INT3 = b"\xcc"
 _RUN_OF_INT3 = re.compile(_INT3 + _INT3 + b"*")  # a literal start is found much faster
 _BLOCK = 16 * mmap.PAGESIZE
-_SET_SIGNAL = 10
+_SET_SIGNAL, _SET_OWNER = 10, 15
+_THREAD, _PROCESS = 0, 1
 
 
 class _Code(NamedTuple):
@@ -52,6 +56,24 @@ class _Code(NamedTuple):
         return self.file.address + within if 0 <= within < self.file.size else None
 
 
+class _StopSignal:
+    """A SIGSTOP that a `_THREAD` or `_PROCESS` gets if the tracer dies before it is cancelled."""
+
+    def __init__(self, kind: int, number: int) -> None:
+        self._pipe = os.pipe()
+        with contextlib.suppress(ProcessLookupError):  # it has just ended
+            for end in self._pipe:  # whichever is closed first signals the owner of the other
+                fcntl.fcntl(end, _SET_OWNER, struct.pack("ii", kind, number))
+                fcntl.fcntl(end, _SET_SIGNAL, signal.SIGSTOP)
+                fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+
+    def cancel(self) -> None:
+        for end in self._pipe:
+            fcntl.fcntl(end, fcntl.F_SETFL, 0)
+        for end in self._pipe:
+            os.close(end)
+
+
 class _Memory:
     """That of a traced process. While this object is open, the tracer's death pauses it."""
 
@@ -59,11 +81,7 @@ class _Memory:
         self._pid = pid
         self._codes: list[_Code] = []
         self.descriptor = os.open(f"/proc/{pid}/mem", os.O_RDWR | os.O_CLOEXEC)
-        self._pipe = os.pipe()
-        for end in self._pipe:  # whichever is closed first signals the owner of the other
-            fcntl.fcntl(end, fcntl.F_SETOWN, pid)
-            fcntl.fcntl(end, _SET_SIGNAL, signal.SIGSTOP)
-            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+        self._stop = _StopSignal(_PROCESS, pid)
 
     def codes(self) -> list[_Code]:
         """Return its files with breakpoints, and forget the libraries that it has closed."""
@@ -80,10 +98,8 @@ class _Memory:
                     os.pwrite(self.descriptor, byte, address)
 
     def close(self) -> None:
-        for end in self._pipe:
-            fcntl.fcntl(end, fcntl.F_SETFL, 0)
-        for descriptor in (*self._pipe, self.descriptor):
-            os.close(descriptor)
+        self._stop.cancel()
+        os.close(self.descriptor)
 
 
 class Breakpoints:
@@ -94,6 +110,7 @@ class Breakpoints:
         self._ever: defaultdict[str, set[int]] = defaultdict(set)
         self._originals: dict[str, mmap.mmap] = {}
         self._memories: dict[int, _Memory] = {}
+        self._paused: dict[int, _StopSignal] = {}
         self._is_lifted = False
 
     def arm(self, sites: Iterable[Site]) -> None:
@@ -122,6 +139,14 @@ class Breakpoints:
                     memory.write((code.digest, offset), original)
                 return code.digest, offset
         return None
+
+    def protect(self, paused: Mapping[int, int]) -> None:
+        """Keep just these threads stopped if the tracer dies. paused: the process of each."""
+        threads = {thread for thread, pid in paused.items() if pid in self._memories}
+        for thread in self._paused.keys() - threads:
+            self._paused.pop(thread).cancel()
+        for thread in threads - self._paused.keys():
+            self._paused[thread] = _StopSignal(_THREAD, thread)
 
     def adopt(self, pid: int) -> None:
         """Set the breakpoints in a process, or in the files that it has loaded since."""
@@ -171,6 +196,7 @@ class Breakpoints:
         """Forget all processes, once they are no longer traced."""
         for pid in [*self._memories]:
             self.forget(pid)
+        self.protect({})
         self._is_lifted = False
         IN_USE.unlink(missing_ok=True)
 

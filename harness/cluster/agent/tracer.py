@@ -103,6 +103,7 @@ class Tracer:
 
     def next_stop(self, until_s: float) -> Stop | None:
         """Wait for a thread to stop. Return None once the time has come, or after a SIGIO."""
+        self.breakpoints.protect({it: self._process_of.get(it, 0) for it in self.stopped})
         while (now_s := time.monotonic()) < until_s:
             pause_s = _SEARCH_S if self._process_of else _FIRST_SEARCH_S
             if now_s > self._searched_s + pause_s:
