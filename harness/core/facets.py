@@ -311,7 +311,7 @@ class ThreadPause(_Fault, frozen=True, kw_only=True):
         """
         if self.share is not None:
             return self.share
-        return _PAUSED_SHARE / (node_count if self.at == EVERYWHERE else 1)
+        return _PAUSED_SHARE / (node_count if EVERYWHERE in self.patterns else 1)
 
 
 class Threads(_Layered, Protocol):

@@ -114,7 +114,7 @@ class FaultLife:
     @property
     def names_places(self) -> bool:
         """Whether it was to pause threads at certain places only."""
-        is_everywhere = self._params.get("at", EVERYWHERE) == EVERYWHERE
+        is_everywhere = self._params.get("at", EVERYWHERE) in (EVERYWHERE, [EVERYWHERE])
         return Effect.PAUSES_THREADS in self.effects and not is_everywhere
 
     @property

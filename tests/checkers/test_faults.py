@@ -61,7 +61,9 @@ def test_kind_of_fault_that_never_took_effect_makes_the_run_unknown():
     )
 
 
-@pytest.mark.parametrize(("at", "status"), [("store.go:9", Status.UNKNOWN), ("*", Status.VALID)])
+@pytest.mark.parametrize(
+    ("at", "status"), [("store.go:9", Status.UNKNOWN), ("*", Status.VALID), (["*"], Status.VALID)]
+)
 def test_a_missed_place_makes_the_run_unknown_though_another_pause_took_hold(at, status):
     resolved = {**WHERE, "fault": {"params": {"at": at}}}
     gone = life("t-2", "thread-pause", "injecting", "missed", "healed", resolved=resolved)

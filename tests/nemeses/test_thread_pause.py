@@ -293,6 +293,7 @@ def test_an_interpreted_program_pauses_at_its_system_calls():
 def test_only_pauses_everywhere_divide_the_usual_share_among_their_nodes():
     usual = ThreadPause().share_among(1)
     assert 5 * ThreadPause().share_among(5) == pytest.approx(usual)
+    assert 5 * ThreadPause(at=["*"]).share_among(5) == pytest.approx(usual)
     assert ThreadPause(at="flush").share_among(5) == usual
     assert ThreadPause(share=0.5).share_among(5) == 0.5
 
