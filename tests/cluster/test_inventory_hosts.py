@@ -7,6 +7,7 @@ import subprocess
 import time
 
 import pytest
+from paused_counter import require_pauses_at_its_race
 
 from splitbrain.cli.main import run_command
 from splitbrain.cluster.agent_client import ask
@@ -94,6 +95,10 @@ def test_all_facets_work_with_every_login(bring_up, foreign, clock_daemon, login
     gone = foreign.cluster.host("n1").run(["ls", "/root/deep"], check=False)
     assert gone.exit_status != 0
     cluster.down()
+
+
+def test_threads_are_paused_through_sudo(bring_up, tmp_path):
+    require_pauses_at_its_race(bring_up("password", **LOGINS["password"]), tmp_path)
 
 
 def test_keys_of_the_ssh_agent_are_used_on_request(bring_up, foreign, monkeypatch):

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 
 import pytest
+from paused_counter import require_pauses_at_its_race
 
 from splitbrain.cluster.vagrant.cluster import Vagrant
 from splitbrain.core.facets import DiskFault, PacketFault
@@ -44,6 +46,10 @@ def test_a_full_disk_is_one_daemons_trouble(three: Vagrant) -> None:
     assert b"No space left" in done.stderr
     three.disks.heal("full")
     assert three.host("n2").run(write, check=False).exit_status == 0
+
+
+def test_threads_are_paused_at_a_line(three: Vagrant, tmp_path: Path) -> None:
+    require_pauses_at_its_race(three, tmp_path)
 
 
 def test_daemons_are_paused_and_go_on(three: Vagrant) -> None:
