@@ -9,7 +9,7 @@
 ## make check               format, lint, types, import contracts, and the quick tests without hosts
 ## make test                make check without types, and the quick tests on embedded hosts: 5 minutes
 ## make test-all            every test but the slow ones, with all examples: 20 minutes
-## make test-rest           of those, what make test leaves out or shortens, except make test-wheel
+## make test-rest           what make test leaves out or shortens, with a third of the examples
 ## make test-wheel          the wheel, and copies of examples/ that run against it (root)
 ## make lint-scripts        ShellCheck, ESLint, gofmt and go vet
 ## make databases           installs the packages of all databases, which the slow tests start (root)
@@ -70,7 +70,7 @@ PLANNER ?=
 TIER ?=
 OF_TIER := $(if $(TIER),--tier $(TIER))
 
-.PHONY: packages-ci findings-ci blind-ci lint-scripts install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-embedded test-other-hosts test-wheel test-slow databases test-defaults constraints clean
+.PHONY: packages-ci findings-ci blind-ci lint-scripts install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-others test-embedded test-other-hosts test-wheel test-slow databases test-defaults constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
 
@@ -217,28 +217,34 @@ rm -f $$totals; exit $$status
 endef
 
 check: install
-	$(call quickly,lint test-commands test-running test-judging)
+	$(call quickly,lint test-commands test-running test-judging test-others)
 
 test: install
-	$(call quickly,style test-embedded test-commands test-running test-judging)
+	$(call quickly,style test-embedded test-commands test-running test-judging test-others)
 
 test-all: install
-	@$(SIDE_BY_SIDE) lint test-commands test-running test-judging
+	@$(SIDE_BY_SIDE) lint test-commands test-running test-judging test-others
 	@$(MAKE) --no-print-directory test-embedded test-wheel
 
 # The tests on hosts take longest and mostly wait, so the others come beside them, two at a time.
 test-rest: install
 	@$(SIDE_BY_SIDE) -j3 --keep-going QUICK=--after-quick \
-	    test-other-hosts test-commands test-judging test-running types
+	    test-other-hosts test-commands test-judging test-others test-running types
 	@$(MAKE) --no-print-directory test-embedded QUICK=--after-quick
+
+# Most tests with random examples are in these two parts.
+.PHONY: test-all-examples
+test-all-examples: install
+	@$(SIDE_BY_SIDE) --keep-going test-judging test-others
 
 # Of a plug-in that pytest finds by itself, it compiles the whole package anew to rewrite assertions.
 PLUGINS := --disable-plugin-autoload -p splitbrain.pytest_plugin -p timeout -p hypothesispytest
 
-# The tests that need no hosts, in three parts.
+# The tests that need no hosts, in four parts.
 FAST := -q $(PLUGINS) $(QUICK) -p no:cacheprovider -m 'not slow and not embedded and not browser and not wheel and not vagrant and not containers and not kubernetes and not replay'
 JUDGING := tests/checkers tests/system_under_test
 COMMANDS := $(addprefix tests/,catalog checking cli demos docs executors hunt planner project releases runs shrinking)
+RUNNING := tests/cluster tests/runtime
 test-judging: install
 	$(BIN)/python -m pytest $(FAST) $(JUDGING)
 
@@ -246,7 +252,10 @@ test-commands: install
 	$(BIN)/python -m pytest $(FAST) tests/test_*.py $(COMMANDS)
 
 test-running: install
-	$(BIN)/python -m pytest $(FAST) tests --ignore-glob 'tests/test_*.py' $(addprefix --ignore ,$(JUDGING) $(COMMANDS))
+	$(BIN)/python -m pytest $(FAST) $(RUNNING)
+
+test-others: install
+	$(BIN)/python -m pytest $(FAST) tests --ignore-glob 'tests/test_*.py' $(addprefix --ignore ,$(JUDGING) $(COMMANDS) $(RUNNING))
 
 QUICK_HOSTS := tests/runs/test_embedded_runs.py \
     $(patsubst %,tests/cluster/test_embedded_%.py,network daemons disks clocks)

@@ -37,7 +37,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--after-quick",
         action="store_true",
-        help="run only the tests that --quick leaves out or shortens",
+        help="run only the tests that --quick leaves out or shortens, with a third of the examples",
     )
     parser.addoption("--tier", choices=TIERS, help="run only this tier of tests/tiers.py")
     parser.addoption(
@@ -51,10 +51,11 @@ def pytest_configure(config: pytest.Config) -> None:
     if IN_CI:
         config.pluginmanager.register(SkipGuard())
     quick = config.getoption("--quick")
+    divisor = 10 if quick else 3 if config.getoption("--after-quick") else 1
     settings.register_profile(
         "splitbrain",
         deadline=None,
-        max_examples=EXAMPLES // 10 if quick else EXAMPLES,
+        max_examples=EXAMPLES // divisor,
         derandomize=IN_CI or quick,  # reproducible as long as the code is the same
         suppress_health_check=[HealthCheck.too_slow],
     )

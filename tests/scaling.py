@@ -1,4 +1,4 @@
-"""Scale the number of examples and seeds: `pytest --quick` tries a tenth.
+"""Scale the number of examples and seeds: `pytest --quick` tries a tenth, `--after-quick` a third.
 
 Tests that assert what their examples included need all of them, and use a plain number.
 """
@@ -16,7 +16,7 @@ HYPOTHESIS = {"given", "RuleBasedStateMachine"}
 
 
 def scaled(count: int) -> int:
-    """Return the count, or a tenth of it with `--quick`."""
+    """Return the count, or the share of it that the options of pytest ask for."""
     return max(1, count * settings.default.max_examples // EXAMPLES)
 
 

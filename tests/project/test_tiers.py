@@ -31,7 +31,7 @@ def test_seeds(seed): pass
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("option", "totals"), [("--quick", "4 0 1"), ("--after-quick", "20 4 0")])
+@pytest.mark.parametrize(("option", "totals"), [("--quick", "4 0 1"), ("--after-quick", "6 4 0")])
 def test_only_shortened_tests_come_again(repository, tmp_path, option, totals):
     (tmp_path / "test_some.py").write_text(TESTS)
     done = subprocess.run(
