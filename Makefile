@@ -281,7 +281,7 @@ OF_AGENT := $(addprefix tests/,cluster/test_agent.py runtime/test_observer.py ne
 test-node-python: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
-	@$(BIN)/python -P tests/oldest_node_python.py
+	@$(BIN)/python -P tests/support/oldest_node_python.py
 	$(ON_HOSTS) -p oldest_node_python $(OF_AGENT)
 
 # Importing all other test files would take longer than building the wheel.

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from dask_programs import TESTS, Programs, dask_programs
+from dask_programs import SUPPORT, Programs, dask_programs
 from distributed import Client
 from distributed.comm import CommClosedError
 from executor_functions import die, double, nap, refuse, wait_for, wait_until
@@ -121,7 +121,7 @@ def test_calls_of_a_dead_client_are_cancelled(cluster: Programs, tmp_path: Path)
     began = tmp_path / "began-0"
     with subprocess.Popen(
         [sys.executable, tmp_path / "client.py", cluster.address, tmp_path],
-        env={**os.environ, "PYTHONPATH": str(TESTS)},
+        env={**os.environ, "PYTHONPATH": str(SUPPORT)},
     ) as client:
         try:
             wait_until(began.exists)

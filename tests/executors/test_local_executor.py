@@ -130,7 +130,7 @@ def test_even_the_first_process_ignores_ctrl_c(tmp_path: Path) -> None:
         "        workers.done(60.0)\n"
         "        print(job.result())\n"
     )
-    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
+    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1] / "support")}
     done = subprocess.run(
         [sys.executable, script], env=environment, capture_output=True, text=True, timeout=100
     )

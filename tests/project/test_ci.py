@@ -211,7 +211,10 @@ def test_a_skip_that_is_not_listed_fails_in_ci(repository, tmp_path):
     project.write("test_some.py", SKIPS)
     project.write("test_file.py", "import pytest\npytest.importorskip('no_such_module')\n")
     command = "python -m pytest --disable-plugin-autoload -p conftest"
-    variables = {"PYTHONPATH": str(repository / "tests"), "SPLITBRAIN_DATA": "mistyped"}
+    variables = {
+        "PYTHONPATH": f"{repository}/tests:{repository}/tests/support",
+        "SPLITBRAIN_DATA": "mistyped",
+    }
     project.run(command, **variables)
     project.run(f"{command} test_some.py::test_listed", SPLITBRAIN_CI="1", **variables)
     output = project.run(command, status=1, SPLITBRAIN_CI="1", **variables)

@@ -37,7 +37,7 @@ def test_only_shortened_tests_come_again(repository, tmp_path, option, totals):
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "conftest", option, "--totals=totals"],
         cwd=tmp_path,
-        env=os.environ | {"PYTHONPATH": str(repository / "tests")},
+        env=os.environ | {"PYTHONPATH": f"{repository}/tests:{repository}/tests/support"},
         capture_output=True,
         check=False,
     )

@@ -244,7 +244,13 @@ print(*{name.partition(".")[0] for name in sys.modules})
 
 @pytest.mark.thorough
 def test_a_run_is_prepared_without_packages_that_the_machine_lacks(tmp_path: Path) -> None:
-    command = [sys.executable, "-c", PREPARE, str(Path(__file__).parents[1]), str(tmp_path)]
+    command = [
+        sys.executable,
+        "-c",
+        PREPARE,
+        str(Path(__file__).parents[1] / "support"),
+        str(tmp_path),
+    ]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     packages = {name.lower().replace("_", "-") for name in done.stdout.split()}
     assert "numpy" in packages

@@ -6,6 +6,7 @@ import contextlib
 from dataclasses import replace
 
 import pytest
+from one_node import require_packages
 
 from splitbrain import catalog
 from splitbrain.core.evidence import Evidence
@@ -19,7 +20,6 @@ from splitbrain.runs.prepare import prepare
 from splitbrain.store.run_directory import load_run
 from splitbrain.workers.call import _HOSTS
 from splitbrain.workers.process import OWN
-from tests.one_node import require_packages
 
 PLAN = Plan(
     system="redis",

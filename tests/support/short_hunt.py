@@ -9,7 +9,7 @@ from pathlib import Path
 
 def short_hunt() -> tuple[str, ...]:
     """Put the hunt's checker into the working directory, and return the hunt's options."""
-    shutil.copy(Path(__file__).parent / "testdata/plugins/never_killed.py", ".")
+    shutil.copy(Path(__file__).parents[1] / "testdata/plugins/never_killed.py", ".")
     return (
         *("--workload=register", "--nemesis=kill", "--checker=never_killed.py:NeverKilled"),
         *("--time-limit=8", "--rate=20", "--for=10m", "--fail-fast", "--no-shrink"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-COUNTER = Path(__file__).parent / "testdata/programs/counter.c"
+COUNTER = Path(__file__).parents[1] / "testdata/programs/counter.c"
 
 
 def compiled(folder: Path, *flags: str, source: Path = COUNTER) -> Path:

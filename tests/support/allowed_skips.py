@@ -63,6 +63,8 @@ class SkipGuard:
 
     def pytest_terminal_summary(self, terminalreporter) -> None:
         if self.forbidden:
-            terminalreporter.section("skips that tests/allowed_skips.py does not allow", red=True)
+            terminalreporter.section(
+                "skips that tests/support/allowed_skips.py does not allow", red=True
+            )
             for skip in self.forbidden:
                 terminalreporter.line(f"FAILED {skip}")

@@ -24,7 +24,7 @@ from pathlib import Path
 
 import pytest
 
-REPOSITORY = Path(__file__).parent.parent
+REPOSITORY = Path(__file__).parents[2]
 _SOURCES = ("harness", "checkers", "nemeses", "system_under_test", "tools", "workloads", "vagrant")
 _FOLDERS = (*_SOURCES, "docs", "benchmarks", "decisions", "examples")
 _FILES = ("pyproject.toml", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "LICENSE")

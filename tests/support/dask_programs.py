@@ -16,7 +16,7 @@ from pathlib import Path
 from distributed import Client
 
 DASK = Path(sys.executable).with_name("dask")
-TESTS = Path(__file__).parent
+SUPPORT = Path(__file__).parent
 QUIET = ("--host", "127.0.0.1", "--no-dashboard")
 
 
@@ -37,7 +37,7 @@ class Programs:
         return address
 
     def begin(
-        self, *words: str, modules: Path = TESTS, prefix: Sequence[str] = ()
+        self, *words: str, modules: Path = SUPPORT, prefix: Sequence[str] = ()
     ) -> subprocess.Popen[bytes]:
         """Start `dask WORDS` with its output in a file. modules: its import path."""
         name = f"{len(self.programs)}-{words[0]}.log"
@@ -47,7 +47,7 @@ class Programs:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=subprocess.STDOUT,
-                env={**os.environ, "PYTHONPATH": f"{modules}:{TESTS}"},
+                env={**os.environ, "PYTHONPATH": f"{modules}:{SUPPORT}"},
                 start_new_session=True,
             )
         self.programs.append(program)
@@ -62,7 +62,7 @@ class Programs:
             time.sleep(0.02)
 
     def begin_worker(
-        self, *words: str, modules: Path = TESTS, prefix: Sequence[str] = ()
+        self, *words: str, modules: Path = SUPPORT, prefix: Sequence[str] = ()
     ) -> subprocess.Popen[bytes]:
         """Start a worker with one thread, and wait until the scheduler knows it."""
         index = ("--scheduler-file", str(self.file), "--local-directory", str(self.folder))
