@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from splitbrain.checking.rules import Rule
 from splitbrain.core.crash import definition_location, located_error, own_frames
 from splitbrain.core.errors import CheckerError, PluginError
 from splitbrain.core.evidence import Evidence, Need
@@ -20,7 +21,7 @@ from splitbrain.core.plugin_calls import (
 )
 from splitbrain.core.resource_limits import Limits, within
 from splitbrain.core.value import Value, canonical, require_value
-from splitbrain.core.verdict import Checker, Verdict, unknown
+from splitbrain.core.verdict import Checker, Verdict, unknown, valid
 from splitbrain.signals import is_interruption
 
 
@@ -41,12 +42,11 @@ def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
     try:
         missing = evidence.missing(getattr(checker, "needs", frozenset()))
         if missing:
-            return unknown(
-                *(f"there is no evidence of the kind {need.value!r}" for need in missing)
-            )
+            reasons = (f"there is no evidence of the kind {need.value!r}" for need in missing)
+            return Rule.NOT_CHECKED.apply(valid(), *reasons)
         verdict: object = _checked(checker, evidence)
     except CheckerError as error:
-        return unknown(str(error))
+        return Rule.NOT_CHECKED.apply(valid(), str(error))
     except BaseException as error:  # also sys.exit and pytest.fail: other checkers still run
         if is_interruption(error):
             raise KeyboardInterrupt from error
@@ -75,8 +75,10 @@ def _checked(checker: Checker, evidence: Evidence) -> Verdict:
 
 def _failed(checker: Checker, reason: str, *details: str) -> Verdict:
     """Return the verdict of a checker that did not work; a user's has made a mistake."""
-    gaps = [Gap(GapKind.FAILED_PLUGIN, reason)] if is_users(_unlimited(checker)) else []
-    return unknown(reason, *details).with_gaps(gaps)
+    verdict = unknown(reason, *details)
+    if is_users(_unlimited(checker)):
+        return verdict.with_gaps([Gap(GapKind.FAILED_PLUGIN, reason)])
+    return Rule.NOT_CHECKED.apply(verdict, reason)
 
 
 def _unlimited(checker: Checker) -> Checker:
@@ -89,6 +91,7 @@ def _storable(verdict: Verdict) -> Verdict:
     return replace(
         verdict,
         stats=stats,
+        rules=tuple(replace(record, text=_text(record.text)) for record in verdict.rules),
         reasons=tuple(_text(reason) for reason in verdict.reasons),
         anomalies=tuple(
             replace(

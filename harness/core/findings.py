@@ -12,15 +12,13 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.effects import EFFECTS, OF_OLDER_RUNS, Effect
 from splitbrain.core.effects import Trigger as Trigger  # noqa: PLC0414 - findings are named by it
 from splitbrain.core.places import place_text
 from splitbrain.core.verdict import Anomaly, Failure, Verdict, found_anomalies
 
-OUTAGES = frozenset(
-    {"no-recovery", "daemon-down", "no-leader", "unavailable-key", "low-availability"}
-    | {"crash-in-log"}
-)
+OUTAGES = frozenset(name for name, kind in ANOMALIES.items() if kind.is_outage)
 """The anomalies in which a system stops working. In all others it does something wrong."""
 
 

@@ -1,14 +1,16 @@
-"""Verdicts of checkers, the severity of anomalies, and verdicts as JSON."""
+"""Verdicts of checkers, their anomalies, and verdicts as JSON."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from enum import IntEnum, StrEnum
+from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.core.anomalies import Severity as Severity  # noqa: PLC0414 - exported
+from splitbrain.core.anomalies import severity_of as severity_of  # noqa: PLC0414
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.gaps import Gap
@@ -84,6 +86,22 @@ class Anomaly:
     For a crash it is the message and the innermost frames. Hunts group their findings by it."""
     order: LegalOrder | None = None
     """For a violation of linearizability that has no simpler name, how far an order gets."""
+    prompt_refusals: int = 0
+    """For an outage that is more than lateness, how many operations were refused at once."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AppliedRule:
+    """The record that a rule excused something, or kept a verdict from being valid."""
+
+    rule: str
+    """Its name in the table of rules."""
+    text: str
+    """What it applied to, in one line."""
+    excused: str | None = None
+    """The name of the anomaly that would have been reported without it."""
+    checker: str | None = None
+    """In the list of a whole result, the checker whose verdict has this record."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,6 +124,8 @@ class Verdict:
     """What the run could not do; `with_gaps` adds them."""
     warnings: tuple[str, ...] = ()
     """Lines that reports show below the run's verdict."""
+    rules: tuple[AppliedRule, ...] = ()
+    """The rules that applied to it, besides those that its gaps name."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.status, Status):
@@ -234,81 +254,6 @@ class Checker(Protocol):
 
     def check(self, evidence: Evidence) -> Verdict:
         """Return a verdict. Any exception is reported as an unknown verdict."""
-
-
-class Severity(IntEnum):
-    """Severities, the worst first. UNRANKED: violations inside the system, and unknown names."""
-
-    LOST = 0
-    WRONG = 1
-    STALE = 2
-    ORDER = 3
-    UNRANKED = 4
-
-
-# docs/reference/anomalies.md defines the names, in the same order.
-_NAMES: Mapping[Severity, str] = {
-    Severity.LOST: """
-        total-loss lost-write lost-update lost-item lost-element wrong-total lost-message
-        lost-sibling forgotten-write forgotten-state committed-entry-lost forgotten-entries
-        lost-event lost-deletion early-expiry
-    """,
-    Severity.WRONG: """
-        resurrected-value failed-write-observed thin-air-read phantom-item
-        phantom-element duplicate-elements duplicate-id
-        wrong-accounts overdrawn out-of-bounds foreign-answer
-        spurious-delivery delivery-after-unsubscribe duplicate-delivery
-        resurrected-sibling invented-sibling
-        mutual-exclusion-violation inconsistent-offsets duplicate nonmonotonic-token
-        divergent-commit divergent-apply divergent-state divergent-snapshot inconsistent-revisions
-        outlived-lease
-    """,
-    Severity.STALE: """
-        stale-read false-empty unseen k-exceeded staleness-exceeded
-        read-your-writes-violation monotonic-reads-violation monotonic-writes-violation
-        writes-follow-reads-violation write-co-read write-co-init-read write-hb-init-read
-    """,
-    Severity.ORDER: """
-        nonmonotonic-value causal-reverse long-fork future-read broken-cas-chain
-        incompatible-order nonlinearizable
-        cyclic-coherence no-sequential-order cyclic-co cyclic-cf cyclic-hb
-        reordered-delivery poll-skip int-poll-skip nonmonotonic-poll int-nonmonotonic-poll
-        nonmonotonic-send int-nonmonotonic-send precommitted-read
-        nonmonotonic-watch event-before-start early-progress progress-before-start
-    """,
-}
-_SEVERITIES: Mapping[str, tuple[Severity, int]] = {
-    name: (severity, position)
-    for severity, names in _NAMES.items()
-    for position, name in enumerate(names.split())
-}
-_UNRANKED = """
-    G0 G1a G1b G1c
-    dirty-update internal fractured-read G-monotonic G-single-item G-nonadjacent-item G2-item
-    non-monotonic-read no-serial-order no-snapshot-order G2 under-replicated replicas-left-out
-    too-few-acknowledgements quorum-too-small acknowledged-by-strangers acknowledged-before-durable
-    diverged-replicas missing-replica undelivered-hint false-conflict duplicate-dot
-    counter-went-back clock-not-above-context clock-behind-version dominated-version rings-differ
-    wrong-replicas replicas-not-distinct wrong-number-of-replicas points-of-others ring-not-promised
-    unbalanced-ring two-leaders double-vote elected-without-majority forgotten-vote forgotten-term
-    term-decreased leader-incomplete log-mismatch leader-rewrote-log committed-without-majority
-    stale-term-commit commit-backwards commit-beyond-log applied-uncommitted apply-gap apply-twice
-    snapshot-ahead install-discarded-entries two-changes unready-change disjoint-majorities
-    handled-twice reordered overlapping-handling handled-after-stop mailbox-overflow answered-twice
-    unanswered-ask wrong-directive restart-limit-ignored directive-ignored two-under-one-name
-    parent-stopped-first notified-twice false-notice missing-notice undetected-crash diverged-views
-    foreign-incarnation altered-account revived-member returned-leaver view-went-back
-    reused-incarnation lost-metadata wrong-phi lone-suspicion hasty-death failed-assertion
-    failed-command no-recovery daemon-down no-leader unavailable-key crash-in-log low-availability
-"""
-ANOMALY_NAMES = frozenset({*_SEVERITIES, *_UNRANKED.split()})
-"""What the built-in checkers report. Cycles may also end in "-process" or "-realtime"."""
-
-
-def severity_of(anomaly: str) -> tuple[Severity, int]:
-    """Return the rank of an anomaly by its name; the lowest rank is the worst."""
-    # A pattern in a log is weaker evidence than anything that clients saw.
-    return _SEVERITIES.get(anomaly, (Severity.UNRANKED, int(anomaly == "crash-in-log")))
 
 
 class _StoredResult(msgspec.Struct):

@@ -11,8 +11,9 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from splitbrain import catalog
+from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.findings import Symptom
-from splitbrain.core.verdict import ANOMALY_NAMES, Failure
+from splitbrain.core.verdict import Failure
 from splitbrain.findings.accepted import AcceptedFinding
 from splitbrain.findings.matching import has_frames
 
@@ -44,10 +45,10 @@ def too_wide(finding: AcceptedFinding) -> Iterator[str]:
 
 def _misspelt_anomalies(finding: AcceptedFinding) -> Iterator[str]:
     for checker, anomaly in map(Failure.parse, finding.anomalies):
-        is_known = _CYCLE_ORDER.sub("", anomaly) in ANOMALY_NAMES
+        is_known = _CYCLE_ORDER.sub("", anomaly) in ANOMALIES
         if is_known or not catalog.is_builtin("checker", checker):
             continue
-        if meant := _nearest(anomaly, ANOMALY_NAMES):
+        if meant := _nearest(anomaly, ANOMALIES):
             yield f"names the unknown anomaly {anomaly!r}: did you mean {meant!r}?"
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.cli.main import run_command
-from splitbrain.core.verdict import _SEVERITIES
+from splitbrain.core.anomalies import ANOMALIES, UNRANKED
 
 PAGES = sorted((Path(__file__).parents[2] / "docs/reference/checkers").glob("*.md"))
 EXAMPLE = re.compile(
@@ -30,7 +30,8 @@ def test_every_history_in_the_pages_is_checked() -> None:
 
 def test_every_ranked_anomaly_is_in_the_index() -> None:
     index = (PAGES[0].parents[1] / "anomalies.md").read_text()
-    assert [name for name in _SEVERITIES if f"`{name}`" not in index] == []
+    ranked = [name for name, kind in ANOMALIES.items() if kind.severity is not UNRANKED]
+    assert [name for name in ranked if f"`{name}`" not in index] == []
 
 
 @pytest.mark.parametrize(("history", "options", "anomaly"), EXAMPLES)

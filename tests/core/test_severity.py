@@ -6,8 +6,8 @@ import re
 from itertools import permutations
 from pathlib import Path
 
+from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.verdict import (
-    _SEVERITIES,
     Anomaly,
     figures,
     invalid,
@@ -48,4 +48,4 @@ def test_the_glossary_stands_in_the_same_order(repository: Path) -> None:
     glossary = text.split("## Glossary of anomalies", 1)[1].split("\n## ", 1)[0]
     names = re.findall(r"^\| `([\w-]+)` \|", glossary, re.MULTILINE)
     assert len(names) > 10
-    assert names == [name for name in sorted(_SEVERITIES, key=severity_of) if name in names]
+    assert names == [name for name in sorted(ANOMALIES, key=severity_of) if name in names]

@@ -1,0 +1,284 @@
+"""The table of rules: every way in which a verdict can differ from what the operations show.
+
+A checker compares evidence with a guarantee. Whatever else excuses an anomaly, or keeps a verdict
+from being valid, is a row of `Rule`, with its reason and its thresholds. A rule that applies is
+recorded in the verdict, so result.json and the reports name it. The manual's table is generated
+from the rows. `core/anomalies.py` says which anomalies the narrower rules may excuse.
+
+The rows are in the order in which they apply. This module imports only `core`, so that checkers can
+use their rows: `Rule.NAME.apply(verdict, text)`, and `Rule.NAME["threshold"]`. A `Gap` is a record
+of the rule that has the name of its kind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from enum import Enum
+
+from splitbrain.core.verdict import Anomaly, AppliedRule, Status, Verdict
+
+
+class Stage(Enum):
+    """Who applies a rule."""
+
+    CHECKER = "While a checker runs"
+    VERDICT = "To each checker's verdict"
+    RUN = "To a whole run"
+    FILE = "To a history file"
+    HUNT = "To a hunt"
+
+
+class Action(Enum):
+    """What a rule does to a verdict."""
+
+    EXCUSE = "excused"
+    """Something does not count, and the verdict may be valid."""
+    WARN = "warning"
+    """The same, with a warning."""
+    DOUBT = "not valid"
+    """Valid becomes unknown; anomalies stay."""
+    WITHDRAW = "withdrawn"
+    """Anomalies do not count, and the verdict is unknown unless others remain."""
+    KEEP = "invalid"
+    """Anomalies count that the evidence no longer shows."""
+
+
+class Row:
+    """The definition of a rule. reason: for the manual; it names each threshold in braces."""
+
+    def __init__(self, stage: Stage, action: Action, reason: str, **thresholds: float) -> None:
+        self.stage = stage
+        self.action = action
+        self.reason = reason.format(**thresholds)
+        self.thresholds = thresholds
+
+
+class Rule(Enum):
+    """The rules. Users see their names as `str` returns them, such as "lost-log"."""
+
+    # Checkers apply these. First, the load:
+    TOO_LITTLE_LOAD = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "Too few operations succeeded during or after faults, or none overlapped on a key.",
+    )
+    UNCONTENDED_LOAD = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "No operations overlapped on a key, under a load that you chose.",
+    )
+    FAILING_OPERATION = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "A kind of operation never or hardly ever succeeded, even without faults.",
+    )
+    HINDERED_OPERATION = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "A kind of operation hardly ever succeeded, but faults may explain that.",
+    )
+    SKIPPED_COMMAND = Row(Stage.CHECKER, Action.DOUBT, "A test command never ran to its end.")
+    NO_GOAL_REACHED = Row(
+        Stage.CHECKER, Action.DOUBT, "The test commands declare goals, and reached none."
+    )
+
+    # Daemons and their logs:
+    RESTARTED_DAEMON = Row(
+        Stage.CHECKER, Action.WARN, "A daemon had exited, and was started once more."
+    )
+    ENDED_DAEMON = Row(Stage.CHECKER, Action.WARN, "A daemon had exited, and is not judged for it.")
+
+    # Recovery:
+    DOWN_DAEMON = Row(Stage.CHECKER, Action.DOUBT, "A daemon stays down, and may not be to blame.")
+
+    # Any checker:
+    NOT_CHECKED = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "A checker crashed, reached a limit, was interrupted, or needs a kind of evidence that "
+        "there is not.",
+    )
+    UNDECIDED = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "A checker could not decide, for a reason of its own that it states.",
+    )
+
+    # `judge.py` applies these to the verdict of each checker.
+    MISSING_EVIDENCE = Row(
+        Stage.VERDICT,
+        Action.DOUBT,
+        "Evidence that the run had to leave is missing or was changed. If all checkers depend on "
+        "it, none runs.",
+    )
+    LOST_LOG = Row(
+        Stage.VERDICT, Action.DOUBT, "A part of a log that a daemon names could not be copied."
+    )
+    LOST_OBSERVATION = Row(
+        Stage.VERDICT,
+        Action.WITHDRAW,
+        "An assertion or pushed message could not be read or stored. What seems lost may be that "
+        "very message.",
+    )
+    DISTURBED_DAEMONS = Row(
+        Stage.VERDICT,
+        Action.WITHDRAW,
+        "splitbrain itself may have harmed the daemons, beyond its faults.",
+    )
+    LEFTOVER_DATA = Row(
+        Stage.VERDICT, Action.WITHDRAW, "The daemons used data from before the run."
+    )
+    NOT_PROMISED = Row(
+        Stage.VERDICT,
+        Action.WITHDRAW,
+        "The system does not promise what the checker tests. With `--checker` it counts.",
+    )
+    OVERLOAD = Row(
+        Stage.VERDICT,
+        Action.WITHDRAW,
+        "This machine was overloaded at some time since the load began, which may explain that a "
+        "short time limit was missed.",
+    )
+    OVERLOAD_IN_RECOVERY = Row(
+        Stage.VERDICT,
+        Action.WITHDRAW,
+        "This machine was overloaded for {share:.0%} of the recovery bound. That does not excuse "
+        "a daemon that has exited, nor an outage in which {refusals} operations and "
+        "{refused_share:.0%} of all were refused within {prompt_s} s.",
+        share=0.25,
+        refusals=50,
+        refused_share=0.8,
+        prompt_s=0.5,
+    )
+    OVERLOAD_IN_SETTLING = Row(
+        Stage.VERDICT,
+        Action.WITHDRAW,
+        "This machine was overloaded for {share:.0%} of the recovery bound, and the system did "
+        "not report that it had settled.",
+        share=0.25,
+    )
+    UNFIT_CLIENT = Row(
+        Stage.VERDICT,
+        Action.WITHDRAW,
+        "The client seems written for another workload: a kind of operation never worked, and at "
+        "least {operations} times raised an error such as `TypeError` or returned the wrong type.",
+        operations=3,
+    )
+
+    # `judge.py` applies these to all verdicts together.
+    FOREIGN_CHECKER = Row(
+        Stage.RUN,
+        Action.DOUBT,
+        "A stored run or a file names a checker or model that is not built in. Such code is "
+        "imported only if you name it.",
+    )
+    FOUND_EARLIER = Row(
+        Stage.RUN,
+        Action.KEEP,
+        "A stored run has lost evidence. The anomalies that were found before that remain.",
+    )
+    FAILED_PLUGIN = Row(
+        Stage.RUN, Action.DOUBT, "Your own code failed during the run, or as a checker."
+    )
+    ENDED_EARLY = Row(Stage.RUN, Action.DOUBT, "The run was interrupted, failed, or has not ended.")
+    NOTHING_CHECKED = Row(Stage.RUN, Action.DOUBT, "No checker gave more than statistics.")
+
+    # `history_file.py` applies these, since it has to guess what a file means.
+    UNFIT_OPERATIONS = Row(
+        Stage.FILE,
+        Action.DOUBT,
+        "Some operations do not have the form that the checker expects, and were left out.",
+    )
+    DOUBTFUL_FILE = Row(
+        Stage.FILE, Action.DOUBT, "A part of the file could not be read with certainty."
+    )
+    NOTHING_CHANGED = Row(
+        Stage.FILE,
+        Action.DOUBT,
+        "Every change failed, or there are only reads: any system would pass.",
+    )
+    ALLOWED_BY_ELLE = Row(
+        Stage.FILE,
+        Action.WITHDRAW,
+        "The model that the Jepsen test names allows the anomaly, as Elle defines that model.",
+    )
+    NO_TRANSFERS = Row(
+        Stage.FILE,
+        Action.WITHDRAW,
+        "The sums of reads differ, but nothing shows that they are of accounts.",
+    )
+    EVIDENT_READING = Row(
+        Stage.FILE,
+        Action.EXCUSE,
+        "The reads show that the file has another meaning than was first assumed. It is judged "
+        "with that meaning.",
+    )
+    OTHER_READING = Row(
+        Stage.FILE,
+        Action.WITHDRAW,
+        "The file has another plausible meaning, under which no anomaly is found.",
+    )
+    STRICTER_READING = Row(
+        Stage.FILE,
+        Action.DOUBT,
+        "The history is valid only if parts of its answers are ignored, such as those of deletes.",
+    )
+
+    # `hunt/doubts.py` applies these: a hunt that found nothing may still prove nothing.
+    OPEN_OUTAGE = Row(
+        Stage.HUNT,
+        Action.DOUBT,
+        "A run saw an outage that it could not count, and up to {repetitions} repetitions did not "
+        "settle it. The system must recover in one of them; in {recoveries} if it never did in "
+        "the run itself.",
+        repetitions=3,
+        recoveries=2,
+    )
+    FEW_VERDICTS = Row(
+        Stage.HUNT, Action.DOUBT, "Less than {share:.0%} of the runs had a verdict.", share=0.2
+    )
+
+    def __str__(self) -> str:
+        return self.name.lower().replace("_", "-")
+
+    def __getitem__(self, threshold: str) -> float:
+        return self.value.thresholds[threshold]
+
+    def record(self, text: str, excused: str | None = None) -> AppliedRule:
+        """Return the record that this rule applied. excused: the name of an anomaly."""
+        return AppliedRule(rule=str(self), text=text, excused=excused)
+
+    def apply(self, verdict: Verdict, *texts: str, excused: str | None = None) -> Verdict:
+        """Return the verdict after this rule's action, with a record for each text.
+
+        Without texts nothing changes. excused: the anomaly that the checker did not report.
+        """
+        if not texts:
+            return verdict
+        records = (*verdict.rules, *(self.record(text, excused) for text in texts))
+        verdict = replace(verdict, rules=tuple(dict.fromkeys(records)))
+        if self.value.action is Action.EXCUSE:
+            return verdict
+        if self.value.action is Action.WARN:
+            return replace(verdict, warnings=tuple(dict.fromkeys((*verdict.warnings, *texts))))
+        return replace(
+            verdict,
+            status=Status.UNKNOWN if verdict.valid else verdict.status,
+            reasons=tuple(dict.fromkeys((*texts, *verdict.reasons))),
+            judges=True,
+        )
+
+    def withdraw(
+        self, verdict: Verdict, text: str, anomalies: Sequence[Anomaly] | None = None
+    ) -> Verdict:
+        """Return the verdict without these anomalies, by default all, and with records of them."""
+        anomalies = verdict.anomalies if anomalies is None else anomalies
+        if not anomalies:
+            return verdict
+        withdrawn = {id(anomaly) for anomaly in anomalies}
+        left = tuple(anomaly for anomaly in verdict.anomalies if id(anomaly) not in withdrawn)
+        verdict = replace(verdict, status=Status.INVALID if left else Status.VALID, anomalies=left)
+        for name in dict.fromkeys(anomaly.name for anomaly in anomalies):
+            verdict = self.apply(verdict, text, excused=name)
+        return verdict

@@ -1,0 +1,224 @@
+"""The table of anomalies: how severe each is, and what may excuse it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import IntEnum
+from typing import NamedTuple
+
+
+class Severity(IntEnum):
+    """Severities, the worst first. UNRANKED: violations inside the system, and unknown names."""
+
+    LOST = 0
+    WRONG = 1
+    STALE = 2
+    ORDER = 3
+    UNRANKED = 4
+
+
+LOST, WRONG, STALE, ORDER, UNRANKED = Severity
+
+
+class AnomalyKind(NamedTuple):
+    """What holds for all anomalies of one name."""
+
+    severity: Severity
+    excused_by: str | None = None
+    """The rule of `checking/rules.py` that may withdraw it, besides those that may withdraw any."""
+    is_outage: bool = False
+    """Whether it says that something stopped working, not that an answer was wrong."""
+    from_retries: bool = False
+    """Whether a client that sends a request twice can cause it on a correct server."""
+
+
+# docs/reference/anomalies.md defines the names, in the same order.
+ANOMALIES: Mapping[str, AnomalyKind] = {
+    "total-loss": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-write": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-update": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-item": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-element": AnomalyKind(LOST, excused_by="lost-observation"),
+    "wrong-total": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-message": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-sibling": AnomalyKind(LOST, excused_by="lost-observation"),
+    "forgotten-write": AnomalyKind(LOST, excused_by="lost-observation"),
+    "forgotten-state": AnomalyKind(LOST, excused_by="lost-observation"),
+    "committed-entry-lost": AnomalyKind(LOST, excused_by="lost-observation"),
+    "forgotten-entries": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-event": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-deletion": AnomalyKind(LOST, excused_by="lost-observation"),
+    "early-expiry": AnomalyKind(LOST, excused_by="lost-observation"),
+    "resurrected-value": AnomalyKind(WRONG),
+    "failed-write-observed": AnomalyKind(WRONG, from_retries=True),
+    "thin-air-read": AnomalyKind(WRONG),
+    "phantom-item": AnomalyKind(WRONG),
+    "phantom-element": AnomalyKind(WRONG),
+    "duplicate-elements": AnomalyKind(WRONG, from_retries=True),
+    "duplicate-id": AnomalyKind(WRONG),
+    "wrong-accounts": AnomalyKind(WRONG),
+    "overdrawn": AnomalyKind(WRONG),
+    "out-of-bounds": AnomalyKind(WRONG, from_retries=True),
+    "foreign-answer": AnomalyKind(WRONG),
+    "spurious-delivery": AnomalyKind(WRONG),
+    "delivery-after-unsubscribe": AnomalyKind(WRONG),
+    "duplicate-delivery": AnomalyKind(WRONG),
+    "resurrected-sibling": AnomalyKind(WRONG),
+    "invented-sibling": AnomalyKind(WRONG),
+    "mutual-exclusion-violation": AnomalyKind(WRONG),
+    "inconsistent-offsets": AnomalyKind(WRONG),
+    "duplicate": AnomalyKind(WRONG, from_retries=True),
+    "nonmonotonic-token": AnomalyKind(WRONG),
+    "divergent-commit": AnomalyKind(WRONG),
+    "divergent-apply": AnomalyKind(WRONG),
+    "divergent-state": AnomalyKind(WRONG),
+    "divergent-snapshot": AnomalyKind(WRONG),
+    "inconsistent-revisions": AnomalyKind(WRONG),
+    "outlived-lease": AnomalyKind(WRONG, excused_by="overload-in-recovery"),
+    "stale-read": AnomalyKind(STALE),
+    "false-empty": AnomalyKind(STALE),
+    "unseen": AnomalyKind(STALE),
+    "k-exceeded": AnomalyKind(STALE),
+    "staleness-exceeded": AnomalyKind(STALE, excused_by="overload"),
+    "read-your-writes-violation": AnomalyKind(STALE),
+    "monotonic-reads-violation": AnomalyKind(STALE),
+    "monotonic-writes-violation": AnomalyKind(STALE),
+    "writes-follow-reads-violation": AnomalyKind(STALE),
+    "write-co-read": AnomalyKind(STALE),
+    "write-co-init-read": AnomalyKind(STALE),
+    "write-hb-init-read": AnomalyKind(STALE),
+    "nonmonotonic-value": AnomalyKind(ORDER),
+    "causal-reverse": AnomalyKind(ORDER),
+    "long-fork": AnomalyKind(ORDER),
+    "future-read": AnomalyKind(ORDER),
+    "broken-cas-chain": AnomalyKind(ORDER),
+    "incompatible-order": AnomalyKind(ORDER),
+    "nonlinearizable": AnomalyKind(ORDER),
+    "cyclic-coherence": AnomalyKind(ORDER),
+    "no-sequential-order": AnomalyKind(ORDER),
+    "cyclic-co": AnomalyKind(ORDER),
+    "cyclic-cf": AnomalyKind(ORDER),
+    "cyclic-hb": AnomalyKind(ORDER),
+    "reordered-delivery": AnomalyKind(ORDER),
+    "poll-skip": AnomalyKind(ORDER),
+    "int-poll-skip": AnomalyKind(ORDER),
+    "nonmonotonic-poll": AnomalyKind(ORDER),
+    "int-nonmonotonic-poll": AnomalyKind(ORDER),
+    "nonmonotonic-send": AnomalyKind(ORDER),
+    "int-nonmonotonic-send": AnomalyKind(ORDER),
+    "precommitted-read": AnomalyKind(ORDER),
+    "nonmonotonic-watch": AnomalyKind(ORDER),
+    "event-before-start": AnomalyKind(ORDER),
+    "early-progress": AnomalyKind(ORDER),
+    "progress-before-start": AnomalyKind(ORDER),
+    "G0": AnomalyKind(UNRANKED),
+    "G1a": AnomalyKind(UNRANKED, from_retries=True),
+    "G1b": AnomalyKind(UNRANKED),
+    "G1c": AnomalyKind(UNRANKED),
+    "dirty-update": AnomalyKind(UNRANKED),
+    "internal": AnomalyKind(UNRANKED),
+    "fractured-read": AnomalyKind(UNRANKED),
+    "G-monotonic": AnomalyKind(UNRANKED),
+    "G-single-item": AnomalyKind(UNRANKED),
+    "G-nonadjacent-item": AnomalyKind(UNRANKED),
+    "G2-item": AnomalyKind(UNRANKED),
+    "non-monotonic-read": AnomalyKind(UNRANKED),
+    "no-serial-order": AnomalyKind(UNRANKED),
+    "no-snapshot-order": AnomalyKind(UNRANKED),
+    "G2": AnomalyKind(UNRANKED),
+    "under-replicated": AnomalyKind(UNRANKED),
+    "replicas-left-out": AnomalyKind(UNRANKED),
+    "too-few-acknowledgements": AnomalyKind(UNRANKED),
+    "quorum-too-small": AnomalyKind(UNRANKED),
+    "acknowledged-by-strangers": AnomalyKind(UNRANKED),
+    "acknowledged-before-durable": AnomalyKind(UNRANKED),
+    "diverged-replicas": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
+    "missing-replica": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
+    "undelivered-hint": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
+    "false-conflict": AnomalyKind(UNRANKED),
+    "duplicate-dot": AnomalyKind(UNRANKED),
+    "counter-went-back": AnomalyKind(UNRANKED),
+    "clock-not-above-context": AnomalyKind(UNRANKED),
+    "clock-behind-version": AnomalyKind(UNRANKED),
+    "dominated-version": AnomalyKind(UNRANKED),
+    "rings-differ": AnomalyKind(UNRANKED),
+    "wrong-replicas": AnomalyKind(UNRANKED),
+    "replicas-not-distinct": AnomalyKind(UNRANKED),
+    "wrong-number-of-replicas": AnomalyKind(UNRANKED),
+    "points-of-others": AnomalyKind(UNRANKED),
+    "ring-not-promised": AnomalyKind(UNRANKED),
+    "unbalanced-ring": AnomalyKind(UNRANKED),
+    "two-leaders": AnomalyKind(UNRANKED),
+    "double-vote": AnomalyKind(UNRANKED),
+    "elected-without-majority": AnomalyKind(UNRANKED),
+    "forgotten-vote": AnomalyKind(UNRANKED),
+    "forgotten-term": AnomalyKind(UNRANKED),
+    "term-decreased": AnomalyKind(UNRANKED),
+    "leader-incomplete": AnomalyKind(UNRANKED),
+    "log-mismatch": AnomalyKind(UNRANKED),
+    "leader-rewrote-log": AnomalyKind(UNRANKED),
+    "committed-without-majority": AnomalyKind(UNRANKED),
+    "stale-term-commit": AnomalyKind(UNRANKED),
+    "commit-backwards": AnomalyKind(UNRANKED),
+    "commit-beyond-log": AnomalyKind(UNRANKED),
+    "applied-uncommitted": AnomalyKind(UNRANKED),
+    "apply-gap": AnomalyKind(UNRANKED),
+    "apply-twice": AnomalyKind(UNRANKED),
+    "snapshot-ahead": AnomalyKind(UNRANKED),
+    "install-discarded-entries": AnomalyKind(UNRANKED),
+    "two-changes": AnomalyKind(UNRANKED),
+    "unready-change": AnomalyKind(UNRANKED),
+    "disjoint-majorities": AnomalyKind(UNRANKED),
+    "handled-twice": AnomalyKind(UNRANKED),
+    "reordered": AnomalyKind(UNRANKED),
+    "overlapping-handling": AnomalyKind(UNRANKED),
+    "handled-after-stop": AnomalyKind(UNRANKED),
+    "mailbox-overflow": AnomalyKind(UNRANKED),
+    "answered-twice": AnomalyKind(UNRANKED),
+    "unanswered-ask": AnomalyKind(UNRANKED, excused_by="overload"),
+    "wrong-directive": AnomalyKind(UNRANKED),
+    "restart-limit-ignored": AnomalyKind(UNRANKED),
+    "directive-ignored": AnomalyKind(UNRANKED),
+    "two-under-one-name": AnomalyKind(UNRANKED),
+    "parent-stopped-first": AnomalyKind(UNRANKED),
+    "notified-twice": AnomalyKind(UNRANKED),
+    "false-notice": AnomalyKind(UNRANKED),
+    "missing-notice": AnomalyKind(UNRANKED),
+    "undetected-crash": AnomalyKind(UNRANKED, excused_by="overload"),
+    "diverged-views": AnomalyKind(UNRANKED, excused_by="overload-in-recovery"),
+    "foreign-incarnation": AnomalyKind(UNRANKED),
+    "altered-account": AnomalyKind(UNRANKED),
+    "revived-member": AnomalyKind(UNRANKED),
+    "returned-leaver": AnomalyKind(UNRANKED),
+    "view-went-back": AnomalyKind(UNRANKED),
+    "reused-incarnation": AnomalyKind(UNRANKED),
+    "lost-metadata": AnomalyKind(UNRANKED),
+    "wrong-phi": AnomalyKind(UNRANKED),
+    "lone-suspicion": AnomalyKind(UNRANKED),
+    "hasty-death": AnomalyKind(UNRANKED),
+    "failed-assertion": AnomalyKind(UNRANKED),
+    "failed-command": AnomalyKind(UNRANKED),
+    "no-recovery": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
+    "daemon-down": AnomalyKind(UNRANKED, is_outage=True),
+    "no-leader": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
+    "unavailable-key": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
+    "crash-in-log": AnomalyKind(UNRANKED, is_outage=True),
+    "low-availability": AnomalyKind(UNRANKED, excused_by="overload", is_outage=True),
+}
+"""What the built-in checkers report. Cycles may also end in "-process" or "-realtime"."""
+
+_POSITIONS = {name: position for position, name in enumerate(ANOMALIES)}
+
+
+def anomaly_kind(anomaly: str) -> AnomalyKind:
+    """Return the row of an anomaly by its name; one that a user's checker names is unranked."""
+    return ANOMALIES.get(anomaly, AnomalyKind(UNRANKED))
+
+
+def severity_of(anomaly: str) -> tuple[Severity, int]:
+    """Return the rank of an anomaly by its name; the lowest rank is the worst."""
+    severity = anomaly_kind(anomaly).severity
+    if severity is UNRANKED:
+        # A pattern in a log is weaker evidence than anything that clients saw.
+        return severity, int(anomaly == "crash-in-log")
+    return severity, _POSITIONS[anomaly]
