@@ -14,7 +14,7 @@ import json
 import os
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -97,11 +97,23 @@ class ProcessId(NamedTuple):
 
 
 def look(pid: int) -> Process | None:
-    """Return a process; None when there is none, or only a zombie."""
+    """Return a process; None once all its threads have ended.
+
+    The kernel shows a process as a zombie as soon as its main thread has ended. The others may
+    still be freeing its memory, and hold its locks and ports meanwhile.
+    """
     fields = read_text(f"/proc/{pid}/stat").rpartition(")")[2].split()
-    if not fields or fields[0] in _GONE:
+    if not fields:
         return None
-    return Process(pid, int(fields[19]), fields[0], int(fields[3]), int(fields[1]))
+    letter, thread_count = fields[0], int(fields[17])
+    if letter in _GONE and thread_count > 1:
+        letters = _thread_states(pid)
+        if 0 < len(letters) < thread_count:  # the listing may skip threads while others end
+            letters.append("R")
+        letter = next((one for one in letters if one not in _GONE), letter)
+    if letter in _GONE:
+        return None
+    return Process(pid, int(fields[19]), letter, int(fields[3]), int(fields[1]))
 
 
 def of_daemon(daemon: Daemon) -> list[Process]:
@@ -156,10 +168,10 @@ def kill_all(daemon: Daemon, limit_s: float) -> list[int]:
     Raises: TimeoutError when some do not die.
     """
     deadline = time.monotonic() + limit_s
-    killed: set[int] = set()
+    killed: dict[int, Process] = {}
     was_empty = False
     while True:
-        alive = of_daemon(daemon)
+        alive = of_daemon(daemon) or _still_alive(killed.values())
         if not alive and was_empty:
             return sorted(killed)
         was_empty = not alive  # one that has just ended may have left a child
@@ -167,9 +179,14 @@ def kill_all(daemon: Daemon, limit_s: float) -> list[int]:
             message = f"{daemon.name}: processes {[item.pid for item in alive]} do not die"
             raise TimeoutError(message)
         for process in alive:
-            killed.add(process.pid)
+            killed[process.pid] = process
             process.send_signal(signal.SIGKILL)
         time.sleep(0.001)
+
+
+def _still_alive(known: Iterable[Process]) -> list[Process]:
+    """Return those that have not ended. `of_daemon` may miss one: it loses its mark as it dies."""
+    return [item for item in known if ProcessId(item.pid, item.start_ticks).is_alive()]
 
 
 def stop_all(daemon: Daemon, limit_s: float) -> list[int]:
@@ -214,18 +231,22 @@ def end_all(
     for process in terminated:
         process.send_signal(number)
     continue_all(daemon)
-    wait_until(lambda: not of_daemon(daemon), grace_s, 0.005)
+    wait_until(lambda: not (of_daemon(daemon) or _still_alive(terminated)), grace_s, 0.005)
     killed = kill_all(daemon, limit_s)
     return sorted(item.pid for item in terminated), killed
 
 
 def is_stopped(pid: int) -> bool:
     """Return whether every thread of a process is stopped."""
+    return all(letter in "TtZXx" for letter in _thread_states(pid))
+
+
+def _thread_states(pid: int) -> list[str]:
     try:
         threads = [path.name for path in Path(f"/proc/{pid}/task").iterdir()]
     except OSError:
-        return True
-    return all(state(pid, thread) in "TtZXx" for thread in threads)
+        return []
+    return [state(pid, thread) for thread in threads]
 
 
 def state(pid: int, thread: str) -> str:
