@@ -37,7 +37,9 @@ from splitbrain.core.errors import (
     PluginTimeoutError,
     RemoteError,
 )
-from splitbrain.core.plugin_methods import METHODS, Duration, Method
+from splitbrain.core.plugin import Duration, Member
+from splitbrain.core.plugin_methods import METHODS, Method
+from splitbrain.core.plugin_types import expected, is_list
 from splitbrain.core.watchdog import Abandoned, OverdueError, Step, TimeLimits, watched
 from splitbrain.signals import is_interruption
 
@@ -146,7 +148,30 @@ def guarded(role: str, plugin: object, name: str) -> Callable[..., Any]:
     if is_harness_module(type(plugin).__module__):
         is_forwarded = is_users(plugin) and inspect.getattr_static(plugin, name, None) is None
         return guarded(role, vars(plugin)["__wrapped__"], name) if is_forwarded else function
-    what, method = f"{type(plugin).__name__}.{name}", METHODS[role][name]
+    return _guarded(role, plugin, name, function, METHODS[role][name])
+
+
+def guard(
+    role: str, plugin: object, member: Member, function: Callable[..., T]
+) -> Callable[..., T]:
+    """Return a method of a plug-in; that of a user's is called as the module describes."""
+    if not is_users(plugin):
+        return function
+    rules = member.rules
+    method = Method(
+        *expected(member),
+        duration=rules.duration,
+        may_raise=rules.may_raise,
+        is_list=is_list(member.type),
+        undoes_faults=rules.undoes_faults,
+    )
+    return _guarded(role, plugin, member.name, function, method)
+
+
+def _guarded(
+    role: str, plugin: object, name: str, function: Callable[..., Any], method: Method
+) -> Callable[..., Any]:
+    what = f"{type(plugin).__name__}.{name}"
 
     @functools.wraps(function)
     def call(*arguments: object, **named: object) -> object:
@@ -322,7 +347,7 @@ class _GuardedContext:
     context: AbstractContextManager[object]
 
     def __enter__(self) -> object:
-        factory = replace(METHODS["system"]["client"], may_raise=False)
+        factory = Method("a function that creates a client", callable)
         return replace(self.call, method=factory).make(self.context.__enter__)
 
     def __exit__(self, *error: object) -> bool:

@@ -7,23 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from enum import Enum, auto
 from typing import Any
 
 from msgspec import json
 
 from splitbrain.core.fault import Fault, ResolvedFault
+from splitbrain.core.plugin import Duration
 from splitbrain.core.system import DaemonSpec
-
-
-class Duration(Enum):
-    """How long a method may take; `plugin_calls.Supervision` has the numbers."""
-
-    USUAL = auto()
-    WHILE_COMPUTING = auto()
-    """Its work grows with the run, so it may take long while it uses the processor."""
-    LONG = auto()
-    """It may take long, whatever it does."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,65 @@
+"""Finds the members and facts of a plug-in that seem misspelt, and so would be ignored.
+
+Plug-ins may have any further members and facts, so these are only warnings. A name counts if it
+resembles a known one that the plug-in does not define itself.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Collection, Iterator, Mapping
+from difflib import get_close_matches
+from functools import lru_cache
+from types import CodeType
+
+from splitbrain.core.crash import is_harness_module
+from splitbrain.core.plugin import Member
+from splitbrain.core.plugin_types import misfit
+
+SIMILARITY = 0.85
+"""From this ratio of `difflib` on, a name is taken for a misspelling: `guarantees`, `unsetled`."""
+
+
+def misspelt_members(plugin: object, members: Mapping[str, Member]) -> Iterator[tuple[str, str]]:
+    """Yield each name that seems misspelt, with the right one."""
+    classes = type(plugin).__mro__
+    own = [vars(cls) for cls in classes if not is_harness_module(cls.__module__)]
+    inherited = [name for cls in classes if is_harness_module(cls.__module__) for name in vars(cls)]
+    known = tuple(name for name in (*members, *inherited) if not name.startswith("_"))
+    synonyms = {word: name for name, member in members.items() for word in member.rules.synonyms}
+    functions = [item for names in own for item in names.values() if inspect.isfunction(item)]
+    called = {name for function in functions for name in _names_in(function.__code__)}
+    stored = getattr(plugin, "__dict__", {})
+    defined = {*stored, *vars(type(plugin))}
+    for names in (stored, *own):
+        defined |= {*names}
+        for name, value in names.items():
+            meant = _resembled(name, known)
+            if names is stored:  # an option `threshold=5` is no attempt at `thresholds`
+                meant = meant if meant in members and not misfit(members[meant], value) else None
+            elif inspect.isfunction(value) and name not in known:
+                meant = None if name in called else meant or synonyms.get(name)
+            if meant is not None and meant not in defined:
+                defined.add(meant)
+                yield name, meant
+
+
+def misspelt_facts(facts: Collection[str], known: tuple[str, ...]) -> Iterator[tuple[str, str]]:
+    """Yield each fact that seems misspelt, with the right name."""
+    for name in facts:
+        if (meant := _resembled(str(name), known)) is not None:
+            yield name, meant
+
+
+def _names_in(code: CodeType) -> Iterator[str]:
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _names_in(constant)
+
+
+@lru_cache(maxsize=1024)
+def _resembled(name: str, known: tuple[str, ...]) -> str | None:
+    if name.startswith("_") or name in known:
+        return None
+    return next(iter(get_close_matches(name.lower(), known, 1, SIMILARITY)), None)

@@ -1,0 +1,199 @@
+"""How the base classes `System`, `Workload`, `Nemesis` and `Checker` declare their members.
+
+A member is an annotated attribute or a public method of such a class. Its type, default and
+docstring are written only there. `members_of` reads them for the checks of users' classes
+(`plugin_adapter.py`) and for the tables of the manual. What a type cannot say, such as a time
+limit, is added with `Annotated` or with the decorator `method`.
+"""
+
+from __future__ import annotations
+
+import builtins
+import inspect
+import re
+import sys
+import typing
+from collections import ChainMap, defaultdict
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import cache
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast, get_args, get_origin
+
+from splitbrain.core.value import Value
+
+T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., object])
+
+if TYPE_CHECKING:
+    from typing_extensions import override as override  # noqa: PLC0414 - type checkers bring it
+elif hasattr(typing, "override"):
+    override = typing.override
+else:
+
+    def override(method: F, /) -> F:
+        """Mark a method, so that a type checker reports it if no base class has its name."""
+        return method
+
+
+class Duration(Enum):
+    """How long a method may take; `plugin_calls.Supervision` has the numbers."""
+
+    USUAL = auto()
+    WHILE_COMPUTING = auto()
+    """Its work grows with the run, so it may take long while it uses the processor."""
+    LONG = auto()
+    """It may take long, whatever it does."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rules:
+    """What holds for a member beside its type. As a decorator, it is called `method`."""
+
+    required: bool = False
+    """Whether every plug-in must define it."""
+    strict: bool = False
+    """Whether a plug-in is refused if it has another type. Otherwise the member is ignored with a
+    warning, since the plug-in may be older than the member, and use its name for something else."""
+    only_inherited: bool = False
+    """Whether it counts only in subclasses. Plain classes are older than such members."""
+    is_promise: bool = False
+    """Whether it is stored among the facts of a run, under its name."""
+    needs: str | None = None
+    """Another member, without which it is of no use."""
+    synonyms: tuple[str, ...] = ()
+    """Names that users may give a method by mistake, although they do not resemble its own."""
+    accepts: Any = None
+    """The type that its value or result is checked against, if not the declared one."""
+    check: tuple[str, Callable[[Any], bool]] | None = None
+    """What its value or result must be, in words and as a test, if no type can say it."""
+    duration: Duration = Duration.USUAL
+    may_raise: bool = False
+    """Whether callers may expect exceptions, and so get them as they are."""
+    undoes_faults: bool = False
+    """Whether it gets its time even when the run is stopped."""
+    is_guarded: bool = True
+    """Whether each call goes through `plugin_calls.py`; if not, its caller must be guarded."""
+
+    def __call__(self, function: F) -> F:
+        _DEFAULTS[function] = self
+        return function
+
+
+method = Rules
+STRICT = Rules(strict=True)
+PROMISE = Rules(strict=True, only_inherited=True, is_promise=True)
+
+_DEFAULTS: dict[object, Rules] = {}
+"""The methods of the base classes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """An attribute or method of a base class."""
+
+    name: str
+    type: Any
+    """That of an attribute, or of a method's result."""
+    rules: Rules
+    parameters: tuple[str, ...] | None = None
+    """Those of a method, without self; None for an attribute."""
+
+
+class Plugin:
+    """The parent of the base classes."""
+
+    def __init_subclass__(cls, **arguments: object) -> None:
+        super().__init_subclass__(**arguments)
+        base = base_of(cls)
+        public = {name: item for name, item in vars(base).items() if not name.startswith("_")}
+        for function in filter(inspect.isfunction, public.values()):
+            _DEFAULTS.setdefault(function, Rules())
+        # In `class Mine(System, Mixin)`, a default must not hide what the mixin defines.
+        for name in public if cls.__mro__[-2] is not Plugin else ():
+            owners = [owner for owner in cls.__mro__ if name in vars(owner)]
+            if owners[0] is base and len(owners) > 1:
+                setattr(cls, name, vars(owners[1])[name])
+
+
+def base_of(cls: type) -> type:
+    """Return the base class from which a class inherits, such as `System`."""
+    return next(owner for owner in cls.__mro__ if Plugin in owner.__bases__)
+
+
+@cache
+def members_of(base: type) -> Mapping[str, Member]:
+    """Return the attributes and then the methods of a base class, by name."""
+    members = []
+    for name, text in inspect.get_annotations(base).items():
+        hint = _evaluated(text, base)
+        hint, rules = get_args(hint) if get_origin(hint) is Annotated else (hint, Rules())
+        members.append(Member(name, hint, rules))
+    for name, function in vars(base).items():
+        if inspect.isfunction(function) and function in _DEFAULTS:
+            signature = inspect.signature(function)
+            result = _evaluated(signature.return_annotation, base)
+            members.append(Member(name, result, _DEFAULTS[function], (*signature.parameters,)[1:]))
+    return {member.name: member for member in members if not member.name.startswith("_")}
+
+
+def _evaluated(annotation: str, base: type) -> Any:  # noqa: ANN401
+    """Return the type of an annotation; names that only type checkers import stand for Any."""
+    module = vars(sys.modules[base.__module__])
+    return eval(annotation, module, ChainMap(module, vars(builtins), defaultdict(lambda: Any)))
+
+
+def implemented(bound: F) -> F | None:
+    """Return a method of a plug-in, or None if it is only the default of the base class."""
+    function = getattr(bound, "__func__", None)
+    return None if inspect.isfunction(function) and function in _DEFAULTS else bound
+
+
+def unwrapped(plugin: object) -> Any:  # noqa: ANN401
+    """Return the object that a user's class has created, without adapters."""
+    inner = getattr(plugin, "__dict__", {}).get("__wrapped__")
+    return plugin if inner is None else unwrapped(inner)
+
+
+@dataclass(frozen=True, slots=True)
+class _Derived:
+    compute: Callable[[Any], object]
+
+    def __get__(self, plugin: object, owner: type) -> object:
+        return self.compute(owner if plugin is None else plugin)
+
+
+def derived(compute: Callable[[Any], T]) -> T:
+    """Return a default that is computed from a plug-in, or from its class if it is read there.
+
+    Unlike a property, it can be assigned to.
+    """
+    return cast("T", _Derived(compute))
+
+
+def class_name(plugin: object) -> str:
+    """Return the name of a class, or of a plug-in's class."""
+    return (plugin if isinstance(plugin, type) else type(unwrapped(plugin))).__name__
+
+
+def hyphenated_name(plugin: object) -> str:
+    """Return "durable-index" for the class `DurableIndex`, or for an instance of it."""
+    return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "-", class_name(plugin)).lower()
+
+
+def promises_of(plugin: object) -> Mapping[str, Value]:
+    """Return the promises of a plug-in or its class as facts; a mapping gives one for each key."""
+    facts: dict[str, Value] = {}
+    for member in members_of(
+        base_of(plugin if isinstance(plugin, type) else type(plugin))
+    ).values():
+        if member.rules.is_promise:
+            facts |= as_facts(member, getattr(plugin, member.name))
+    return facts
+
+
+def as_facts(promise: Member, value: Any) -> Mapping[str, Value]:  # noqa: ANN401
+    """Return the facts under which a promise is stored."""
+    if get_origin(promise.type) is Mapping and isinstance(value, Mapping):
+        return value
+    return {} if value is None else {promise.name: value}

@@ -1,0 +1,164 @@
+"""Wraps a user's system, workload, nemesis or checker when it is loaded.
+
+A user's class may inherit from the base class, or be a plain class with some of its members. Either
+may have members of the wrong type, and methods that hang. The adapter reads each member once,
+checks it against its declaration (`plugin.py`), and guards each method (`plugin_calls.py`). What is
+missing comes from the base class. So the rest of the harness uses every member without asking.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, ClassVar, Self, cast
+
+from splitbrain.core.crash import is_harness_module, located_error
+from splitbrain.core.errors import ContractError, HarnessError
+from splitbrain.core.near_misses import misspelt_facts, misspelt_members
+from splitbrain.core.plugin import Member, as_facts, base_of, implemented, members_of
+from splitbrain.core.plugin_calls import guard
+from splitbrain.core.plugin_types import misfit
+from splitbrain.core.value import Value
+
+
+class Adapter:
+    """Stands for a user's object. Each base class has one: `class SystemAdapter(Adapter, System)`.
+
+    source: the plug-in's name as the user gave it.
+    Raises: ContractError if a required member is missing, a strict one has another type, or a
+    property fails.
+    """
+
+    __wrapped__: Any
+    _source: str
+    _base: type
+    _role: str
+    _inherits: bool
+    _warnings: list[str]
+
+    def __init__(self, plugin: object, source: str) -> None:
+        base = base_of(type(self))
+        state = vars(self)
+        state.clear()
+        state.update(__wrapped__=plugin, _source=source, _base=base, _role=base.__name__.lower())
+        state.update(_inherits=isinstance(plugin, base), _warnings=[])
+        members = members_of(base)
+        given = {
+            name: value for name in members if (value := self._given(members[name])) is not None
+        }
+        wanted = [name for name in members if members[name].rules.required]
+        wanted += self._also_required(given)
+        if missing := [name for name in wanted if name not in given]:
+            raise ContractError(f"{source} is not a {self._role}: it lacks {', '.join(missing)}")
+        usable = {name: value for name, value in given.items() if self._fits(members[name], value)}
+        for name, value in usable.items():
+            if members[name].parameters is not None and members[name].rules.is_guarded:
+                usable[name] = guard(self._role, plugin, members[name], value)
+        usable = self._completed(usable)
+        for name, value in usable.items():
+            if members[name].rules.needs in (None, *usable):
+                state[name] = value
+            else:
+                self._warn(f"{name!r} is not used without {members[name].rules.needs!r}")
+        for name, meant in misspelt_members(plugin, members):
+            self._warn(f"{name!r} is not used: did you mean {meant!r}?")
+
+    @classmethod
+    def of(cls, plugin: object, source: str) -> Self:
+        """Return a plug-in for the harness to use; one that is built in or adapted is unchanged."""
+        is_ready = is_harness_module(type(plugin).__module__) and isinstance(plugin, base_of(cls))
+        return cast("Self", plugin) if is_ready else cls(plugin, source)
+
+    def _also_required(self, given: Mapping[str, Any]) -> Sequence[str]:
+        """Return the members that this plug-in needs, beside those that all need."""
+        return ()
+
+    def _completed(self, own: dict[str, Any]) -> dict[str, Any]:
+        """Return the members to use instead of the defaults. own: those of the plug-in."""
+        return own
+
+    def _given(self, member: Member) -> Any:  # noqa: ANN401
+        """Return a member as the plug-in has it; None if it has none, or only a default method."""
+        if member.rules.only_inherited and not self._inherits:
+            if hasattr(type(self.__wrapped__), member.name):
+                base = f"splitbrain.{self._base.__name__}"
+                self._warn(f"{member.name!r} counts only in a class that inherits from {base}")
+            return None
+        try:
+            value: Any = getattr(self.__wrapped__, member.name, None)
+        except HarnessError:
+            raise
+        except Exception as error:
+            raise ContractError(f"{self._source}: {member.name}: {located_error(error)}") from error
+        return implemented(value)
+
+    def _fits(self, member: Member, value: object) -> bool:
+        """Return whether a value can be used, and warn if not. Raises: ContractError if strict."""
+        wanted, is_method = misfit(member, value), member.parameters is not None
+        if wanted is None:
+            return True
+        if member.rules.strict or member.rules.required:
+            found = "" if is_method and callable(value) else f", not {value!r}"
+            raise ContractError(f"{self._source}: {member.name!r} must be {wanted}{found}")
+        # What the constructor stores under a method's name is an option: `self.version = "1.2"`.
+        if not (is_method and member.name in getattr(self.__wrapped__, "__dict__", ())):
+            self._warn(f"{member.name!r} is ignored: it is not {wanted}")
+        return False
+
+    def _warn(self, text: str) -> None:
+        self._warnings.append(f"the {self._role}'s {text}")
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.__wrapped__, self._source)
+
+    if not TYPE_CHECKING:  # which would then allow any attribute
+
+        @property
+        def __class__(self) -> type:
+            """The user's class, so that `isinstance` holds for it too."""
+            return type(self.__wrapped__)
+
+        def __getattr__(self, name: str) -> object:
+            return getattr(vars(self).get("__wrapped__"), name)
+
+        def __setattr__(self, name: str, value: object) -> None:
+            """Set an attribute of the plug-in, such as `home`, on which others may depend."""
+            setattr(self.__wrapped__, name, value)
+            self.__init__(self.__wrapped__, self._source)
+
+
+class AdapterWithFacts(Adapter):
+    """The adapter of a plug-in that makes promises, by typed members or as keys of `facts`."""
+
+    _known_facts: ClassVar[tuple[str, ...]] = ()
+    """The facts that the harness reads, beside the promises of the base class."""
+
+    def __init__(self, plugin: object, source: str) -> None:
+        super().__init__(plugin, source)
+        facts, members = self._all_facts(), members_of(self._base)
+        promises = [name for name in members if members[name].rules.is_promise]
+        for name, meant in misspelt_facts(facts, (*promises, *self._known_facts)):
+            self._warn(f"fact {name!r} is not known: did you mean {meant!r}?")
+        for name, value in self._own_promises():
+            if facts[name] != value:
+                self._warn(f"{name!r} is ignored: its `facts` has {facts[name]!r} instead")
+
+    def _all_facts(self) -> Mapping[str, Value]:
+        """Return the facts; they are read anew, since a system may learn some from its hosts."""
+        return {**dict(self._own_promises()), **(getattr(self.__wrapped__, "facts", None) or {})}
+
+    if not TYPE_CHECKING:
+        facts = property(_all_facts)
+
+    def _own_promises(self) -> Iterator[tuple[str, Value]]:
+        """Yield the user's promises. Those of a built-in parent are replaced by own `facts`."""
+        plugin = self.__wrapped__
+        classes = [cls for cls in type(plugin).__mro__ if not is_harness_module(cls.__module__)]
+        own = {name for owner in (plugin, *classes) for name in getattr(owner, "__dict__", ())}
+        for name, member in members_of(self._base).items():
+            if member.rules.is_promise and name in own:
+                yield from as_facts(member, getattr(self, name)).items()
+
+
+def warnings_of(*plugins: object) -> tuple[str, ...]:
+    """Return one line for each member or fact of these plug-ins that is ignored or misspelt."""
+    return tuple(line for plugin in plugins for line in getattr(plugin, "_warnings", ()))

@@ -1,0 +1,113 @@
+"""Checks the values and results of plug-ins against the types that the base classes declare.
+
+The checks are lenient: they refuse only what the harness could not use. Any collection passes for
+any other, a path for a string, and an object with the right attributes for a dataclass.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+from collections.abc import Callable, Collection, Iterable, Mapping
+from enum import Enum
+from os import PathLike
+from types import NoneType, UnionType
+from typing import Any, Union, get_args, get_origin
+
+from splitbrain.core.plugin import Member, Plugin
+
+ANYTHING = "anything"
+_SIMPLE: Mapping[object, tuple[str, Callable[[object], bool]]] = {
+    Any: (ANYTHING, lambda _: True),
+    object: (ANYTHING, lambda _: True),
+    NoneType: ("None", lambda value: value is None),
+    bool: ("true or false", lambda value: isinstance(value, int)),
+    int: ("a whole number", lambda value: isinstance(value, int) and type(value) is not bool),
+    float: ("a number", lambda value: isinstance(value, int | float) and type(value) is not bool),
+    str: ("a string", lambda value: isinstance(value, str | PathLike)),
+    type: ("a class", callable),
+    Callable: ("a function", callable),
+}
+
+
+def expected(member: Member) -> tuple[str, Callable[[Any], bool]]:
+    """Return what the value or result of a member must be, in words and as a test."""
+    rules, is_method = member.rules, member.parameters is not None
+    if rules.check is not None:
+        return rules.check
+    if rules.accepts is object or (is_method and member.type in (None, bool)):
+        return _SIMPLE[object]
+    # An attribute that is None counts as not given.
+    options = [one for one in _options(member.type) if is_method or one is not NoneType]
+    words = " or ".join(map(_described, options))
+    return words, lambda value: _fits(value, rules.accepts or member.type)
+
+
+def misfit(member: Member, value: Any) -> str | None:  # noqa: ANN401
+    """Return what a member must be, or None if the value is that."""
+    if member.parameters is None:
+        words, fits = expected(member)
+        return None if fits(value) else words
+    try:
+        inspect.signature(value).bind(*member.parameters)
+    except TypeError:
+        return f"a method that takes ({', '.join(member.parameters)})"
+    except ValueError:
+        pass  # a builtin without a signature
+    return None
+
+
+def is_list(hint: object) -> bool:
+    """Return whether a type allows a collection of items, which a method may also yield."""
+    kinds = [kind for kind in map(get_origin, _options(hint)) if isinstance(kind, type)]
+    return any(
+        kind is Iterable or (issubclass(kind, Collection) and not issubclass(kind, Mapping))
+        for kind in kinds
+    )
+
+
+def _options(hint: object) -> tuple[Any, ...]:
+    return get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
+
+
+def _fits(value: object, hint: object) -> bool:
+    return any(_fits_option(value, option) for option in _options(hint))
+
+
+def _fits_option(value: Any, hint: Any) -> bool:  # noqa: ANN401
+    kind, arguments = get_origin(hint) or hint, get_args(hint)
+    if kind in _SIMPLE:
+        return _SIMPLE[kind][1](value)
+    if kind is Mapping:
+        item = arguments[1] if arguments else Any
+        return isinstance(value, Mapping) and all(_fits(one, item) for one in value.values())
+    if is_list(hint):
+        is_collection = isinstance(value, Collection) and not isinstance(value, str | bytes)
+        return is_collection and all(_fits(one, arguments[0]) for one in value)
+    if dataclasses.is_dataclass(kind):
+        return all(hasattr(value, field.name) for field in dataclasses.fields(kind))
+    if getattr(kind, "_is_protocol", False):
+        return all(hasattr(value, name) for name in vars(kind) if not name.startswith("_"))
+    return issubclass(kind, Plugin) or isinstance(value, kind)  # a plug-in has its own adapter
+
+
+def _described(hint: Any) -> str:  # noqa: ANN401
+    kind, arguments = get_origin(hint) or hint, get_args(hint)
+    if kind in _SIMPLE:
+        return _SIMPLE[kind][0]
+    if kind is Mapping:
+        return "a mapping" + _items(" of names to ", arguments[1])
+    if is_list(hint):
+        return "a list" + _items(" of ", arguments[0])
+    return f"a {kind.__name__}"
+
+
+def _items(prefix: str, hint: Any) -> str:  # noqa: ANN401
+    """Return the words for the items of a collection, if there are simple ones."""
+    if is_list(hint):
+        return f"{prefix}lists"
+    if hint is Any or not isinstance(hint, type):
+        return ""
+    if issubclass(hint, Enum):
+        return prefix + ", ".join(f"{hint.__name__}.{item.name}" for item in hint)
+    return prefix + {"str": "strings", "int": "whole numbers"}.get(hint.__name__, hint.__name__)
