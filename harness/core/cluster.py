@@ -41,6 +41,8 @@ class Cluster:
     """Whether faults of files act on the `data_dirs` of daemons, rather than on volumes."""
     mount: Callable[[Sequence[str]], None] | None = None
     """If hosts can have files of this machine, a method that is given their paths before `up`."""
+    hidden_dirs: Sequence[str] = ()
+    """If hosts have this machine's files, the directories that they have only through `mount`."""
     interrupt: Callable[[], None] | None = None
     """A method that makes pending waits for hosts fail soon; another thread calls it."""
     roles: Roles = MappingProxyType({})

@@ -12,7 +12,7 @@ from splitbrain import catalog
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, can_mount, daemons_of
-from splitbrain.core.errors import ESCAPES, ContractError, UsageError
+from splitbrain.core.errors import ESCAPES, ContractError, PluginTimeoutError, UsageError
 from splitbrain.core.role_systems import parts_of
 from splitbrain.core.run import Plan
 from splitbrain.core.system import (
@@ -21,6 +21,7 @@ from splitbrain.core.system import (
     System,
 )
 from splitbrain.releases.cache import fetch_release, has_release, release_path
+from splitbrain.runs.python_files import python_files
 
 logger = logging.getLogger(__name__)
 progress = logging.getLogger("splitbrain.progress")
@@ -75,7 +76,7 @@ def use_home(system: System, home: str | None) -> None:
 
 
 def mount_files(plan: Plan, system: System, cluster: Cluster, homes: Collection[str] = ()) -> None:
-    """Let the hosts have the home and all mounts of a plan and its system.
+    """Let the hosts have the home and mounts of a plan and its system, and its daemons' Python.
 
     homes: the directories of further releases.
 
@@ -86,6 +87,8 @@ def mount_files(plan: Plan, system: System, cluster: Cluster, homes: Collection[
     declared = [path for path in abilities_of(system).mounts if path not in left_out]
     declared += filter(None, (getattr(part, "home", None) for part in parts_of(system).values()))
     paths = {Path(path).resolve() for path in (*plan.files(), *homes, *declared)}
+    if cluster.hidden_dirs and not catalog.is_builtin("system", plan.system):
+        paths |= _python_of_daemons(system, cluster, paths)
     if not paths:
         return
     for path in sorted(paths):
@@ -101,6 +104,19 @@ def mount_files(plan: Plan, system: System, cluster: Cluster, homes: Collection[
     cluster.mount([str(path) for path in sorted(paths) if not paths & {*path.parents}])
     if plan.home is not None:
         require_programs(system, cluster)
+
+
+def _python_of_daemons(system: System, cluster: Cluster, named: Collection[Path]) -> set[Path]:
+    """Return the hidden files that daemons need. The run reports a mistake in `daemons` later."""
+    hidden = [*map(Path, cluster.hidden_dirs)]
+    try:
+        specs = [spec for of_node in daemons_of(system, cluster).values() for spec in of_node]
+        return {path for spec in specs for path in python_files(spec, hidden, named)}
+    except PluginTimeoutError:
+        raise
+    except ESCAPES:
+        logger.debug("the files of daemons are unknown before there are hosts", exc_info=True)
+        return set()
 
 
 def mounts_left_out(system: System, cluster: Cluster) -> Mapping[str, str]:

@@ -91,8 +91,12 @@ class StartUp:
             with suppress(HarnessError, OSError):
                 test = partial(self.cluster.host(node).run, ("test", "-e", path), check=False)
                 if Path(path).exists() and test().exit_status == 1:
-                    return str(path)
+                    return str(Path(path).resolve() if self._is_link(node, path) else path)
         return None
+
+    def _is_link(self, node: str, path: str) -> bool:
+        """Return whether a node has a link at a path, so that it lacks only the link's target."""
+        return self.cluster.host(node).run(("test", "-L", path), check=False).exit_status == 0
 
     def _repeat(
         self,

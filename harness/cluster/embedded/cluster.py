@@ -102,6 +102,7 @@ class Embedded(SshCluster[_Running]):
     name = "embedded"
     cluster_kind = KIND
     outlives_run = False
+    hidden_dirs = ("/home", "/root", "/tmp", "/mnt", "/media")
 
     def __init__(self, node_count: int = 5, disk: str = "memory") -> None:
         if disk not in DISKS:

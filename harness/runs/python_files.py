@@ -1,0 +1,113 @@
+"""Finds the files of this machine that a daemon written in Python needs on its host.
+
+Embedded hosts do not see home directories, where virtual environments usually are. The environment
+alone is not enough: its `python` is a chain of links into an installation, and editable packages
+stay in their projects. All of these are found by reading files; no program is started.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from splitbrain.core.system import DaemonSpec
+
+_LINK_LIMIT = 40
+
+
+def python_files(spec: DaemonSpec, hidden: Collection[Path], named: Collection[Path]) -> set[Path]:
+    """Return what a daemon needs from hidden directories, if it uses the user's own Python.
+
+    named: what the user has mounted. The host may write beside that.
+    """
+    paths = [Path(os.path.normpath(word)) for word in spec.argv if str(word).startswith("/")]
+    installed = {folder for path in paths for folder in _installations(path)}
+    environments = [folder for folder in installed if _is_environment(folder)]
+    if not environments and not _inside(installed, hidden):
+        return set()
+    sources = {source for folder in environments for source in _editable(folder)}
+    sources |= {Path(entry) for entry in str(spec.env.get("PYTHONPATH", "")).split(":")}
+    sources |= {folder for path in paths for folder in _around(path)}
+    words = (*spec.argv, *spec.env.values(), *spec.data_dirs, *spec.logs)
+    mentioned = {Path(str(word).rpartition("=")[2]) for word in words}
+    written = {*hidden, Path.home(), *named, *map(Path, (*spec.data_dirs, *spec.logs))}
+    written |= {path for path in mentioned if not os.path.lexists(path)}
+    found = set(installed)
+    for folder in sources:
+        if folder.is_absolute() and folder.exists():
+            is_written = any(path.is_relative_to(folder) for path in written)
+            found.update(_modules(folder) if is_written else [folder])
+    return _inside(found, hidden)
+
+
+def _inside(paths: Collection[Path], hidden: Collection[Path]) -> set[Path]:
+    """Return those of the paths, and of their real paths, that are in a hidden directory."""
+    forms = {form for path in paths for form in (Path(os.path.normpath(path)), path.resolve())}
+    return {path for path in forms if path.exists() and not {*path.parents}.isdisjoint(hidden)}
+
+
+def _is_environment(folder: Path) -> bool:
+    return os.path.lexists(folder / "pyvenv.cfg")
+
+
+def _is_installation(folder: Path) -> bool:
+    return _is_environment(folder) or any(folder.glob("lib*/py*/os.py"))
+
+
+def _installations(program: Path) -> set[Path]:
+    """Return the directories of an interpreter, or of a command such as `uvicorn`; else none."""
+    if not os.path.isfile(program):  # noqa: PTH113 - Path raises for a word that is too long
+        return set()
+    links = [*_links(program)]
+    for folder in [link.parent.parent for link in links]:
+        if _is_environment(folder):
+            links += _links(folder / "bin/python")
+            settings = (folder / "pyvenv.cfg").read_text(errors="replace")
+            for home in re.findall(r"(?m)^home *= *(/.*)", settings):  # `python` may be a copy
+                links += _links(Path(home, "python3"))
+    folders = {link.parent for link in links}
+    installed = {one for one in folders if one.name == "bin" and _is_installation(one.parent)}
+    return {one.parent if one in installed else one for one in folders} if installed else set()
+
+
+def _links(path: Path) -> Iterator[Path]:
+    """Yield a path, and each that its links lead through."""
+    for _ in range(_LINK_LIMIT):
+        yield path
+        if not path.is_symlink():
+            return
+        path = Path(os.path.normpath(path.parent.resolve() / path.readlink()))
+
+
+def _editable(environment: Path) -> Iterator[Path]:
+    """Yield the directories of editable packages, and others that the environment imports from."""
+    for packages in environment.glob("lib/*/site-packages"):
+        for file in packages.glob("*.pth"):
+            lines = file.read_text(errors="replace").splitlines()
+            yield from (packages / line for line in lines if line.startswith(("/", ".")))
+        for file in packages.glob("*.dist-info/direct_url.json"):
+            with suppress(ValueError, KeyError):
+                origin = json.loads(file.read_bytes())
+                if origin["dir_info"]["editable"]:
+                    yield Path(unquote(urlsplit(origin["url"]).path))
+
+
+def _around(path: Path) -> Iterator[Path]:
+    """Yield the directory of a script, from which it imports, or a directory of modules itself."""
+    if not os.path.lexists(path):
+        return
+    if path.suffix == ".py":
+        yield from (path.parent, path.resolve().parent)
+    elif path.suffix == ".pyz" or any(_modules(path)):
+        yield path
+
+
+def _modules(folder: Path) -> Iterator[Path]:
+    """Yield the modules and packages of a directory that hosts cannot have as a whole."""
+    yield from folder.glob("*.py")
+    yield from (file.parent for file in folder.glob("*/__init__.py"))
