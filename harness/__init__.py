@@ -15,7 +15,7 @@ from splitbrain.version import __version__
 _PUBLIC = {
     name: module
     for module, names in {
-        "splitbrain.core.client": "Client Fail Info Ok",
+        "splitbrain.core.client": "AsyncClient Client Fail Info Ok",
         "splitbrain.core.errors": "HarnessError",
         "splitbrain.core.evidence": "Evidence",
         "splitbrain.core.facets": "Testbed",
@@ -45,6 +45,7 @@ _PUBLIC |= {  # not in `__all__`, since `import *` must work without the librari
 
 __all__ = [
     "Anomaly",
+    "AsyncClient",
     "At",
     "Checker",
     "Client",
@@ -84,7 +85,7 @@ __all__ = [
 
 if TYPE_CHECKING:
     from splitbrain.checking.check import judge
-    from splitbrain.core.client import Client, Fail, Info, Ok
+    from splitbrain.core.client import AsyncClient, Client, Fail, Info, Ok
     from splitbrain.core.errors import HarnessError
     from splitbrain.core.evidence import Evidence
     from splitbrain.core.facets import Testbed

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias, runtime_checkable
+from typing import Any, Protocol, TypeAlias, runtime_checkable
 
 import msgspec
 
@@ -74,8 +75,45 @@ class Client(Protocol):
         """Close all connections; never raises."""
 
 
-ClientFactory = Callable[[], Client]
+class AsyncClient(Protocol):
+    """A `Client` whose methods may be `async`. All of them are called in one event loop."""
+
+    def open(self, node: str, session: int) -> Coroutine[Any, Any, None] | None:
+        """Prepare to talk to `node`."""
+
+    def invoke(
+        self, f: str, key: Value, argument: Value, timeout_s: float
+    ) -> Coroutine[Any, Any, Reply] | Reply:
+        """Perform one operation. After `timeout_s` it is cancelled, and its outcome is unknown."""
+
+    def close(self) -> Coroutine[Any, Any, None] | None:
+        """Close all connections."""
+
+
+class CancelledOperationError(Exception):
+    """The coroutine of an operation was cancelled, so it may or may not have happened."""
+
+
+class OperationTimeoutError(CancelledOperationError, TimeoutError):
+    """The coroutine of an operation was cancelled because its time was up."""
+
+
+ClientFactory = Callable[[], Client | AsyncClient]
 """Creates a client for each process."""
+
+
+def with_addresses(factory: ClientFactory, addresses: Mapping[str, str]) -> ClientFactory:
+    """Return a factory whose clients have the attribute `addresses`, unless they set it."""
+
+    def create() -> Client | AsyncClient:
+        client = factory()
+        if not hasattr(client, "addresses"):
+            with suppress(TypeError):  # it has slots
+                vars(client)["addresses"] = addresses
+        return client
+
+    return create
+
 
 Sink = Callable[[str, Value, Value], None]
 """Receives a pushed message: f, key, value."""

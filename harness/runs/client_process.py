@@ -8,6 +8,7 @@ from socket import socket
 import msgspec
 
 from splitbrain import catalog
+from splitbrain.core.client import with_addresses
 from splitbrain.core.errors import ESCAPES, HarnessError
 from splitbrain.core.journal import encode
 from splitbrain.core.plugin_calls import guarded
@@ -35,5 +36,5 @@ def main() -> None:
         why = str(error) if isinstance(error, HarnessError) else raised(error)
         connection.sendall(encode(Ready(error=f"a client process cannot create clients: {why}")))
     else:
-        serve_clients(connection, factory, given)
+        serve_clients(connection, with_addresses(factory, given.addresses), given)
     end_process()

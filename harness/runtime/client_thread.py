@@ -15,6 +15,7 @@ from splitbrain.core.crash import BAD_REPLY
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.journal import Complete, Note, Observe
 from splitbrain.core.value import Value
+from splitbrain.runtime.awaited_client import blocking
 from splitbrain.runtime.completion import completion, observation, raised
 from splitbrain.runtime.wake_up import WakeUp
 
@@ -164,7 +165,7 @@ def open_client(factory: ClientFactory, node: str, session: int, sink: Sink) -> 
     """Return an open client, or a Fail with the reason: nothing was sent in that case."""
     client: Client | None = None
     try:
-        client = factory()
+        client = blocking(factory())
         client.open(node, session)
         if isinstance(client, Streaming):
             client.listen(sink)
@@ -187,7 +188,7 @@ def call_client(client: Client, f: str, key: Value, argument: Value, timeout_s: 
 def _no_reply(client: Client, reply: object) -> Info:
     """Return an Info that names the invalid reply's type and where `invoke` is defined."""
     error = f"{BAD_REPLY}{type(reply).__name__} is not Ok, Fail or Info"
-    code = getattr(client.invoke, "__code__", None)
+    code = getattr(getattr(client, "__wrapped__", client).invoke, "__code__", None)
     location = f" ({Path(code.co_filename).name}, line {code.co_firstlineno})" if code else ""
     return Info(f"{error}{location}")
 

@@ -14,7 +14,7 @@ from contextvars import copy_context
 from functools import partial
 from typing import TypeAlias, TypeVar
 
-from splitbrain.core.client import ClientFactory
+from splitbrain.core.client import ClientFactory, with_addresses
 from splitbrain.core.cluster import daemons_of
 from splitbrain.core.evidence import Message
 from splitbrain.core.facets import CallLater
@@ -116,7 +116,7 @@ class Timing:
                 clients = client(experiment.vocabulary, topology)
             return Interpreter(
                 journal=journal,
-                client_factory=clients,
+                client_factory=with_addresses(clients, topology.addresses),
                 nodes=nodes,
                 concurrency=plan.concurrency,
                 operation_timeout_s=timeout_s,

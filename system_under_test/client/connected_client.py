@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from enum import Enum
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
-from splitbrain.core.client import ABSENT, Fail, Info, Reply
+from splitbrain.core.client import ABSENT, CancelledOperationError, Fail, Info, Reply
 from splitbrain.core.crash import client_error_text
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.value import Value
 
+if TYPE_CHECKING:
+    from splitbrain.event_loop import EventLoop
+
 C = TypeVar("C")
+T = TypeVar("T")
 
 _SHORTEST_S = 0.001
 
@@ -35,6 +40,13 @@ class Meaning(Enum):
     UNKNOWN = "unknown"
 
 
+class _NodeAddress:
+    """The address of a client's node. Unlike a property, it lets a client assign another."""
+
+    def __get__(self, client: ConnectedClient[Any] | None, owner: type | None = None) -> str:
+        return "" if client is None else client.addresses[client.node]
+
+
 class ConnectedClient(ABC, Generic[C]):
     """Performs operations over a persistent connection; subclasses define one method per operation.
 
@@ -42,13 +54,13 @@ class ConnectedClient(ABC, Generic[C]):
             errors = {NotLeaderError: Meaning.MOVED}
 
             def connect(self, timeout_s):
-                return Database(self.addresses[self.node], timeout_s)
-
-            def disconnect(self, connection):
-                connection.close()
+                return Database(self.address, timeout_s)
 
             def read(self, connection, key, argument):
                 return Ok(connection.get(key))
+
+    Operations, `connect`, `limit` and `disconnect` may be `async`. They share one event loop for as
+    long as the connection lasts. An operation is cancelled at its timeout, with an unknown outcome.
 
     node, session: the node that the client talks to, and the session that it acts for.
     """
@@ -61,24 +73,33 @@ class ConnectedClient(ABC, Generic[C]):
     """False when no operation has a key, as in a bank whose transfers name both accounts."""
     node: str
     session: int
+    addresses: Mapping[str, str]
+    """The address of each node. The run sets it before `open`."""
+    address = _NodeAddress()
+    """The address of `node`."""
     _connection: C | None = None
+    __loop: EventLoop | None = None
+    __deadline_s = 0.0
 
     @abstractmethod
-    def connect(self, timeout_s: float) -> C:
+    def connect(self, timeout_s: float) -> C | Coroutine[Any, Any, C]:
         """Return a new connection, within the time limit."""
 
-    @abstractmethod
-    def disconnect(self, connection: C) -> None:
-        """Close a connection, which may be broken."""
+    def disconnect(self, connection: C) -> Coroutine[Any, Any, None] | None:
+        """Close a connection, which may be broken; by default with its `aclose` or `close`."""
+        close = getattr(connection, "aclose", None) or getattr(connection, "close", None)
+        return close() if close else None
 
-    def limit(self, connection: C, timeout_s: float) -> None:
+    def limit(self, connection: C, timeout_s: float) -> Coroutine[Any, Any, None] | None:
         """Set the time limit of the next operation, if the connection has such a setting."""
 
     @classmethod
     def cannot_cancel(cls) -> str | None:
         """Return why the fault `cancel` cannot work with this client, or None."""
         has_own_invoke = not cls.invoke.__module__.startswith(f"{__package__}.")
-        if has_own_invoke or cls.limit is not ConnectedClient.limit:
+        operations = (getattr(cls, name) for name in functions_of([cls]))
+        is_async = any(map(inspect.iscoroutinefunction, operations))
+        if is_async or has_own_invoke or cls.limit is not ConnectedClient.limit:
             return None
         return (
             f"{cls.__name__} ignores the timeout of each operation: add a method such as "
@@ -101,38 +122,66 @@ class ConnectedClient(ABC, Generic[C]):
 
     def invoke(self, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:
         """Perform one operation with the method of the same name."""
-        deadline_s = time.monotonic() + timeout_s
+        self.__deadline_s = time.monotonic() + timeout_s
         perform: Callable[[C, Value, Value], Any] | None = getattr(self, f, None)
         if perform is None:
             return Fail(f"{type(self).__name__} has no method {f!r}")
         if self._connection is None:
             try:
-                self._connection = self.connect(timeout_s)
+                self._connection = self._awaited(self.connect(timeout_s))
             except Exception as error:  # noqa: BLE001 - whatever the error, no request was sent
+                self.__close_loop(lambda: None)
                 why = ABSENT if self.meaning(error) is Meaning.ABSENT else "no connection: "
                 return Fail(why + client_error_text(error))
         try:
-            self.limit(self._connection, max(_SHORTEST_S, deadline_s - time.monotonic()))
-            return self._reply(perform(self._connection, key, argument))
+            self._awaited(self.limit(self._connection, self.__left_s()))
+            return self._reply(self._awaited(perform(self._connection, key, argument)))
         except Exception as error:  # noqa: BLE001 - `meaning` classifies it
-            meaning = self.meaning(error)
+            # A timeout is an OSError, which `errors` may list for other reasons.
+            is_cancelled = isinstance(error, CancelledOperationError)
+            meaning = Meaning.UNKNOWN if is_cancelled else self.meaning(error)
             if meaning is not Meaning.REFUSED:
                 self.close()
             certain = meaning is not Meaning.UNKNOWN or self.only_reads(f, argument)
             why = ABSENT if meaning is Meaning.ABSENT else ""
             return (Fail if certain else Info)(why + client_error_text(error))
 
-    def _reply(self, result: Any) -> Reply:  # noqa: ANN401 - what the operation returns
+    def _reply(self, result: Reply) -> Reply:
         """Return the reply of an operation, which subclasses may have to wait for."""
-        reply: Reply = result
-        return reply
+        return result
+
+    def _awaited(self, result: T | Coroutine[Any, Any, T]) -> T:
+        """Return what a method returned; a coroutine gets the rest of the operation's time."""
+        if not isinstance(result, Coroutine):
+            return result
+        value: T = self.__started_loop().wait(result, self.__left_s())
+        return value
+
+    def __left_s(self) -> float:
+        return max(_SHORTEST_S, self.__deadline_s - time.monotonic())
+
+    def __started_loop(self) -> EventLoop:
+        if self.__loop is None:
+            from splitbrain.event_loop import EventLoop  # noqa: PLC0415 - asyncio is slow to import
+
+            self.__loop = EventLoop()
+        return self.__loop
+
+    def __close_loop(self, disconnect: Callable[[], object]) -> None:
+        loop, self.__loop = self.__loop, None
+        if loop is not None:
+            loop.close(disconnect)
 
     def close(self) -> None:
         """Close the connection; the next operation opens a new one."""
         connection, self._connection = self._connection, None
-        if connection is not None:
+        if self.__loop is not None:
+            self.__close_loop(lambda: connection is None or self.disconnect(connection))
+        elif connection is not None:
             with contextlib.suppress(Exception):
-                self.disconnect(connection)
+                if isinstance(closing := self.disconnect(connection), Coroutine):
+                    self.__started_loop()
+                    self.__close_loop(lambda: closing)
 
 
 K = TypeVar("K", bound=ConnectedClient[Any])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, ClassVar, TypeVar
+from typing import ClassVar, TypeVar
 
 from splitbrain.core.client import Fail, Info, Ok, Reply
 from splitbrain.core.value import Value
@@ -28,15 +28,6 @@ class DatabaseClient(ConnectedClient[C]):
 
     def __init__(self, addresses: Mapping[str, str] | None = None) -> None:
         self.addresses = addresses or {}
-
-    @property
-    def address(self) -> str:
-        """Return the address of the client's node."""
-        return self.addresses[self.node]
-
-    def disconnect(self, connection: C) -> None:
-        closable: Any = connection
-        closable.close()
 
     def invoke(self, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:
         self.has_changed = False

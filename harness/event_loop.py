@@ -1,0 +1,90 @@
+"""Runs the coroutines of a client, whose own thread waits for one operation at a time.
+
+Each client has its own event loop, so that one that blocks delays no other, and so that closing it
+ends everything that the client began. The loop has a thread and also runs between operations:
+libraries send heartbeats and receive pushed messages in background tasks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from splitbrain.core.client import CancelledOperationError, OperationTimeoutError
+
+T = TypeVar("T")
+
+CLOSE_S = 0.5
+CANCELLATIONS, CANCEL_S = 10, 0.02
+"""How often tasks are cancelled, and how long they get each time: some go on, or start others."""
+
+
+class EventLoop:
+    """An event loop in a new thread, which has the network namespace of its creator."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.new_event_loop()
+        self._closing: asyncio.Future[None] = self._loop.create_future()
+        name = f"{threading.current_thread().name}-loop"
+        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
+        self._thread.start()
+
+    def wait(self, work: Coroutine[Any, Any, T], limit_s: float | None) -> T:
+        """Return the result of a coroutine, which is cancelled when the time is up.
+
+        Raises: OperationTimeoutError then, whatever the coroutine makes of its cancellation;
+        CancelledOperationError if something else cancelled it.
+        """
+        task = asyncio.run_coroutine_threadsafe(_finished(work, limit_s), self._loop).result()
+        if task is None:
+            raise OperationTimeoutError("no reply in time")
+        if task.cancelled():
+            raise CancelledOperationError("its task was cancelled")
+        return task.result()
+
+    def call(self, function: Callable[[], Any], limit_s: float | None) -> Any:  # noqa: ANN401
+        """Like `wait`, for a function that may or may not be `async`."""
+
+        async def called() -> object:
+            result = function()
+            return await result if isinstance(result, Coroutine) else result
+
+        return self.wait(called(), limit_s)
+
+    def close(self, disconnect: Callable[[], object]) -> None:
+        """Call a function that closes the connections, and end the loop; never raises."""
+        with suppress(Exception):
+            self.call(disconnect, CLOSE_S)
+        self._loop.call_soon_threadsafe(self._closing.set_result, None)
+        self._thread.join()
+
+    def _run(self) -> None:
+        while not self._closing.done():
+            with suppress(SystemExit, KeyboardInterrupt):  # `wait` takes them from their task
+                self._loop.run_until_complete(self._closing)
+        self._end_tasks()
+        self._loop.close()
+
+    def _end_tasks(self) -> None:
+        """End the library's tasks, which would keep their sockets and print tracebacks later."""
+        self._loop.set_exception_handler(lambda _loop, _context: None)
+        for _ in range(CANCELLATIONS):
+            if not (tasks := asyncio.all_tasks(self._loop)):
+                break
+            for task in tasks:
+                task.cancel()
+            self._loop.run_until_complete(asyncio.wait(tasks, timeout=CANCEL_S))
+
+
+async def _finished(work: Coroutine[Any, Any, T], limit_s: float | None) -> asyncio.Task[T] | None:
+    """Return the task of a coroutine once it is done; None if it had to be cancelled."""
+    task = asyncio.create_task(work)
+    await asyncio.wait([task], timeout=limit_s)
+    if task.done():
+        return task
+    task.add_done_callback(lambda done: done.cancelled() or done.exception())  # or asyncio logs it
+    task.cancel()
+    return None

@@ -1,0 +1,131 @@
+"""Clients with `async` methods, as a run opens and calls them."""
+
+import asyncio
+import sys
+import threading
+from contextlib import closing
+
+import pytest
+
+from splitbrain import ConnectedClient, Fail, Info, Meaning, Ok
+from splitbrain.core.client import with_addresses
+from splitbrain.runtime.client_thread import call_client, open_client
+
+ADDRESSES = {"n1": "127.0.0.1", "n2": "127.0.0.2"}
+
+
+class Session:
+    def __init__(self):
+        self.loop, self.is_closed = asyncio.get_running_loop(), False
+
+    async def close(self):
+        self.is_closed = asyncio.get_running_loop() is self.loop
+
+
+class Connected(ConnectedClient[Session]):
+    errors = {OSError: Meaning.REFUSED}  # noqa: RUF012
+
+    async def connect(self, timeout_s):
+        return Session()
+
+    async def write(self, session, key, act):
+        return await act(session)
+
+
+class Plain:
+    def open(self, node, session):
+        self.session = Session()
+
+    async def invoke(self, f, key, act, timeout_s):
+        return await act(self.session)
+
+    async def close(self):
+        await self.session.close()
+
+
+def opened(kind, sink=None):
+    return closing(open_client(with_addresses(kind, ADDRESSES), "n2", 0, sink))
+
+
+async def its_session(session):
+    return Ok(session)
+
+
+async def hangs(_):
+    await asyncio.Event().wait()
+
+
+async def denies(_):
+    try:
+        await hangs(_)
+    except asyncio.CancelledError:
+        return Fail("nothing happened")
+
+
+async def goes_on(_):
+    await denies(_)
+    await hangs(_)
+
+
+async def is_cancelled(_):
+    raise asyncio.CancelledError
+
+
+async def exits(_):
+    sys.exit(1)
+
+
+@pytest.mark.parametrize("kind", [Connected, Plain])
+@pytest.mark.parametrize("act", [hangs, denies, goes_on, is_cancelled, exits])
+def test_an_unfinished_operation_is_unknown_and_leaves_nothing_running(kind, act):
+    with opened(kind) as client:
+        session = call_client(client, "write", 1, its_session, 30).value
+        assert isinstance(call_client(client, "write", 1, act, 0.02), Info)
+    assert session.is_closed
+    assert session.loop.is_closed()
+    assert not asyncio.all_tasks(session.loop)
+
+
+def test_a_refusal_keeps_the_connection():
+    async def refused(_):
+        raise OSError
+
+    with opened(Connected) as client:
+        first = client.invoke("write", 1, its_session, 30)
+        assert isinstance(client.invoke("write", 1, refused, 30), Fail)
+        assert client.invoke("write", 1, its_session, 30) == first
+
+
+def test_nothing_is_sent_if_connecting_times_out():
+    class Slow(Connected):
+        async def connect(self, timeout_s):
+            await hangs(None)
+
+    before = {*threading.enumerate()}
+    with opened(Slow) as client:
+        assert isinstance(client.invoke("write", 1, its_session, 0.02), Fail)
+        assert {*threading.enumerate()} <= before
+
+
+def test_messages_arrive_between_operations():
+    class Listening(Plain):
+        async def listen(self, sink):
+            self.session.loop.call_later(0.02, sink, "message", 1, 2)
+
+    arrived = threading.Event()
+    with opened(Listening, lambda *_: arrived.set()):
+        assert arrived.wait(30)
+
+
+def test_the_fault_cancel_needs_no_limit():
+    assert Connected.cannot_cancel() is None
+
+
+def test_a_client_knows_its_address_unless_it_sets_one():
+    class Own(Connected):
+        def __init__(self):
+            self.address, self.addresses = "here", ["there"]
+
+    with opened(Connected) as client, opened(Own) as own:
+        assert client.address == "127.0.0.2"
+        assert (own.address, own.addresses) == ("here", ["there"])
