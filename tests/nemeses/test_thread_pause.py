@@ -6,12 +6,17 @@ import contextlib
 import os
 import subprocess
 import sys
+import time
+from unittest import mock
 
 import pytest
 from compiled_programs import COUNTER, compiled, line_of
 from one_daemon import output, running, under
 
 from splitbrain import catalog
+from splitbrain.cluster.agent.call_names import CallNames
+from splitbrain.cluster.agent.faults.paused_threads import Pauses
+from splitbrain.cluster.agent.tracer import CALL, Stop
 from splitbrain.cluster.agent_client import ask
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.errors import HarnessError, UsageError
@@ -74,6 +79,18 @@ try:
         own.resume(stop.thread)
         own.leave()
         time.sleep(0.001)
+finally:
+    daemon.kill()
+"""
+ALWAYS_DUE = """
+import subprocess
+from splitbrain.cluster.agent import tracer
+from splitbrain.core.polling import tries
+daemon = subprocess.Popen(["sleep", "60"])
+try:
+    own = tracer.Tracer(lambda: {daemon.pid: "own"})
+    own.stop_at_calls(True)
+    assert any(own.next_stop(0.0) for _ in tries(10.0))
 finally:
     daemon.kill()
 """
@@ -246,6 +263,34 @@ def test_the_tracer_goes_on_while_a_caller_is_silent(tmp_path):
     with counter(tmp_path) as cluster, under(cluster, "thread-pause", at="before *", most_ms=1):
         call = ("/usr/bin/python3", "-ISc", SILENT_CALLER)
         assert cluster.host("n1").run(call).stdout == b"it works\n"
+
+
+@pytest.mark.slow
+@pytest.mark.embedded
+def test_healing_kills_a_tracer_that_does_not_answer(tmp_path):
+    with counter(tmp_path) as cluster:
+        with under(cluster, "thread-pause"):
+            output(cluster, f"kill -STOP {TRACER}")
+        assert is_untouched(cluster)
+        await_work(cluster)
+        assert "the tracer on n1" in cluster.threads.failure
+
+
+def test_a_pause_until_healing_asks_for_no_time_in_the_past():
+    request = {"calls": {"own": ["*"]}, "sites": {}, "daemons": ["own"], "counts": [], "seed": 1}
+    job = Pauses({**request, "once": True, "rare_s": 0.1}, mock.Mock())
+    now_s, stop = time.monotonic() + 60, Stop(CALL, os.getpid(), os.getpid(), "own", -1, [0] * 6)
+    while job.stops_at_calls:  # until the allowance is used up
+        job.stopped(stop, now_s)
+        job.advance(now_s)
+    with mock.patch.object(CallNames, "of", return_value="receive"):
+        job.stopped(stop, now_s)  # for another job, threads still stop at calls
+    assert job.held
+    assert job.advance(now_s + 60) > now_s + 60
+
+
+def test_the_tracer_handles_stops_even_if_a_job_is_always_due():
+    subprocess.run([sys.executable, "-c", ALWAYS_DUE], check=True, timeout=60)
 
 
 def trace(script, program, place):

@@ -102,9 +102,13 @@ class Tracer:
         self._way = _SYSCALL if stops else _CONT
 
     def next_stop(self, until_s: float) -> Stop | None:
-        """Wait for a thread to stop. Return None once the time has come, or after a SIGIO."""
+        """Wait for a thread to stop. Return None once the time has come, or after a SIGIO.
+
+        It handles one event even if that time is past, so that no job can freeze the daemons.
+        """
         self.breakpoints.protect({it: self._process_of.get(it, 0) for it in self.stopped})
-        while (now_s := time.monotonic()) < until_s:
+        while True:
+            now_s = time.monotonic()
             pause_s = _SEARCH_S if self._process_of else _FIRST_SEARCH_S
             if now_s > self._searched_s + pause_s:
                 self.search()
@@ -116,9 +120,10 @@ class Tracer:
             if event is not None and (stop := self._take(event, self._go_on)) is not None:
                 self.stopped.add(stop.thread)
                 return stop
-            if event is None and _is_woken(_SIGNALS, min(pause_s, until_s - now_s)):
+            if (left_s := until_s - time.monotonic()) <= 0:
                 return None
-        return None
+            if event is None and _is_woken(_SIGNALS, min(pause_s, left_s)):
+                return None
 
     def resume(self, thread: int) -> None:
         self.stopped.discard(thread)

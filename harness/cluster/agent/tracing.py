@@ -125,7 +125,19 @@ def _exchange(connection: socket.socket, request: dict[str, Any]) -> dict[str, A
             answer: dict[str, Any] | None = json.loads(lines.readline() or "null")
     except ConnectionError:
         return None
+    except socket.timeout:  # before Python 3.10 it is no TimeoutError
+        _kill(f"it did not answer within {_LIMIT_S:g} s")
+        return None
     return answer
+
+
+def _kill(why: str) -> None:
+    """Kill a tracer that is stuck, since the daemons wait for it. Its guard lets them go on."""
+    paths.write_whole(_FAILURE, why)
+    guard = background.running(RECORD)
+    for process in processes.running():
+        if process.parent == guard:
+            process.send_signal(signal.SIGKILL)
 
 
 @contextlib.contextmanager

@@ -203,7 +203,8 @@ class Pauses:
         if due:
             self._tracer.breakpoints.arm(place for place in due if isinstance(place, tuple))
         ends_s = [pause.end_s for pause in self._under_way.values()]
-        self.stops_at_calls = math.inf not in ends_s and self._calls.are_watched(now_s)
+        are_watched = self._calls.are_watched(now_s)  # in any case, since it updates `resumes_s`
+        self.stops_at_calls = are_watched and math.inf not in ends_s
         return min(next_s, self._calls.resumes_s, *ends_s)
 
     def report(self, now_s: float) -> dict[str, Any]:
