@@ -161,8 +161,11 @@ class History:
 
     def is_f(self, name: str) -> Booleans:
         """Return the mask of the operations with this `f`."""
-        codes = [code for code, text in enumerate(self.f.dictionary) if text == f'"{name}"']
-        return np.isin(self.f.items, codes)
+        found = np.zeros(len(self), np.bool_)
+        for code, text in enumerate(self.f.dictionary):
+            if text == f'"{name}"':
+                found |= self.f.items == code  # far faster than `isin`
+        return found
 
     @property
     def took_effect(self) -> Booleans:
