@@ -22,6 +22,7 @@ from splitbrain.core.columns import (
     blank,
     stacked,
 )
+from splitbrain.formats.key_values import KeyValueColumn
 
 Join = Callable[[Sequence[Column]], Column]
 
@@ -168,6 +169,7 @@ class _Transactions:
 _BY_TYPE: dict[type, Callable[[], _Builder]] = {
     IntegerColumn: _Integers,
     CodedColumn: _Codes,
+    KeyValueColumn: TableBuilder,
     RaggedColumn: _Lists,
     TransactionColumn: _Transactions,
 }

@@ -34,6 +34,7 @@ from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.value import Value
 from splitbrain.formats.column_builder import TableBuilder
 from splitbrain.formats.event import NEMESIS, Event, EventType
+from splitbrain.formats.key_values import KeyValueColumn
 from splitbrain.formats.polls import PollColumn
 from splitbrain.formats.transactions import TRANSACTION
 
@@ -50,7 +51,7 @@ class Events:
     """A code of `TYPES`."""
     f: CodedColumn
     value: Column
-    """Integers, these and polls, or transactions if all events have them, otherwise objects."""
+    """Integers, polls, keys with values, or transactions if the events allow it, else objects."""
     has_value: Booleans
     key: Column
     time_ns: IntegerColumn
@@ -181,4 +182,7 @@ def _joined_values(parts: Sequence[Column]) -> Column:
         return stacked(parts)
     if kinds <= {IntegerColumn, PollColumn}:
         return PollColumn.joined(parts)
+    keyed = sum(len(part) for part in parts if isinstance(part, KeyValueColumn))
+    if 2 * keyed > sum(map(len, parts)):
+        return columns.joined([KeyValueColumn.of(part) for part in parts])
     return ObjectColumn(np.concatenate([ObjectColumn.of(part).items for part in parts]))

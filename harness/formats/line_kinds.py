@@ -68,8 +68,14 @@ class Micro(NamedTuple):
     is_list: bool = False
 
 
-Piece = Position | Value
-"""Part of a list: consecutive integers, or a value that is the same in all lines."""
+class InnerList(NamedTuple):
+    """The position of a list of integers within another list, as in `[key [old new]]`."""
+
+    number: int
+
+
+Piece = Position | InnerList | Value
+"""Part of a list: consecutive integers, a list of them, or a value that all lines share."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -132,12 +138,19 @@ def _located(event: Event, count: int) -> Kind | None:
         if micro is None:
             return None
     elif isinstance(event.value, list):
-        pieces = tuple(_position(item) or item for item in event.value)
+        pieces = tuple(map(_piece, event.value))
         if any(isinstance(item, Position) and item.sign < 0 for item in pieces):
             return None
     if micro is None and positions["value"] is None and not _is_same_for_all(event.value, pieces):
         return None
     return Kind(integers=count, event=event, positions=found, pieces=pieces, micro=micro)
+
+
+def _piece(item: Value) -> Piece:
+    match item:
+        case [inner] if (position := _position(inner)) and position.sign > 0:
+            return InnerList(position.number)
+    return _position(item) or item
 
 
 def _entries(event: Event) -> range | None:
@@ -165,7 +178,9 @@ def _is_same_for_all(value: Value, pieces: tuple[Piece, ...] | None = None) -> b
     pieces: those of a list, whose integers have been located. A missing process is 0.
     """
     if pieces is not None:
-        return all(isinstance(item, Position) or _is_same_for_all(item) for item in pieces)
+        return all(
+            isinstance(item, (Position, InnerList)) or _is_same_for_all(item) for item in pieces
+        )
     if isinstance(value, str):
         return _MARKED not in value
     if isinstance(value, (list, dict)):

@@ -58,6 +58,11 @@ class PollColumn(Column):
         return PollColumn(self.numbers.take(rows), self.results.take(rows))
 
     def codes(self) -> CodedColumn:
-        numbers, results = self.numbers.codes(), self.results
-        items = np.where(results.items < 0, numbers.items, results.items + len(numbers.dictionary))
-        return CodedColumn(items, numbers.dictionary + results.dictionary)
+        return numbers_or(self.numbers, self.results)
+
+
+def numbers_or(numbers: IntegerColumn, others: CodedColumn) -> CodedColumn:
+    """Merge integers with the values of the remaining rows, none of which is an integer."""
+    codes = numbers.codes()
+    items = np.where(others.items < 0, codes.items, others.items + len(codes.dictionary))
+    return CodedColumn(items, codes.dictionary + others.dictionary)

@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, compress, repeat
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -36,9 +37,11 @@ from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.value import Value
 from splitbrain.formats.event_table import TYPES, Events, EventTable, joined
 from splitbrain.formats.field_names import SeenFields
+from splitbrain.formats.key_values import KeyValueColumn
 from splitbrain.formats.line_kinds import (
     ABSENT,
     NOWHERE,
+    InnerList,
     Kind,
     Piece,
     Position,
@@ -132,6 +135,34 @@ def _by_kind(values: Sequence[object], codes: Integers) -> NDArray[np.generic]:
     return found
 
 
+class _KeyValue(NamedTuple):
+    """Where the lines of one kind have the parts of `[key value]`."""
+
+    key: int = NOWHERE
+    has_number: bool = False
+    """The value is an integer, and so shares its position with the key."""
+    pair: int = NOWHERE
+    """The position of a value `[old new]`."""
+    constant: Value = None
+
+    @classmethod
+    def of(cls, kind: Kind) -> _KeyValue | None:
+        """Return None if these lines have a value of another form."""
+        match kind.pieces:
+            case [Position(key)]:
+                return cls(key, has_number=True)
+            case [Position(key), InnerList(pair)]:
+                return cls(key, pair=pair)
+            case [Position(key), None | str() as constant]:
+                return cls(key, constant=constant)
+        is_missing = kind.event is not None and kind.event.value is None and kind.entries is None
+        return cls() if is_missing else None
+
+    @property
+    def is_key_alone(self) -> bool:
+        return self.key != NOWHERE and self == _KeyValue(self.key)
+
+
 class _Block:
     """The lines of a block that describe operations: the kind and the first integer of each."""
 
@@ -205,7 +236,9 @@ class _Block:
         return build(np.where(numbers.present, items, fixed).tolist())
 
     def _values(self) -> Column:
-        """Return a column of integers, polls or transactions; of objects for anything else."""
+        """Return a column of keys with values, integers, polls or transactions; else of objects."""
+        if (keyed := self._key_values()) is not None:
+            return keyed
         numbers = self._integers("value")
         has_polls = any(kind.entries is not None for kind in self._kinds)
         plain = self._with_polls(numbers) if has_polls else numbers
@@ -231,6 +264,41 @@ class _Block:
             column.items[rows] = np.fromiter(values, np.object_, len(rows))
         return column
 
+    def _key_values(self) -> KeyValueColumn | None:
+        """Return the values if each is `[key value]` or missing, and some are `[key nil]`."""
+        layouts = [_KeyValue.of(kind) for kind in self._kinds]
+        known = [layout for layout in layouts if layout is not None]
+        if len(known) < len(layouts) or not any(layout.is_key_alone for layout in known):
+            return None
+        has_key = self._flags([layout.key != NOWHERE for layout in known])
+        has_number = self._flags([layout.has_number for layout in known])
+        begin, count = self._ranges([layout.key for layout in known])
+        if (has_key & (count != 1 + has_number)).any():
+            return None
+        key, number = (self._items.take(at, mode="clip") for at in (begin, begin + 1))
+        others = self._texts([layout.constant for layout in known])
+        rows = np.flatnonzero(self._flags([layout.pair != NOWHERE for layout in known]))
+        if len(rows):
+            begin, count = self._ranges([layout.pair for layout in known])
+            if (count[rows] != 2).any():
+                return None
+            old, new = (self._items[begin[rows] + at].tolist() for at in (0, 1))
+            table = {text: code for code, text in enumerate(others.dictionary)}
+            texts = map("[{},{}]".format, old, new)
+            others.items[rows] = [table.setdefault(text, len(table)) for text in texts]
+            others = CodedColumn(others.items, tuple(table))
+        return KeyValueColumn(
+            key=IntegerColumn(key * has_key, has_key),
+            numbers=IntegerColumn(number * has_number, has_number),
+            others=others,
+        )
+
+    def _ranges(self, positions: Sequence[int]) -> tuple[Integers, Integers]:
+        """Return for each line the first item, and the number of items, at its kind's position."""
+        at = self._first + np.array(positions).take(self._codes)
+        begin = self._starts.take(at, mode="clip")
+        return begin, self._starts.take(at + 1, mode="clip") - begin
+
     def _with_polls(self, numbers: IntegerColumn) -> PollColumn:
         """Add the results of polls. Raises: ValueError for an entry that is not a pair."""
         rows = np.flatnonzero(self._flags([kind.entries is not None for kind in self._kinds]))
@@ -247,12 +315,13 @@ class _Block:
         """Yield a list for each line, made of these pieces."""
         columns: list[Iterable[list[Value]]] = []
         for piece in pieces:
-            if not isinstance(piece, Position):
+            if not isinstance(piece, (Position, InnerList)):
                 columns.append(repeat([piece], len(first)))
                 continue
             begin = self._starts[first + piece.number].tolist()
             end = self._starts[first + piece.number + 1].tolist()
-            columns.append(self._items[a:b].tolist() for a, b in zip(begin, end, strict=True))
+            lists = (self._items[a:b].tolist() for a, b in zip(begin, end, strict=True))
+            columns.append(lists if isinstance(piece, Position) else ([inner] for inner in lists))
         return (list(chain.from_iterable(parts)) for parts in zip(*columns, strict=True))
 
     def _transactions(self) -> TransactionColumn:

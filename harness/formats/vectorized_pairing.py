@@ -36,6 +36,7 @@ from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, OPEN, History
 from splitbrain.core.resource_limits import give_back_memory
 from splitbrain.core.value import Value, canonical, from_canonical, same
 from splitbrain.formats.event_table import TYPES, EventTable
+from splitbrain.formats.key_values import KeyValueColumn
 from splitbrain.formats.operation_names import ALIASES
 from splitbrain.formats.pairing import (
     DRAIN,
@@ -205,6 +206,10 @@ class _Quick:
             # An open operation gets the row of the first event, an invocation without a result.
             polled = events.value.results.take(np.maximum(self._done, 0))
             return key, given, PollColumn(numbers, polled).codes(), changed, 0
+        if isinstance(events.value, KeyValueColumn) and not present_in(key).any():
+            split = self._key_values(events.value, reports, returns)
+            if split is not None:
+                return split.key, split.argument, split.result, 0, _distinct(split.key)
         argument, result, changed = self._objects(silent & reports, returns)
         values, tupled = self._without_tuples(_Values(key, argument, result), outcome)
         return values.key, _narrow(values.argument), _narrow(values.result), changed, tupled
@@ -224,6 +229,24 @@ class _Quick:
         np.multiply(last.items, returns, out=last.items)
         changed = int((settles & present).sum())
         return IntegerColumn(items, present | chosen), IntegerColumn(last.items, returns), changed
+
+    def _key_values(
+        self, given: KeyValueColumn, reports: Booleans, returns: Booleans
+    ) -> _Values | None:
+        """Extract keys from values in the usual case; None leaves it to `_without_tuples`.
+
+        Usually only reads have results, and all others complete as they were invoked.
+        """
+        first, last, reads = given.take(self._begun), given.take(self._done), self._is("read")
+        has_other_key = ~last.key.present | (last.key.items != first.key.items)
+        is_unusual = (
+            ~first.key.present
+            | (has_other_key & (reports | returns))
+            | np.where(reads, first.has_value(), returns | (reports & first.differs_from(last)))
+        )
+        if is_unusual.any() or not reads.any():
+            return None
+        return _Values(first.key, first.without_keys(~reads), last.without_keys(returns))
 
     def _objects(
         self, settles: Booleans, returns: Booleans
@@ -270,7 +293,7 @@ class _Quick:
                 raise _IrregularError
             columns.append(split)
         plain_operations = _Values(*(build(items) for items in zip(*columns, strict=True)))
-        return plain_operations, len(plain_operations.key.codes().dictionary)
+        return plain_operations, _distinct(plain_operations.key)
 
     def _functions_of(self, rows: Integers) -> Iterator[str]:
         return map(self._names.__getitem__, self._events.f.items[rows].tolist())
@@ -299,6 +322,12 @@ class _Quick:
             return missing(len(self._begun))
         last = np.where(self._finished, column.items[self._done], -1)
         return CodedColumn(last.astype(np.int32), column.dictionary)
+
+
+def _distinct(keys: Column) -> int:
+    if isinstance(keys, IntegerColumn):
+        return 1 + int(np.count_nonzero(np.diff(np.sort(keys.items))))
+    return len(keys.codes().dictionary)
 
 
 def _following(process: Integers) -> Integers:

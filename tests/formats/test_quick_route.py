@@ -312,3 +312,38 @@ def test_no_object_is_made_of_polls(tmp_path):
     )
     assert isinstance(json_table(path).joined().value, PollColumn)
     assert read_history(path).history[0].result == [[3, 10], [4, 11]]
+
+
+def _of_independent_keys(rng, odd_share):
+    """Draw the events of registers as jepsen.independent records them."""
+    odd = [None, 1, True, [1], [1, 2, 3], [9, 1], [0, 0], [0, None], [0, "a"], [0, [1]], [0, -1]]
+    odd += [[-1, 1], ["k", None], [0, 2**63], [0, [1, 2, 3]], [0, [2, 1]], [0, 1, None], [0, 1.0]]
+    for process in range(rng.randrange(1, 9)):
+        key, old, new = (rng.randrange(3) for _ in range(3))
+        read = ("read", None, rng.choice([None, old]))
+        choices = [read, ("write", new, new), ("cas", [old, new], [old, new])]
+        f, *both = rng.choice(choices) if process else read
+        if rng.random() < odd_share:
+            f = "increment"
+        kinds = ("invoke", rng.choice(["ok", "ok", "ok", "fail", "info"]))
+        for kind, value in list(zip(kinds, both, strict=True))[: rng.choice([1, 2, 2, 2, 2])]:
+            whole = rng.choice(odd) if rng.random() < odd_share else [key, value]
+            yield f"{{:process {process}, :type :{kind}, :f :{f}, :value {as_edn(whole)}}}\n"
+
+
+def test_independent_keys_are_read_as_one_by_one(tmp_path, monkeypatch):
+    path, quick = tmp_path / "h.edn", 0
+    for seed in range(500):
+        rng = random.Random(seed)
+        monkeypatch.setattr(line_blocks, "_BLOCK_BYTES", rng.choice([300, 10_000]))
+        path.write_text("".join(_of_independent_keys(rng, odd_share=0.1)))
+        quick += agree(path, edn_table, edn_events, observed=seed % 2 == 0)[0]
+    assert quick > 250
+
+
+def test_independent_keys_need_no_object_for_each_value(tmp_path, monkeypatch):
+    monkeypatch.setattr(vectorized_pairing._Quick, "_objects", None)
+    path = tmp_path / "h.edn"
+    for seed in range(20):
+        path.write_text("".join(_of_independent_keys(random.Random(seed), odd_share=0)))
+        assert agree(path, edn_table, edn_events, observed=True)[0]
