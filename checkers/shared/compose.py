@@ -57,7 +57,7 @@ def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
         calls = [f"{at.filename}:{at.lineno} in {at.name}: {at.line}" for at in own_frames(error)]
         return _failed(checker, f"the checker crashed: {located_error(error)}", *reversed(calls))
     if not isinstance(verdict, Verdict):
-        at = definition_location(_unlimited(checker).check)
+        at = definition_location(unlimited(checker).check)
         problem = f"the checker returned {type(verdict).__name__} instead of a verdict ({at})"
         return _failed(checker, problem)
     return _storable(verdict)
@@ -76,12 +76,13 @@ def _checked(checker: Checker, evidence: Evidence) -> Verdict:
 def _failed(checker: Checker, reason: str, *details: str) -> Verdict:
     """Return the verdict of a checker that did not work; a user's has made a mistake."""
     verdict = unknown(reason, *details)
-    if is_users(_unlimited(checker)):
+    if is_users(unlimited(checker)):
         return verdict.with_gaps([Gap(GapKind.FAILED_PLUGIN, reason)])
     return Rule.NOT_CHECKED.apply(verdict, reason)
 
 
-def _unlimited(checker: Checker) -> Checker:
+def unlimited(checker: Checker) -> Checker:
+    """Return a checker without its limits."""
     return checker.checker if isinstance(checker, Limited) else checker
 
 

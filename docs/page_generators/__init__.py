@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from page_generators import commands, databases, fault_matrix, workloads
+from page_generators import commands, databases, fault_matrix, rules, workloads
 
 PAGES: Mapping[str, Callable[[], str]] = {
     "reference/commands.md": commands.page,
     "reference/fault-matrix.md": fault_matrix.page,
+    "reference/rules.md": rules.page,
     "reference/workloads.md": workloads.page,
     **{f"databases/{name}.md": partial(databases.page, name) for name in databases.NAMES},
 }

@@ -11,16 +11,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from splitbrain import catalog
+from splitbrain.checking.case import Case
 from splitbrain.checking.chosen_model import has_own_state, require_model
-from splitbrain.checking.failed_plugins import with_failed_plugins
 from splitbrain.checking.final_reads import with_final_facts
 from splitbrain.checking.history_file import check_file
-from splitbrain.checking.judge import STREAMED, judge_all, overall, result_to_value
+from splitbrain.checking.judge import STREAMED, judge_all, judge_run, overall
 from splitbrain.checking.lost_evidence import (
     missing_checkers,
-    stored_verdicts,
-    with_earlier_findings,
-    with_missing_evidence,
 )
 from splitbrain.checking.meanings import IGNORED, MEANINGS
 from splitbrain.checking.options import (
@@ -32,21 +29,28 @@ from splitbrain.checking.options import (
     facts_for,
     with_facts,
 )
+from splitbrain.checking.rules import Rule
 from splitbrain.core.errors import StoreError, UsageError
-from splitbrain.core.evidence import Evidence, MissingEvidence, from_history, missing_evidence
+from splitbrain.core.evidence import Evidence, MissingEvidence, from_history
 from splitbrain.core.history import History
 from splitbrain.core.journal import INTERRUPTED
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.resource_limits import USUAL, Limits, within
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Status, Verdict, judged_from_value, unknown
-from splitbrain.findings.explained import known_findings
+from splitbrain.core.verdict import Verdict, valid
 from splitbrain.formats.imported import Imported
 from splitbrain.formats.read import read_history
 from splitbrain.formats.recognize import history_in
 from splitbrain.store.expected_files import disk_bytes
 from splitbrain.store.reading import named, read_json_file, readable
+from splitbrain.store.result_file import (
+    RESULT,
+    StoredResult,
+    result_from_value,
+    result_if_readable,
+    result_to_value,
+)
 from splitbrain.store.run_directory import RunDirectory, StoredRun, is_run, load_run
 
 CHECKERS = "checkers.json"
@@ -110,31 +114,25 @@ def show_path(path: Path, limits: Limits = USUAL) -> RunResult:
     """Return a stored run with its verdicts; a run that was never judged is unknown."""
     with readable(path), within(_for_run(limits, path), path):
         stored = load_run(path)
-    result = stored.result
-    if result is None:
+    if stored.result is None:
         why = f"the run was not judged: do it now with `splitbrain check {path}`"
-        return _result(stored, {"run": unknown(why)})
-    with named(path / "result.json"):
-        status, verdicts = judged_from_value(result)
-    assert isinstance(result, dict)
-    evidence = stored.evidence
-    missing = missing_evidence(evidence)
-    if _phases(stored)[-1:] != ["done"]:
-        missing = (*missing, MissingEvidence("the end of the journal is missing", None))
-    lost = missing_checkers(evidence.expected, _named(path))
-    verdicts = stored_verdicts(verdicts, evidence.expected, missing, lost)
-    if status is Status.VALID and (missing or lost):
-        status = Status.UNKNOWN
-    failure, trace_hash = result.get("failure"), result.get("trace_hash")
-    repetitions = result.get("repetitions")
+        return _unjudged(stored, why, {})
+    with named(path / RESULT):
+        before = result_from_value(stored.result)
+    is_cut = _phases(stored)[-1:] != ["done"]
+    case = dataclasses.replace(
+        _case(stored, before),
+        verdicts=before.verdicts,
+        has_ended=before.status is overall(before.verdicts),  # else it was judged as unfinished
+        also_missing=(MissingEvidence("the end of the journal is missing", None),)
+        if is_cut
+        else (),
+    )
     return dataclasses.replace(
-        _result(stored, verdicts),
-        status=status,
-        trace_hash=trace_hash if isinstance(trace_hash, str) else None,
-        repetitions=tuple(map(str, repetitions)) if isinstance(repetitions, list) else (),
-        failure=failure if isinstance(failure, str) else None,
-        refused=result.get("refused") is True,
-        interrupted=result.get("interrupted") is True,
+        judge_run(case),
+        goals=before.goals,
+        trace_hash=before.trace_hash,
+        repetitions=before.repetitions,
     )
 
 
@@ -146,13 +144,13 @@ def watch_path(path: Path) -> RunResult:
     """
     with readable(path), within(USUAL, path):
         stored = load_run(path)
-    verdicts: dict[str, Verdict] = {"run": unknown("the run is still in progress")}
+    verdicts: dict[str, Verdict] = {}
     recipes = dict(_recipes(path)) if stored.evidence.history else {}
     if STREAMED in recipes:
         checker = build_checker(STREAMED, recipes[STREAMED], CheckOptions(limits=USUAL))
         found = judge_all([checker], stored.evidence)
-        verdicts |= {name: verdict for name, verdict in found.items() if verdict.anomalies}
-    return _result(stored, verdicts)
+        verdicts = {name: verdict for name, verdict in found.items() if verdict.anomalies}
+    return _unjudged(stored, "the run is still in progress", verdicts)
 
 
 def export_history(
@@ -204,24 +202,22 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
         checkers, refused = checkers_for(_recipes(path) if has_recipes else [], options, path)
     facts = facts_for(stored.evidence.facts, options, checkers)
     evidence = dataclasses.replace(stored.evidence, facts=facts)
-    verdicts: Mapping[str, Verdict] = {**judge_all(checkers, evidence), **refused}
-    if not options.checkers:
-        verdicts = _with_lost_evidence(verdicts, stored, options)
-        shown = stored.result.get("failure") if isinstance(stored.result, dict) else None
-        verdicts = with_failed_plugins(verdicts, evidence, shown)
-    result = _result(stored, verdicts)
-    result = dataclasses.replace(result, evidence=dataclasses.replace(result.evidence, facts=facts))
-    before = stored.result if isinstance(stored.result, dict) else _end_in_journal(stored)
-    failure = before.get("failure")
-    result = dataclasses.replace(
-        result,
-        status=overall(verdicts, sound=_ended(stored)),
-        failure=failure if isinstance(failure, str) else None,
-        refused=before.get("refused") is True,
-        interrupted=before.get("interrupted") is True,
-        notes=(*result.notes, *_unfinished(stored)),
-        warnings=(*(_left_out(before, verdicts) if options.checkers else ()), *result.warnings),
+    before = result_if_readable(stored.result)
+    is_same = options == CheckOptions(limits=options.limits, minimize=options.minimize)
+    case = dataclasses.replace(
+        _case(stored, before),
+        evidence=evidence,
+        verdicts=refused,
+        is_partial=bool(options.checkers),
+        earlier=before.verdicts if before is not None and is_same else {},
+        notes=(*stored.warnings, *_unfinished(stored)),
     )
+    result = judge_run(case, checkers)
+    if before is not None:
+        left_out = _left_out(before.verdicts, result.verdicts) if options.checkers else ()
+        result = dataclasses.replace(
+            result, goals=before.goals, warnings=(*left_out, *result.warnings)
+        )
     if not options.checkers and not options.facts and stored.result is None:
         result = _keep(RunDirectory(path), result)
     if not options.minimize:
@@ -231,42 +227,21 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
     return with_minimal_histories(result, checkers)
 
 
-def _left_out(stored_result: Mapping[str, Value], verdicts: Mapping[str, Verdict]) -> Iterator[str]:
+def _left_out(earlier: Mapping[str, Verdict], verdicts: Mapping[str, Verdict]) -> Iterator[str]:
     """Yield a warning if `--checker` has replaced checkers that had judged the run."""
-    earlier = stored_result.get("verdicts")
-    left_out = {
-        name: verdict.get("status")
-        for name, verdict in (earlier.items() if isinstance(earlier, dict) else ())
-        if name not in verdicts and isinstance(verdict, dict) and verdict.get("judges", True)
-    }
-    if left_out:
-        names = [name if said == "valid" else f"{name} ({said})" for name, said in left_out.items()]
+    names = [
+        name if verdict.valid else f"{name} ({verdict.status})"
+        for name, verdict in earlier.items()
+        if name not in verdicts and verdict.judges
+    ]
+    if names:
         yield f"this verdict leaves out the run's own checkers: {', '.join(names)}"
-
-
-def _with_lost_evidence(
-    verdicts: Mapping[str, Verdict], stored: StoredRun, options: CheckOptions
-) -> Mapping[str, Verdict]:
-    """Compare a run's evidence with what it had to leave, and add what is missing to its verdicts.
-
-    Anomalies found while the evidence was complete remain, unless the options differ.
-    """
-    missing = missing_evidence(stored.evidence)
-    lost = missing_checkers(stored.evidence.expected, _named(stored.path))
-    if not missing and not lost:
-        return verdicts
-    verdicts = {**verdicts, **{name: unknown(item.text) for name, item in lost.items()}}
-    is_same = options == CheckOptions(limits=options.limits, minimize=options.minimize)
-    if is_same and stored.result is not None:
-        with named(stored.path / "result.json"):
-            verdicts = with_earlier_findings(verdicts, judged_from_value(stored.result)[1])
-    return with_missing_evidence(verdicts, missing)
 
 
 def _keep(run: RunDirectory, result: RunResult) -> RunResult:
     """Store the verdicts of a run that was never judged; return them even if that fails."""
     try:
-        run.write_json("result.json", result_to_value(result))
+        run.write_json(RESULT, result_to_value(result))
     except StoreError as error:
         return dataclasses.replace(
             result, notes=(*result.notes, f"the result was not stored: {error}")
@@ -274,22 +249,39 @@ def _keep(run: RunDirectory, result: RunResult) -> RunResult:
     return result
 
 
-def _ended(stored: StoredRun) -> bool:
-    """Return whether a run completed, instead of being interrupted or killed."""
-    result = stored.result if isinstance(stored.result, dict) else {}
-    is_sound = result.get("failure") is None and result.get("interrupted") is not True
-    phases = _phases(stored)
-    is_over = "final" in phases and phases[-1] == "done" and not _end_in_journal(stored)
-    return is_sound and is_over
+def _case(stored: StoredRun, before: StoredResult | None) -> Case:
+    """Return a stored run with how it ended: as its result says, else as its journal does."""
+    phases, names = stored.evidence.phases, _phases(stored)
+    is_done = names[-1:] == ["done"]
+    reason = phases[-1][1].reason if phases and is_done else None
+    case = Case(
+        label=stored.path.name if stored.plan is None else _label(stored.plan),
+        path=stored.path,
+        evidence=stored.evidence,
+        plan=stored.plan,
+        schedule=stored.schedule,
+        notes=stored.warnings,
+        failure=None if reason == INTERRUPTED else reason,
+        interrupted=reason == INTERRUPTED,
+        has_ended=is_done and "final" in names and reason is None,
+        lost_checkers=missing_checkers(stored.evidence.expected, _named(stored.path)),
+    )
+    if before is None:
+        return case
+    return dataclasses.replace(
+        case, failure=before.failure, refused=before.refused, interrupted=before.interrupted
+    )
 
 
-def _end_in_journal(stored: StoredRun) -> Mapping[str, Value]:
-    """Return the journal's record of a failure or interruption, with the keys of result.json."""
-    phases = stored.evidence.phases
-    reason = phases[-1][1].reason if phases and phases[-1][1].name == "done" else None
-    if reason is None:
-        return {}
-    return {"interrupted": True} if reason == INTERRUPTED else {"failure": reason}
+def _unjudged(stored: StoredRun, why: str, found: Mapping[str, Verdict]) -> RunResult:
+    """Return the result of a run that has none yet, so that its evidence may be still to come."""
+    case = dataclasses.replace(
+        _case(stored, None),
+        evidence=dataclasses.replace(stored.evidence, expected=None),
+        verdicts={"run": Rule.NOT_CHECKED.apply(valid(), why), **found},
+        is_partial=True,
+    )
+    return dataclasses.replace(judge_run(case), evidence=stored.evidence)
 
 
 def _unfinished(stored: StoredRun) -> Iterator[str]:
@@ -326,27 +318,3 @@ def _recipes(path: Path) -> Recipes:
 def _label(plan: Plan) -> str:
     """Return the names of system and workload; for a reference, the part after the colon."""
     return f"{plan.system.rpartition(':')[2]} {plan.workload.rpartition(':')[2]}"
-
-
-def _result(stored: StoredRun, verdicts: Mapping[str, Verdict]) -> RunResult:
-    from splitbrain.checking.warnings import warnings_of  # noqa: PLC0415 - slow to import
-
-    plan = stored.plan
-    return RunResult(
-        label=stored.path.name if plan is None else _label(plan),
-        path=stored.path,
-        status=overall(verdicts),
-        verdicts=verdicts,
-        evidence=stored.evidence,
-        plan=plan,
-        schedule=stored.schedule,
-        notes=stored.warnings,
-        warnings=warnings_of(stored.evidence, verdicts.values()),
-        goals=_goals(stored.result),
-        known_findings=known_findings(plan, verdicts, stored.evidence),
-    )
-
-
-def _goals(result: Value) -> Mapping[str, bool]:
-    goals = result.get("goals") if isinstance(result, dict) else None
-    return {name: found is True for name, found in goals.items()} if isinstance(goals, dict) else {}

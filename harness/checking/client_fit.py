@@ -13,15 +13,17 @@ from collections.abc import Iterator, Mapping, Sequence
 import numpy as np
 
 from splitbrain.checkers.every_run.stats import client_errors, most_frequent_error
+from splitbrain.checkers.shared.compose import unlimited
 from splitbrain.checkers.shared.phrases import shown
 from splitbrain.checkers.shared.shapes import COLLECTION, NUMBER, NUMBERS, Form
+from splitbrain.checking.rules import Rule
 from splitbrain.core.columns import IntegerColumn, present_in
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import OK_CODE, History
-from splitbrain.core.verdict import Checker, Verdict, unknown
+from splitbrain.core.verdict import Checker, Verdict
 
-LEAST_OPERATIONS = 3
+LEAST_OPERATIONS = Rule.UNFIT_CLIENT["operations"]
 """One or two odd answers do not show what a client always does."""
 _READ_RESULTS: Mapping[str, Form] = {
     **dict.fromkeys(("accounts", "counter", "monotonic"), NUMBER),
@@ -55,7 +57,7 @@ def with_client_fit(
     changed = dict(verdicts)
     for name in of_client:
         if verdicts[name].anomalies:
-            changed[name] = unknown(gap.text).with_gaps([gap])
+            changed[name] = Rule.UNFIT_CLIENT.discard(verdicts[name], gap.text).with_gaps([gap])
         elif name == of_client[0]:
             changed[name] = verdicts[name].with_gaps([gap])
     return changed
@@ -69,7 +71,7 @@ def unfit_reason(verdicts: Mapping[str, Verdict]) -> str | None:
 
 def is_standard(checker: Checker) -> bool:
     """Return whether a checker's name says what operations mean: it is ours, with our model."""
-    if not type(checker).__module__.startswith("splitbrain.checkers."):
+    if not type(unlimited(checker)).__module__.startswith("splitbrain.checkers."):
         return False
     return checker.name != "linearizable" or checker.parameters()["model"] is None
 

@@ -15,11 +15,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from splitbrain.checkers.shared.compose import Limited
+from splitbrain.checkers.shared.compose import unlimited
 from splitbrain.checkers.shared.numbering import holds
 from splitbrain.checkers.shared.phrases import listed
+from splitbrain.checking.case import Case
 from splitbrain.checking.jepsen_store import described_test, difference
-from splitbrain.checking.judge import judge_all, overall
+from splitbrain.checking.judge import judge_all, judge_run, overall
 from splitbrain.checking.misfit import misfit_results, unaffected, without_outcomes
 from splitbrain.checking.nothing_changed import why_nothing_changed
 from splitbrain.checking.options import INITIAL, CheckOptions, checkers_for, facts_for, with_facts
@@ -30,6 +31,7 @@ from splitbrain.checking.other_readings import (
     stricter_readings,
 )
 from splitbrain.checking.reading import HistoryFile, Reading, reading_of
+from splitbrain.checking.rules import Rule
 from splitbrain.checking.weaker_levels import OPERATION_LIMIT, weaker_checks
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, from_history
@@ -94,14 +96,14 @@ def check_file(path: Path, options: CheckOptions, imported: Imported | None) -> 
         judged = _after_stricter_readings(file, judged, options)
     if judged.status is Status.VALID:
         judged = _after_readings_of_deletes(file, judged, options)
-    result = RunResult(
+    case = Case(
         label=f"{_name_of(path, options)} ({imported.format})",
         path=path,
-        status=judged.status,
         verdicts=judged.verdicts,
         evidence=judged.evidence,
         notes=(*judged.reading.notes, *_limits_of_verdict(file, judged, options)),
     )
+    result = judge_run(case)
     if not options.minimize:
         return result
     from splitbrain.checking.minimize import with_minimal_histories  # noqa: PLC0415 - slow to import
@@ -135,39 +137,36 @@ def _judged(file: HistoryFile, reading: Reading, options: CheckOptions) -> _Judg
     if reading.misfit is not None:
         name, rest = reading.checker, None
         if name in _BY_KEY and not reading.recipes[0][1] and not options.parameters:
-            rest = unaffected(_own(checkers[0]), reading.history, facts.get(INITIAL))
+            rest = unaffected(unlimited(checkers[0]), reading.history, facts.get(INITIAL))
         if rest is not None:
             verdict = judge_all(checkers, replace(evidence, history=rest))[name]
             if verdict.anomalies:
-                verdict = _doubted(verdict, [f"not checked: {reading.misfit.why}"])
+                verdict = Rule.UNFIT_OPERATIONS.apply(verdict, f"not checked: {reading.misfit.why}")
                 return _Judged(reading, checkers, evidence, {name: verdict})
         advice = f"to judge those that fit, add --checker {name}; or choose --checker or --model"
-        verdict = unknown(f"not all operations are those of {name}: {reading.misfit.why}", advice)
+        why = f"not all operations are those of {name}: {reading.misfit.why}"
+        verdict = Rule.UNFIT_OPERATIONS.apply(unknown(advice), why)
         return _Judged(reading, checkers, evidence, {name: verdict})
     is_named = bool(options.checkers or options.model) and not file.imported.checkers
-    misfits = [misfit_results(_own(item), reading.history) for item in checkers if is_named]
-    history, reasons = reading.history, [*file.imported.doubts]
+    misfits = [misfit_results(unlimited(item), reading.history) for item in checkers if is_named]
+    history, reasons = reading.history, [(Rule.DOUBTFUL_FILE, why) for why in file.imported.doubts]
     if not options.has_own_code and not file.imported.checkers:
         untested = why_nothing_changed(history, has_final_reads=FINAL in file.imported.ignored)
         if untested is not None:
-            reasons.append(untested)
+            reasons.append((Rule.NOTHING_CHANGED, untested))
     for misfit in filter(None, misfits):
         history = without_outcomes(history, misfit.rows)
-        reasons.append(f"not checked: {misfit.why}")
+        reasons.append((Rule.UNFIT_OPERATIONS, f"not checked: {misfit.why}"))
     verdicts = judge_all(checkers, replace(evidence, history=history))
-    if reasons:
-        verdicts = {name: _doubted(verdict, reasons) for name, verdict in verdicts.items()}
+    for rule, why in reversed(reasons):  # each puts its reason first
+        verdicts = _after(rule, verdicts, why)
     return _Judged(reading, checkers, evidence, {**verdicts, **refused})
 
 
-def _own(checker: Checker) -> object:
-    """Return a checker without its limits."""
-    return checker.checker if isinstance(checker, Limited) else checker
-
-
-def _doubted(verdict: Verdict, reasons: Sequence[str]) -> Verdict:
-    status = Status.UNKNOWN if verdict.valid else verdict.status
-    return replace(verdict, status=status, reasons=(*reasons, *verdict.reasons))
+def _after(
+    rule: Rule, verdicts: Mapping[str, Verdict], text: str, excused: str | None = None
+) -> Mapping[str, Verdict]:
+    return {name: rule.apply(verdict, text, excused=excused) for name, verdict in verdicts.items()}
 
 
 def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOptions) -> _Judged:
@@ -180,12 +179,14 @@ def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOpti
     names = listed(list(dict.fromkeys(item.name for item in anomalies)))
     if _is_beyond_elle(file, judged, options):
         why = f"{names} is found, which the test's model allows as Elle defines it"
-        return _withdrawn(judged, f"{why}; to count it, name the level with --consistency")
+        return _withdrawn(
+            Rule.ALLOWED_BY_ELLE, judged, f"{why}; to count it, name the level with --consistency"
+        )
     is_bank = "transfer" in judged.reading.history.functions or file.test.workload == "bank"
     is_named = options.checkers or options.parameters or file.imported.checkers
     if any(item.name == "wrong-total" for item in anomalies) and not (is_bank or is_named):
         why = "the sums of the reads differ, but no transfer shows that they are of accounts"
-        return _withdrawn(judged, f"{why}: if they are, add --checker bank")
+        return _withdrawn(Rule.NO_TRANSFERS, judged, f"{why}: if they are, add --checker bank")
     others = other_readings(file, judged.reading, options, anomalies)
     while True:
         with within(options.limits, file.path):
@@ -196,12 +197,20 @@ def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOpti
         if reading.misfit is not None and not (anomalies and judged.reading.misfit):
             continue
         if not anomalies:
-            return _withdrawn(judged, f"all fit if {other.condition}: add {other.option}")
+            return _withdrawn(
+                Rule.OTHER_READING, judged, f"all fit if {other.condition}: add {other.option}"
+            )
         if other.is_settled:
             note = f"reads show that {other.condition} (else: {other.otherwise})"
-            return _judged(file, _noted(reading, note), other.options)
+            settled = _judged(file, _noted(reading, note), other.options)
+            remaining = {item.name for item in settled.anomalies}
+            gone = next((item.name for item in anomalies if item.name not in remaining), None)
+            return replace(
+                settled, verdicts=_after(Rule.EVIDENT_READING, settled.verdicts, note, gone)
+            )
         if not _is_invalid(file, reading, other, judged):
             return _withdrawn(
+                Rule.OTHER_READING,
                 judged,
                 f"{names} is found, but not if {other.condition}: if that is so, add "
                 f"{other.option}, otherwise {other.otherwise}",
@@ -249,7 +258,7 @@ def _doubted_by(other: OtherReading, judged: _Judged, what: str) -> _Judged:
     """Return unknown instead of valid verdicts. what: the result of the other reading."""
     advice = f"if that is so, add {other.option}, otherwise {other.otherwise}"
     why = f"{what} if {other.condition}: {advice}"
-    verdicts = {name: _doubted(verdict, [why]) for name, verdict in judged.verdicts.items()}
+    verdicts = _after(Rule.STRICTER_READING, judged.verdicts, why)
     return replace(judged, verdicts=verdicts)
 
 
@@ -275,10 +284,10 @@ def _is_invalid(file: HistoryFile, reading: Reading, other: OtherReading, first:
     return _judged(file, reading, other.options).status is Status.INVALID
 
 
-def _withdrawn(judged: _Judged, why: str) -> _Judged:
+def _withdrawn(rule: Rule, judged: _Judged, why: str) -> _Judged:
     def withdrawn(verdict: Verdict) -> Verdict:
         if verdict.anomalies:
-            return unknown(why)
+            return rule.discard(verdict, why)
         return verdict if judged.anomalies else replace(verdict, reasons=(*verdict.reasons, why))
 
     return replace(judged, verdicts={name: withdrawn(v) for name, v in judged.verdicts.items()})
@@ -292,7 +301,9 @@ def _limits_of_verdict(file: HistoryFile, judged: _Judged, options: CheckOptions
         if is_only_read and judged.anomalies[0].name == "thin-air-read" and not options.facts:
             yield "if the key held that value before the first operation, add --initial VALUE"
     elif judged.reading.misfit is None:
-        unchecked = {item.name: getattr(_own(item), "unchecked", "") for item in judged.checkers}
+        unchecked = {
+            item.name: getattr(unlimited(item), "unchecked", "") for item in judged.checkers
+        }
         yield from (f"{name} does not look for {what}" for name, what in unchecked.items() if what)
     if options.is_perhaps_part and judged.status is not Status.VALID:
         yield _PERHAPS_PART

@@ -1,25 +1,86 @@
-"""Runs checkers on the evidence of a run or history."""
+"""The one way from evidence to a result, for `run`, `check`, `show`, replays and hunts.
+
+1. Each checker judges the evidence. `show` takes the stored verdicts instead.
+2. The rules of `rules.py` apply in the order of their rows: first those for each checker's verdict,
+   then those for the whole run.
+3. The status is that of the worst verdict, and the result lists every rule that applied.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from splitbrain.checkers.shared.compose import judging
-from splitbrain.checking.lost_evidence import affecting, limited, with_missing_evidence
-from splitbrain.checking.overload import unless_overloaded
-from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, missing_evidence, with_gaps
-from splitbrain.core.guarantee import UNPROMISED
+from splitbrain.checking.case import Case
+from splitbrain.checking.failed_plugins import first_mistake
+from splitbrain.checking.lost_evidence import stored_verdicts
+from splitbrain.checking.rule_steps import RUN_STEPS, VERDICT_STEPS, Checked
+from splitbrain.checking.rules import Action, Rule, Stage
+from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
 from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.run import RunResult
 from splitbrain.core.spill_file import drop_mapped_pages
-from splitbrain.core.value import Value
-from splitbrain.core.verdict import Checker, Status, Verdict, unknown, verdict_to_value, worst
+from splitbrain.core.verdict import AppliedRule, Checker, Status, Verdict, valid, worst
 from splitbrain.findings.crash_signatures import with_logged_signatures
+from splitbrain.findings.explained import known_findings
 from splitbrain.signals import raise_noted
-from splitbrain.version import __version__
 
 STREAMED = "linearizable"
 """The checker whose violations can be proved during a run."""
+
+_MAKE_UNKNOWN = {str(rule) for rule in Rule if rule.value.action in (Action.DOUBT, Action.WITHDRAW)}
+
+
+def judge_run(case: Case, checkers: Sequence[Checker] = ()) -> RunResult:
+    """Return the result of a run or a history file, after these checkers and all rules."""
+    evidence = case.evidence
+    verdicts: Mapping[str, Verdict] = {
+        **judge_all(checkers, evidence),
+        **stored_verdicts(case.verdicts, evidence.expected, case.missing),
+    }
+    for rule in Rule.of(Stage.RUN):
+        verdicts = RUN_STEPS[rule](verdicts, case)
+    doubts = tuple(_doubts_of_result(case, verdicts))
+    status = overall(verdicts, sound=not doubts)
+    result = RunResult(
+        label=case.label,
+        path=case.path,
+        status=status,
+        verdicts=verdicts,
+        rules=(*_applied_rules(verdicts), *doubts),
+        evidence=evidence,
+        plan=case.plan,
+        schedule=case.schedule,
+        failure=case.failure,
+        refused=case.refused,
+        mistake=first_mistake(verdicts, evidence),
+        interrupted=case.interrupted,
+        notes=case.notes,
+    )
+    if evidence.phases is None:  # a history file
+        return result
+    from splitbrain.checking.retries import retry_hint  # noqa: PLC0415 - slow to import
+    from splitbrain.checking.warnings import warnings_of  # noqa: PLC0415
+
+    return replace(
+        result,
+        warnings=(*warnings_of(evidence, verdicts.values()), *retry_hint(result)),
+        known_findings=known_findings(case.plan, verdicts, evidence),
+    )
+
+
+def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, Verdict]:
+    """Run each checker, and apply the rules for single verdicts."""
+    if not checkers:
+        return {}
+    missing = missing_evidence(evidence)
+    can_run = all(item.need is not None for item in missing)
+    verdicts: Mapping[str, Verdict] = dict(_decided(checkers, evidence, can_run=can_run))
+    checked = Checked(dict(zip(verdicts, checkers, strict=True)), evidence, missing)
+    for rule in Rule.of(Stage.VERDICT):
+        verdicts = VERDICT_STEPS[rule](rule, verdicts, checked)
+    return _explained(verdicts, checked)
 
 
 def overall(verdicts: Mapping[str, Verdict], *, sound: bool = True) -> Status:
@@ -28,75 +89,69 @@ def overall(verdicts: Mapping[str, Verdict], *, sound: bool = True) -> Status:
     return status if sound or status is Status.INVALID else Status.UNKNOWN
 
 
-def judge_run(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, Verdict]:
-    """Run the checkers of a run; missing evidence is listed with their verdicts."""
-    verdicts = with_logged_signatures(judge_all(checkers, evidence))
-    return with_missing_evidence(verdicts, missing_evidence(evidence))
+def failed_later(result: RunResult, failure: str) -> RunResult:
+    """Return the result of a run that failed after it was judged, as when it cannot be stored."""
+    if result.failure is not None:
+        return result
+    return replace(result, failure=failure, rules=(*result.rules, Rule.ENDED_EARLY.record(failure)))
 
 
-def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, Verdict]:
-    """Run each checker; after Ctrl-C the rest are unknown, and anomalies found so far remain.
+def _decided(
+    checkers: Sequence[Checker], evidence: Evidence, *, can_run: bool
+) -> Iterator[tuple[str, Verdict]]:
+    """Yield the checkers' own verdicts; after Ctrl-C the rest are unknown.
 
-    If evidence is missing, no checker that depends on it returns valid.
+    can_run: False if evidence is missing that all depend on. Its rule then makes them unknown.
     """
-    verdicts: dict[str, Verdict] = {}
     is_over = False
-    missing = missing_evidence(evidence)
-    decisions = judging(checkers, with_gaps(evidence))
-    for checker, (name, decide) in zip(checkers, decisions, strict=True):
-        lost = affecting(missing, checker)
+    for name, decide in judging(checkers, with_gaps(evidence)):
+        verdict = valid()
         drop_mapped_pages()
         try:
             raise_noted()
-            with no_collection():
-                verdicts[name] = (
-                    unknown("interrupted before it was judged")
-                    if is_over
-                    else _as_promised(name, limited(lost, decide), evidence)
-                )
+            if can_run and not is_over:
+                with no_collection():
+                    verdict = decide()
         except KeyboardInterrupt:
             is_over = True
-            verdicts[name] = unknown("interrupted before it was judged")
-    verdicts = {name: unless_overloaded(verdict, evidence) for name, verdict in verdicts.items()}
-    if not evidence.phases:  # a history file has no client of ours
+        if is_over:
+            verdict = Rule.NOT_CHECKED.apply(verdict, "interrupted before it was judged")
+        yield name, verdict
+
+
+def _explained(verdicts: Mapping[str, Verdict], checked: Checked) -> Mapping[str, Verdict]:
+    """Complete the explanations and signatures of anomalies. This changes no status."""
+    verdicts = with_logged_signatures(verdicts)
+    if not checked.evidence.phases:  # a history file has no client of ours
         return verdicts
-    from splitbrain.checking.client_fit import with_client_fit  # noqa: PLC0415 - slow
-    from splitbrain.checking.one_connection import with_lone_observers  # noqa: PLC0415
+    from splitbrain.checking.one_connection import with_lone_observers  # noqa: PLC0415 - slow
 
-    for checker, name in zip(checkers, [*verdicts], strict=True):
-        verdicts[name] = with_lone_observers(verdicts[name], checker, evidence.history)
-    return with_client_fit(verdicts, checkers, evidence)
-
-
-def _as_promised(name: str, verdict: Verdict, evidence: Evidence) -> Verdict:
-    """Return unknown instead of anomalies that the system of a run never ruled out."""
-    if DISTURBED in evidence.facts:
-        return unknown(str(evidence.facts[DISTURBED]))
-    if verdict.anomalies and LEFTOVER in evidence.facts:
-        return unknown("the run started with data from before it")
-    unpromised = evidence.facts.get(UNPROMISED)
-    if not (verdict.anomalies and isinstance(unpromised, Mapping) and name in unpromised):
-        return verdict
-    first = verdict.anomalies[0]
-    reasons = (
-        f"{first.name} does not count without --checker {name}: {unpromised[name]}",
-        first.explanation,
-    )
-    return Verdict(status=Status.UNKNOWN, reasons=reasons, stats=verdict.stats)
-
-
-def result_to_value(result: RunResult) -> Value:
-    """Return the content of result.json."""
-    verdicts = {name: verdict_to_value(verdict) for name, verdict in result.verdicts.items()}
     return {
-        "version": __version__,
-        "label": result.label,
-        "status": result.status.value,
-        "failure": result.failure,
-        "refused": result.refused,
-        "interrupted": result.interrupted,
-        "trace_hash": result.trace_hash,
-        "repetitions": list(result.repetitions),
-        "goals": dict(result.goals),
-        "verdicts": verdicts,
+        name: with_lone_observers(verdict, checked.checkers[name], checked.evidence.history)
+        for name, verdict in verdicts.items()
     }
+
+
+def _doubts_of_result(case: Case, verdicts: Mapping[str, Verdict]) -> Iterator[AppliedRule]:
+    """Yield why a result cannot be valid, even if all its verdicts are."""
+    if case.failure is not None:
+        yield Rule.ENDED_EARLY.record(case.failure)
+    elif case.interrupted:
+        yield Rule.ENDED_EARLY.record("the run was interrupted")
+    elif not case.has_ended:
+        yield Rule.ENDED_EARLY.record("the run did not reach its end")
+    elif not any(verdict.judges for verdict in verdicts.values()):
+        yield Rule.NOTHING_CHECKED.record("nothing was checked")
+
+
+def _applied_rules(verdicts: Mapping[str, Verdict]) -> Iterator[AppliedRule]:
+    """Yield the records of all verdicts, so that each unknown one has a rule that explains it."""
+    for name, verdict in verdicts.items():
+        records = [*verdict.rules]
+        known = {(record.rule, record.text) for record in records}
+        gaps = (gap for gap in verdict.gaps if (gap.kind, gap.text) not in known)
+        records += [AppliedRule(rule=str(gap.kind), text=gap.text) for gap in gaps]
+        is_explained = any(record.rule in _MAKE_UNKNOWN for record in records)
+        if verdict.status is Status.UNKNOWN and verdict.judges and not is_explained:
+            records.append(Rule.UNDECIDED.record(verdict.reasons[0]))
+        yield from (replace(record, checker=name) for record in records)

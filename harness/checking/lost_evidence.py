@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Collection, Mapping, Sequence
 
 from splitbrain import catalog
+from splitbrain.checking.rules import Rule
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import ExpectedEvidence, MissingEvidence, Need
-from splitbrain.core.gaps import Gap, GapKind
-from splitbrain.core.verdict import Checker, Severity, Status, Verdict, severity_of, valid
+from splitbrain.core.gaps import Gap
+from splitbrain.core.verdict import Checker, Status, Verdict, valid
 
 EVIDENCE = "evidence"
 """The name under which missing evidence is reported among the checkers."""
@@ -24,18 +24,15 @@ def affecting(
     return tuple(item for item in missing if item.affects(needs))
 
 
-def limited(missing: Sequence[MissingEvidence], decide: Callable[[], Verdict]) -> Verdict:
+def limited(rule: Rule, verdict: Verdict, missing: Sequence[MissingEvidence]) -> Verdict:
     """Return a verdict that does not claim more than the evidence allows.
 
-    If evidence is missing that every checker depends on, the checker does not run.
+    missing: of the kind that the rule is named after.
     """
-    if any(item.need is None for item in missing):
-        return not_valid(valid(), missing)
-    verdict = decide()
-    if verdict.anomalies and any(item.kind is GapKind.LOST_OBSERVATION for item in missing):
-        # What seems lost may be the very message that was not stored.
-        kept = tuple(a for a in verdict.anomalies if severity_of(a.name)[0] is not Severity.LOST)
-        verdict = replace(verdict, status=Status.INVALID if kept else Status.VALID, anomalies=kept)
+    if missing:
+        verdict = rule.withdraw(
+            verdict, missing[0].text, [*filter(rule.may_excuse, verdict.anomalies)]
+        )
     return not_valid(verdict, missing)
 
 
@@ -55,7 +52,8 @@ def with_missing_evidence(
     name = EVIDENCE
     while name in verdicts:
         name += "#"
-    return {name: not_valid(valid(), missing), **verdicts}
+    listed = Rule.INCOMPLETE_RUN.apply(not_valid(valid(), missing), missing[0].text)
+    return {name: listed, **verdicts}
 
 
 def missing_checkers(
@@ -76,21 +74,19 @@ def stored_verdicts(
     verdicts: Mapping[str, Verdict],
     expected: ExpectedEvidence | None,
     missing: Sequence[MissingEvidence],
-    lost_checkers: Mapping[str, MissingEvidence],
 ) -> Mapping[str, Verdict]:
-    """Return the verdicts stored with a run, limited by the evidence that still exists."""
-    if not missing and not lost_checkers:
+    """Return the verdicts stored with a run, limited by the evidence that still exists.
+
+    The stored list of missing evidence is left out, since it is made anew.
+    """
+    if not missing:
         return verdicts
     own = () if expected is None else expected.checkers
-    compared = {
-        name: not_valid(
-            verdict,
-            [*affecting(missing, name), *filter(None, [lost_checkers.get(name)])],
-        )
+    return {
+        name: not_valid(verdict, affecting(missing, name))
         for name, verdict in verdicts.items()
         if name in own or name.rstrip("#") != EVIDENCE
     }
-    return with_missing_evidence(compared, missing)
 
 
 def with_earlier_findings(
@@ -101,7 +97,7 @@ def with_earlier_findings(
     verdicts: of a run that has lost evidence. earlier: those that are stored with it.
     """
     found = {
-        name: replace(verdict, reasons=(KEPT, *verdict.reasons))
+        name: Rule.FOUND_EARLIER.apply(verdict, KEPT)
         for name, verdict in earlier.items()
         if verdict.status is Status.INVALID
         and (name not in verdicts or verdicts[name].status is not Status.INVALID)

@@ -10,13 +10,14 @@ from typing import Any
 from splitbrain import catalog
 from splitbrain.checkers.shared.compose import Limited, parameters_of
 from splitbrain.checking.chosen_model import is_own, model_of
+from splitbrain.checking.rules import Rule
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.guarantee import FACT, UNPROMISED, CheckedLevel, Source
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.resource_limits import PARAMETERS, USUAL, Limits
 from splitbrain.core.value import Value, require_value
-from splitbrain.core.verdict import Checker, Verdict, unknown
+from splitbrain.core.verdict import Checker, Verdict, valid
 from splitbrain.store.reading import named
 
 WITH_CONSISTENCY = ("list-append", "rw-register")
@@ -125,7 +126,9 @@ def checkers_for(
         ours = [recipe for recipe in recipes if recipe[0] not in foreign]
         checkers = [build_checker(name, parameters, options) for name, parameters in ours]
         _require_known(options.parameters, checkers)
-    return checkers, {name: unknown(why) for name, why in foreign.items()}
+    return checkers, {
+        name: Rule.FOREIGN_CHECKER.apply(valid(), why) for name, why in foreign.items()
+    }
 
 
 def _foreign(

@@ -16,17 +16,19 @@ from collections.abc import Sequence
 from dataclasses import replace
 from enum import Enum
 
+from splitbrain.core.anomalies import anomaly_kind
 from splitbrain.core.verdict import Anomaly, AppliedRule, Status, Verdict
 
 
 class Stage(Enum):
     """Who applies a rule."""
 
-    CHECKER = "While a checker runs"
-    VERDICT = "To each checker's verdict"
-    RUN = "To a whole run"
-    FILE = "To a history file"
-    HUNT = "To a hunt"
+    CHECKER = "Within checkers"
+    VERDICT = "For each verdict"
+    RUN = "For all verdicts together"
+    RESULT = "For the result"
+    FILE = "For history files"
+    HUNT = "For hunts"
 
 
 class Action(Enum):
@@ -99,13 +101,19 @@ class Rule(Enum):
         "A checker crashed, reached a limit, was interrupted, or needs a kind of evidence that "
         "there is not.",
     )
+    FOREIGN_CHECKER = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "A stored run or a file names a checker or model that is not built in. Such code is "
+        "imported only if you name it.",
+    )
     UNDECIDED = Row(
         Stage.CHECKER,
         Action.DOUBT,
         "A checker could not decide, for a reason of its own that it states.",
     )
 
-    # `judge.py` applies these to the verdict of each checker.
+    # `rule_steps.py` applies these to the verdict of each checker.
     MISSING_EVIDENCE = Row(
         Stage.VERDICT,
         Action.DOUBT,
@@ -166,23 +174,24 @@ class Rule(Enum):
         operations=3,
     )
 
-    # `judge.py` applies these to all verdicts together.
-    FOREIGN_CHECKER = Row(
-        Stage.RUN,
-        Action.DOUBT,
-        "A stored run or a file names a checker or model that is not built in. Such code is "
-        "imported only if you name it.",
-    )
+    # `rule_steps.py` applies these to all verdicts together.
     FOUND_EARLIER = Row(
         Stage.RUN,
         Action.KEEP,
         "A stored run has lost evidence. The anomalies that were found before that remain.",
     )
+    INCOMPLETE_RUN = Row(
+        Stage.RUN, Action.DOUBT, "Evidence is missing, even if no checker depends on it."
+    )
     FAILED_PLUGIN = Row(
         Stage.RUN, Action.DOUBT, "Your own code failed during the run, or as a checker."
     )
-    ENDED_EARLY = Row(Stage.RUN, Action.DOUBT, "The run was interrupted, failed, or has not ended.")
-    NOTHING_CHECKED = Row(Stage.RUN, Action.DOUBT, "No checker gave more than statistics.")
+
+    # `judge.py` applies these last.
+    ENDED_EARLY = Row(
+        Stage.RESULT, Action.DOUBT, "The run was interrupted, failed, or has not ended."
+    )
+    NOTHING_CHECKED = Row(Stage.RESULT, Action.DOUBT, "No checker gave more than statistics.")
 
     # `history_file.py` applies these, since it has to guess what a file means.
     UNFIT_OPERATIONS = Row(
@@ -191,7 +200,9 @@ class Rule(Enum):
         "Some operations do not have the form that the checker expects, and were left out.",
     )
     DOUBTFUL_FILE = Row(
-        Stage.FILE, Action.DOUBT, "A part of the file could not be read with certainty."
+        Stage.FILE,
+        Action.DOUBT,
+        "The file contradicts itself in a way that its history does not show.",
     )
     NOTHING_CHANGED = Row(
         Stage.FILE,
@@ -225,7 +236,7 @@ class Rule(Enum):
         "The history is valid only if parts of its answers are ignored, such as those of deletes.",
     )
 
-    # `hunt/doubts.py` applies these: a hunt that found nothing may still prove nothing.
+    # Hunts apply these: one that found nothing may still prove nothing.
     OPEN_OUTAGE = Row(
         Stage.HUNT,
         Action.DOUBT,
@@ -238,6 +249,25 @@ class Rule(Enum):
     FEW_VERDICTS = Row(
         Stage.HUNT, Action.DOUBT, "Less than {share:.0%} of the runs had a verdict.", share=0.2
     )
+    LOST_WORKERS = Row(Stage.HUNT, Action.DOUBT, "All workers were lost.")
+    NO_FAULTS = Row(
+        Stage.HUNT, Action.DOUBT, "Faults were wanted, and none took hold in a run with a verdict."
+    )
+    UNFIT_SERVICE = Row(
+        Stage.HUNT,
+        Action.DOUBT,
+        "An attached service was left in a state that allows no further run.",
+    )
+    UNDECIDED_FINDING = Row(
+        Stage.HUNT,
+        Action.DOUBT,
+        "An earlier finding was tried again, and the runs did not show whether it is still there.",
+    )
+
+    @classmethod
+    def of(cls, stage: Stage) -> Sequence[Rule]:
+        """Return the rules of a stage, in their order."""
+        return [rule for rule in cls if rule.value.stage is stage]
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")
@@ -268,6 +298,15 @@ class Rule(Enum):
             reasons=tuple(dict.fromkeys((*texts, *verdict.reasons))),
             judges=True,
         )
+
+    def discard(self, verdict: Verdict, text: str) -> Verdict:
+        """Return unknown instead of a verdict that means nothing, and drop its figures."""
+        verdict = replace(verdict, stats={}, reasons=(text,))
+        return self.withdraw(verdict, text) if verdict.anomalies else self.apply(verdict, text)
+
+    def may_excuse(self, anomaly: Anomaly) -> bool:
+        """Return whether the row of an anomaly names this rule."""
+        return anomaly_kind(anomaly.name).excused_by == str(self)
 
     def withdraw(
         self, verdict: Verdict, text: str, anomalies: Sequence[Anomaly] | None = None

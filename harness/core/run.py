@@ -17,7 +17,7 @@ from splitbrain.core.operation import Operation
 from splitbrain.core.roles import split_aim
 from splitbrain.core.scenario import Scenario
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Status, Verdict, worst_first
+from splitbrain.core.verdict import AppliedRule, Status, Verdict, worst_first
 
 LIMITS: Mapping[str, tuple[float, float]] = {
     "node_count": (1, 50),
@@ -177,6 +177,8 @@ class RunResult:
     verdicts: Mapping[str, Verdict]
     """By checker; those with the most severe anomalies come first."""
     evidence: Evidence
+    rules: tuple[AppliedRule, ...] = field(default=(), kw_only=True)
+    """Each time that a rule excused something, or kept a verdict from being valid."""
     plan: Plan | None = None
     schedule: Schedule | None = None
     failure: str | None = None

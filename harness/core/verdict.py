@@ -11,7 +11,6 @@ import msgspec
 
 from splitbrain.core.anomalies import Severity as Severity  # noqa: PLC0414 - exported
 from splitbrain.core.anomalies import severity_of as severity_of  # noqa: PLC0414
-from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.gaps import Gap
 from splitbrain.core.operation import Operation
@@ -256,26 +255,7 @@ class Checker(Protocol):
         """Return a verdict. Any exception is reported as an unknown verdict."""
 
 
-class _StoredResult(msgspec.Struct):
-    """The fields of result.json that are needed to show a run."""
-
-    status: Status
-    verdicts: dict[str, Verdict]
-
-
 def verdict_to_value(verdict: Verdict) -> Value:
     """Return a verdict as JSON."""
     value: Value = msgspec.to_builtins(verdict)
     return value
-
-
-def judged_from_value(value: Value) -> tuple[Status, Mapping[str, Verdict]]:
-    """Read the status of a result, and its verdicts by checker.
-
-    Raises: UsageError when it is something else.
-    """
-    try:
-        result = msgspec.convert(value, _StoredResult)
-    except msgspec.ValidationError as error:
-        raise UsageError(f"this is not the result of a run: {error}") from error
-    return result.status, result.verdicts

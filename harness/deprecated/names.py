@@ -129,6 +129,7 @@ MODULES: Mapping[str, tuple[str, ...]] = {
         "splitbrain.runs.execute",
         "splitbrain.runs.prepare",
         "splitbrain.checking.judge",
+        "splitbrain.store.result_file",
     ),
     "splitbrain.replay": ("splitbrain.runs.replay",),
     "splitbrain.simulation": ("splitbrain.runs.simulate",),

@@ -10,17 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
+from splitbrain.checking.rules import Rule
 from splitbrain.checking.undecided import UndecidedOutage
 from splitbrain.core.findings import OUTAGES
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.report.headline import count_text
 
-MOST_REPETITIONS = 3
-RECOVERIES_AFTER_NONE = 2
-"""How often the system must recover in repetitions, if it never did in the run itself."""
-LEAST_VERDICT_SHARE = 0.2
-"""A hunt in which fewer runs have a verdict has mostly tested nothing."""
 SHOWN = 3
 
 
@@ -52,10 +48,11 @@ class OpenOutages:
         elif not seen.is_over:
             outage.seen = seen
         is_counted = any(failure.anomaly in OUTAGES for failure in result.failures)
-        if is_counted or outage.recoveries >= (1 if outage.seen.is_over else RECOVERIES_AFTER_NONE):
+        needed = 1 if outage.seen.is_over else Rule.OPEN_OUTAGE["recoveries"]
+        if is_counted or outage.recoveries >= needed:
             del self._by_seed[seed]
             return False
-        return outage.repetitions < MOST_REPETITIONS
+        return outage.repetitions < Rule.OPEN_OUTAGE["repetitions"]
 
     def lines(self) -> Iterator[str]:
         """Yield a line for each of the first few that are still open."""
@@ -78,5 +75,5 @@ def lack_of_verdicts(counts: Mapping[Status, int]) -> str | None:
     judged = runs - counts.get(Status.UNKNOWN, 0)
     if not judged:
         return "no run had a verdict"
-    is_enough = judged >= LEAST_VERDICT_SHARE * runs
+    is_enough = judged >= Rule.FEW_VERDICTS["share"] * runs
     return None if is_enough else f"only {judged:,} of {runs:,} runs had a verdict"

@@ -13,6 +13,8 @@ from typing import TypeAlias
 import msgspec
 
 from splitbrain import catalog
+from splitbrain.checking.case import Case
+from splitbrain.checking.judge import judge_run
 from splitbrain.checking.undecided import UndecidedOutage, undecided_outage
 from splitbrain.checking.warnings import settling_warning
 from splitbrain.core.bug import KnownFinding
@@ -21,7 +23,7 @@ from splitbrain.core.code_coverage import CodeCoverage
 from splitbrain.core.controller_pause import starved_s
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, PluginError, UsageError
-from splitbrain.core.evidence import VERSION, Evidence
+from splitbrain.core.evidence import VERSION
 from splitbrain.core.fault import BRANCH
 from splitbrain.core.findings import Symptom
 from splitbrain.core.history import OK_CODE, History
@@ -193,15 +195,8 @@ def not_started(plan: Plan, error: HarnessError) -> TrialResult:
 
 def died(plan: Plan, error: HarnessError) -> TrialResult:
     """Return the result of a run whose process died."""
-    failed = RunResult(
-        label=f"{plan.system} {plan.workload}",
-        path=Path(f"{plan.cluster}-{plan.seed}"),
-        status=Status.UNKNOWN,
-        verdicts={},
-        evidence=Evidence(),
-        plan=plan,
-        failure=str(error),
-    )
+    label, path = f"{plan.system} {plan.workload}", Path(f"{plan.cluster}-{plan.seed}")
+    failed = judge_run(Case(label=label, path=path, plan=plan, failure=str(error)))
     return replace(trial_result(plan, failed), incidents=incidents_of(failed))
 
 

@@ -26,7 +26,7 @@ def result_as_json(result: RunResult) -> dict[str, Value]:
     ready, "faults" that took hold, "leaders" of an invalid run, "trace_hash" if equal seeds give
     equal runs, "repetitions" with the hashes of repeated runs, "minimal" if requested and found,
     "failure" if the harness itself failed, "interrupted" if the run was, "known_findings", "gaps",
-    "warnings" and "notes" if any.
+    "rules", "warnings" and "notes" if any.
     """
     account = Account.of(result.evidence)
     value: dict[str, Value] = {
@@ -50,6 +50,7 @@ def result_as_json(result: RunResult) -> dict[str, Value]:
         "failure": result.failure,
         "interrupted": result.interrupted or None,
         "known_findings": msgspec.to_builtins(result.known_findings) or None,
+        "rules": msgspec.to_builtins(result.rules) or None,
         "gaps": msgspec.to_builtins([*gaps]) or None,
         "warnings": list(result.warnings) or None,
         "notes": list(result.notes) or None,

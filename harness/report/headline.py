@@ -15,6 +15,7 @@ from splitbrain.core.roles import recorded_roles
 from splitbrain.core.run import MatchedFinding, Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Failure, Status, found_anomalies
+from splitbrain.report.applied_rules import rule_lines
 from splitbrain.report.checker_table import anomaly_names
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.operation_text import counts_text
@@ -94,7 +95,7 @@ def names_text(plan: Plan, glyphs: Glyphs) -> str:
 
 
 def about(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
-    """Return lines about the plan, the consistency level, the operations, and notes.
+    """Return lines about the plan, the consistency level, the operations, rules, and notes.
 
     Notes about single nodes, such as a lease that expired, come last.
     """
@@ -104,7 +105,7 @@ def about(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
     checked = "" if level is None else glyphs.text(level.text, REASON_LIMIT)
     times = Counter(f"{note.node}: {note.text}" for _, note in result.evidence.notes if note.node)
     of_nodes = [text if count == 1 else f"{text} ({count} times)" for text, count in times.items()]
-    notes = [*result.notes, *of_nodes[:NOTES_SHOWN]]
+    notes = [*rule_lines(result), *result.notes, *of_nodes[:NOTES_SHOWN]]
     if len(of_nodes) > NOTES_SHOWN:
         notes.append(f"and {len(of_nodes) - NOTES_SHOWN} more notes, in run.log")
     ready = glyphs.text(_ready_text(result.evidence.facts.get(READY)), REASON_LIMIT)

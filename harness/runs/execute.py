@@ -15,9 +15,8 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.checking.failed_plugins import first_mistake, with_failed_plugins
-from splitbrain.checking.judge import judge_run, overall, result_to_value
-from splitbrain.checking.warnings import warnings_of
+from splitbrain.checking.case import Case
+from splitbrain.checking.judge import failed_later, judge_run
 from splitbrain.core.crash import located_error
 from splitbrain.core.errors import HarnessError, StoreError, UsageError
 from splitbrain.core.evidence import MACHINE, Evidence
@@ -29,7 +28,6 @@ from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import goals_in, reached
-from splitbrain.findings.explained import known_findings
 from splitbrain.report.page import PAGE
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.early_stop import early_stop, require_streamed
@@ -46,6 +44,7 @@ from splitbrain.runtime.stall_detector import reporting_stalls
 from splitbrain.signals import collected_interrupts, raise_noted
 from splitbrain.store.dump_file import long_dumps
 from splitbrain.store.journal_file import append_to_finished
+from splitbrain.store.result_file import RESULT, result_to_value
 from splitbrain.store.run_directory import (
     COVERAGE,
     MemoryRun,
@@ -101,30 +100,24 @@ def judged(ready: Prepared, run: RunDirectory | MemoryRun, outcome: RunOutcome) 
     """Judge the evidence of a run, and return its result."""
     experiment = ready.experiment
     cluster = experiment.cluster
-    with with_timeout(experiment.plan.plugin_timeout_s):
-        verdicts = judge_run(ready.checkers, outcome.evidence)
-    verdicts = with_failed_plugins(verdicts, outcome.evidence, outcome.failure)
-    trace_hash = (
-        cluster.fingerprint(run.journal_bytes()) if cluster.cluster_kind.reproducible else None
-    )
-    found = reached(ready.goals, outcome.evidence)
-    return RunResult(
+    case = Case(
         label=f"{experiment.system.name} {experiment.workload.name}",
         path=run.path,
-        status=overall(verdicts, sound=not (outcome.interrupted or outcome.failure)),
-        verdicts=verdicts,
         evidence=outcome.evidence,
         plan=experiment.plan,
         schedule=outcome.schedule,
         failure=outcome.failure,
         refused=outcome.refused,
-        mistake=first_mistake(verdicts, outcome.evidence),
         interrupted=outcome.interrupted,
-        trace_hash=trace_hash,
-        warnings=warnings_of(outcome.evidence, verdicts.values()),
-        goals={**{goal.name: goal.name in found for goal in ready.goals}, **goals_in(verdicts)},
-        known_findings=known_findings(experiment.plan, verdicts, outcome.evidence),
     )
+    with with_timeout(experiment.plan.plugin_timeout_s):
+        result = judge_run(case, ready.checkers)
+    trace_hash = (
+        cluster.fingerprint(run.journal_bytes()) if cluster.cluster_kind.reproducible else None
+    )
+    found = reached(ready.goals, outcome.evidence)
+    goals = {**{goal.name: goal.name in found for goal in ready.goals}, **goals_in(result.verdicts)}
+    return replace(result, trace_hash=trace_hash, goals=goals)
 
 
 def without_proofs(result: RunResult) -> RunResult:
@@ -242,7 +235,7 @@ def keep(run: RunDirectory, result: RunResult) -> RunResult:
     from splitbrain.report.page.document import page  # noqa: PLC0415 - heavy, and needed last
 
     try:
-        run.write_json("result.json", result_to_value(result))
+        run.write_json(RESULT, result_to_value(result))
         try:
             run.write(PAGE, page(result).encode())
             write_coverage(result)
@@ -251,7 +244,7 @@ def keep(run: RunDirectory, result: RunResult) -> RunResult:
         except Exception:  # a verdict must not be lost because of these
             logger.exception("the page or the coverage cannot be written")
     except StoreError as error:
-        result = replace(result, failure=result.failure or str(error))
+        result = failed_later(result, str(error))
         _keep_in_reserve(run, result)
     _record_end(run, result)
     run.release()
@@ -273,7 +266,7 @@ def _keep_in_reserve(run: RunDirectory, result: RunResult) -> None:
     """Write the result into the reserved space, without proofs if it is too long with them."""
     for value in (result_to_value(result), result_to_value(without_proofs(result))):
         try:
-            run.write_reserved("result.json", value)
+            run.write_reserved(RESULT, value)
         except StoreError:
             logger.exception("the result cannot be written")
         else:

@@ -10,6 +10,7 @@ from splitbrain.core.evidence import MACHINE
 from splitbrain.core.resource_limits import USUAL, within
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
+from splitbrain.store.result_file import result_if_readable
 from splitbrain.store.run_directory import OWN_MACHINE, load_run
 from splitbrain.version import __version__
 
@@ -57,20 +58,18 @@ def load_replay(path: Path) -> RepeatedRun:
         stored = load_run(path)
     if stored.plan is None:
         raise UsageError(f"{path}: plan.json is missing, so the run cannot be repeated")
-    result = stored.result if isinstance(stored.result, dict) else {}
-    trace_hash = result.get("trace_hash")
-    repeats = (
-        (result.get("version") == __version__ or (path / OWN_MACHINE).exists())
-        and result.get("failure") is None
-        and result.get("interrupted") is False
-    )
+    result = result_if_readable(stored.result)
+    trace_hash = None
+    if result is not None and result.failure is None and not result.interrupted:
+        is_same_code = result.version == __version__ or (path / OWN_MACHINE).exists()
+        trace_hash = result.trace_hash if is_same_code else None
     plan = stored.plan
-    if str(result.get("version")).startswith(("0.1.", "0.2.")):
+    if result is not None and result.version.startswith(("0.1.", "0.2.")):
         plan = replace(plan, options={**_DEFAULTS_UNTIL_0_2.get(plan.system, {}), **plan.options})
     return RepeatedRun(
         path=path,
         plan=plan,
-        trace_hash=trace_hash if repeats and isinstance(trace_hash, str) else None,
+        trace_hash=trace_hash,
         machine=stored.evidence.facts.get(MACHINE),
     )
 

@@ -12,11 +12,11 @@ from splitbrain.core.verdict import (
     Status,
     Verdict,
     invalid,
-    judged_from_value,
     valid,
     verdict_to_value,
     worst,
 )
+from splitbrain.store.result_file import result_from_value
 
 
 class Fixed:
@@ -111,7 +111,9 @@ def test_unstorable_values_are_converted_to_text():
     assert verdict.anomalies[0].explanation == "gone \\udcff"
     assert verdict.anomalies[0].evidence == ("{1, 2}", {"n": 1})
     stored = from_canonical(canonical(verdict_to_value(verdict)))
-    assert judged_from_value({"status": "invalid", "verdicts": {"a": stored}})[1]["a"] == verdict
+    assert (
+        result_from_value({"status": "invalid", "verdicts": {"a": stored}}).verdicts["a"] == verdict
+    )
 
 
 @pytest.mark.parametrize("status", ["invalid", "green", None, True])

@@ -14,10 +14,11 @@ from splitbrain.checking.check import check_path, judge
 from splitbrain.checking.options import CheckOptions
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.verdict import judged_from_value, verdict_to_value
+from splitbrain.core.verdict import verdict_to_value
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.legal_order import order_lines
 from splitbrain.report.page.document import page
+from splitbrain.store.result_file import result_from_value
 
 SPECIMENS = Path(__file__).parents[1] / "testdata" / "linearizable"
 MODEL = CasRegister()
@@ -89,7 +90,7 @@ def test_a_violation_without_a_name_has_its_order_also_when_stored(name):
     ordered = [*(step.operation for step in anomaly.order.steps), anomaly.order.blocked]
     assert all(item in anomaly.operations for item in ordered)
     stored = {"status": "invalid", "verdicts": {"x": verdict_to_value(verdict)}}
-    assert judged_from_value(stored)[1]["x"].anomalies[0].order == anomaly.order
+    assert result_from_value(stored).verdicts["x"].anomalies[0].order == anomaly.order
     assert "Longest legal order" in page(result)
     assert "no certain outcome" not in anomaly.explanation  # both have only completed operations
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from timed_runs import fault, ns, op, timed_run
 
-from splitbrain.checking.overload import WITHDRAWN, unless_overloaded
+from splitbrain.checking.overload import unless_overloaded
 from splitbrain.core.controller_pause import overload_note
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Phase
@@ -89,5 +89,9 @@ def test_a_wrong_answer_is_never_excused_and_an_excused_run_is_unknown():
     assert left(evidence, "stale-read", "no-recovery") == ["stale-read"]
     late = [Anomaly(name=name, explanation=name) for name in ("no-leader", "unanswered-ask")]
     verdict = unless_overloaded(invalid(late, tried=3), evidence)
-    assert (verdict.status, verdict.stats) == ("unknown", {"tried": 3, WITHDRAWN: "no-leader"})
+    assert (verdict.status, verdict.stats["tried"]) == ("unknown", 3)
+    assert {record.excused: record.rule for record in verdict.rules} == {
+        "no-leader": "overload-in-recovery",
+        "unanswered-ask": "overload",
+    }
     assert "89.0 s" in verdict.reasons[0]

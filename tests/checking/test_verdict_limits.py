@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 import pytest
 from timed_runs import op, timed_run
 
 from splitbrain.checkers.shared.compose import Limited, judge_one, parameters_of
-from splitbrain.checking.judge import judge_all
+from splitbrain.checking.case import Case
+from splitbrain.checking.judge import judge_all, judge_run
 from splitbrain.checking.lost_evidence import (
     EVIDENCE,
     KEPT,
     affecting,
     limited,
     missing_checkers,
-    stored_verdicts,
     with_earlier_findings,
     with_missing_evidence,
 )
+from splitbrain.checking.rules import Rule
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import (
     DISTURBED,
@@ -37,10 +39,10 @@ from splitbrain.core.verdict import (
     Verdict,
     figures,
     invalid,
-    judged_from_value,
     unknown,
     valid,
 )
+from splitbrain.store.result_file import result_from_value
 
 STALE, LOST = (Anomaly(name=name, explanation=f"a {name}") for name in ("stale-read", "lost-write"))
 NO_LOG = MissingEvidence("a log is missing", Need.LOGS)
@@ -53,6 +55,12 @@ class Fixed:
 
     def check(self, evidence):
         return self.verdict
+
+
+def stored_verdicts(verdicts, expected, missing, lost):
+    evidence = Evidence(expected=expected, facts={"pace": 1})
+    case = Case(label="", path=Path(), evidence=evidence, verdicts=verdicts)
+    return judge_run(replace(case, also_missing=missing, lost_checkers=lost)).verdicts
 
 
 def judged(verdict, **facts):
@@ -83,10 +91,11 @@ def test_an_anomaly_that_does_not_count_is_still_named():
 
 def test_only_a_loss_may_be_an_observation_that_was_not_stored():
     unstored = MissingEvidence("too large", Need.OBSERVATIONS, GapKind.LOST_OBSERVATION)
-    assert limited([unstored], lambda: invalid([LOST, STALE])).anomalies == (STALE,)
-    assert limited([unstored], lambda: invalid([LOST])).status == "unknown"
-    assert limited([NO_LOG], lambda: invalid([LOST])).anomalies == (LOST,)
-    assert limited([MissingEvidence("no facts", None)], lambda: invalid([LOST])).status == "unknown"
+    assert limited(Rule.LOST_OBSERVATION, invalid([LOST, STALE]), [unstored]).anomalies == (STALE,)
+    assert limited(Rule.LOST_OBSERVATION, invalid([LOST]), [unstored]).status == "unknown"
+    assert limited(Rule.MISSING_EVIDENCE, invalid([LOST]), [NO_LOG]).anomalies == (LOST,)
+    without_facts = Evidence(expected=ExpectedEvidence())
+    assert judge_all([Fixed(invalid([LOST]))], without_facts)["mine"].status == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -118,7 +127,7 @@ def test_a_checker_that_is_missing_from_its_file_is_not_valid():
 def test_an_anomaly_survives_the_loss_of_its_evidence():
     now = {"a": unknown("lost"), "b": invalid([STALE]), "c": unknown("lost"), "e": valid()}
     earlier = dict.fromkeys("abde", invalid([LOST])) | {"c": valid(), "f": unknown("slow")}
-    kept = replace(invalid([LOST]), reasons=(KEPT,))
+    kept = replace(invalid([LOST]), reasons=(KEPT,), rules=(Rule.FOUND_EARLIER.record(KEPT),))
     assert with_earlier_findings(now, earlier) == now | dict.fromkeys("ade", kept)
 
 
@@ -154,4 +163,4 @@ def test_the_mistake_of_a_users_checker_is_recorded_as_such():
 
 def test_something_else_than_a_result_is_a_usage_error():
     with pytest.raises(UsageError, match="not the result of a run"):
-        judged_from_value({"status": "green", "verdicts": {}})
+        result_from_value({"status": "green", "verdicts": {}})

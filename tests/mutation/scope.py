@@ -5,6 +5,7 @@ SOURCES = (
     # What combines verdicts.
     "checkers/shared/compose.py",
     "harness/checking/judge.py",
+    "harness/checking/rule_steps.py",
     "harness/checking/lost_evidence.py",
     "harness/checking/overload.py",
     "harness/core/verdict.py",

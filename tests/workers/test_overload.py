@@ -42,7 +42,7 @@ def test_overload_excuses_only_lateness_at_that_time(anomaly, notes, status):
     )
     verdict = judge_all([checker], evidence)["own"]
     assert verdict.status == status
-    assert verdict.stats.get("withdrawn") == (anomaly if status == "unknown" else None)
+    assert [record.excused for record in verdict.rules] == [anomaly] * (status == "unknown")
 
 
 def test_a_starving_machine_is_reported_and_a_busy_one_is_not():

@@ -23,11 +23,12 @@ import msgspec
 from splitbrain.checking.check import show_path
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import INVALID, VALID
-from splitbrain.core.verdict import Status, judged_from_value
+from splitbrain.core.verdict import Status
 from splitbrain.gate.arguments import Parser, count, names, run_command
 from splitbrain.gate.outcome import seed_of_run
 from splitbrain.gate.released_bugs import BUGS, DEBIAN, ReleasedBug
 from splitbrain.report.durations import clock_text
+from splitbrain.store.result_file import result_from_value
 from splitbrain.store.summary_file import HuntSummary
 
 BEGIN, END = "<!-- `make recall` writes from here -->", "<!-- to here -->"
@@ -109,7 +110,10 @@ def summary_of(store: Path) -> HuntSummary | None:
 
 def _shown_by(result: Path, bugs: Sequence[ReleasedBug]) -> Sequence[ReleasedBug]:
     """Return those of the bugs whose public report the evidence of a stored run fits."""
-    if not bugs or judged_from_value(msgspec.json.decode(result.read_bytes()))[0] != Status.INVALID:
+    if (
+        not bugs
+        or result_from_value(msgspec.json.decode(result.read_bytes())).status != Status.INVALID
+    ):
         return ()
     run = show_path(result.parent)
     return [bug for bug in bugs if bug.fits(run)]

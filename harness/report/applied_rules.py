@@ -1,0 +1,34 @@
+"""Names the rules that applied to a result, for all reports."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from splitbrain.core.run import RunResult
+from splitbrain.core.verdict import AppliedRule
+
+
+def rule_lines(result: RunResult) -> Iterator[str]:
+    """Yield a line for each rule that excused something, and one with the names of the others.
+
+    A text that reports show anyway, as a warning or a reason, is not repeated. The lines need
+    escaping.
+    """
+    shown = {*result.warnings, *result.notes}
+    shown.update(text for verdict in result.verdicts.values() for text in verdict.reasons)
+    by_rule: dict[str, list[AppliedRule]] = {}
+    for record in result.rules:
+        by_rule.setdefault(record.rule, []).append(record)
+    others = []
+    for rule, records in by_rule.items():
+        excused = ", ".join(dict.fromkeys(one.excused for one in records if one.excused))
+        texts = [*{one.text: None for one in records if one.checker and one.text not in shown}]
+        line = f"rule {rule} excused {excused}" if excused else f"rule {rule}"
+        if len(texts) > 1:
+            yield f"{line} ({len(texts):,} times), first: {texts[0]}"
+        elif texts or excused:
+            yield ": ".join([line, *texts])
+        else:
+            others.append(rule)
+    if others:
+        yield f"rules that applied: {', '.join(others)} (see `splitbrain manual rules`)"
