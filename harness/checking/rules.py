@@ -80,14 +80,64 @@ class Rule(Enum):
         Action.WARN,
         "A kind of operation hardly ever succeeded, but faults may explain that.",
     )
+    UNREAD_WRITES = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "At least {operations} writes succeeded, and their keys were never read. Or the load "
+        "read at least {operations} times, but only keys that nobody wrote.",
+        operations=20,
+    )
+    UNCONFIRMED_WRITES = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "As `unread-writes`, but the run's checkers may see writes without reads, as in dumps.",
+    )
+    UNREACHED_NODE = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "The clients of a node had {operations} successes, but it never sent them a packet.",
+        operations=10,
+    )
+    UNWATCHED_PARTITION = Row(
+        Stage.CHECKER, Action.WARN, "Packets may have got around a partition without being seen."
+    )
     SKIPPED_COMMAND = Row(Stage.CHECKER, Action.DOUBT, "A test command never ran to its end.")
     NO_GOAL_REACHED = Row(
         Stage.CHECKER, Action.DOUBT, "The test commands declare goals, and reached none."
     )
 
     # Daemons and their logs:
+    REPORTED_DAMAGE = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "An error or a log speaks of damaged data, and no fault explains that.",
+    )
+    EXPLAINED_CRASH = Row(
+        Stage.CHECKER,
+        Action.EXCUSE,
+        "A stack trace is about an error that a fault causes, or a daemon aborted within {lines} "
+        "lines after an injected disk error.",
+        lines=100,
+    )
+    ORDINARY_LINE = Row(
+        Stage.CHECKER,
+        Action.EXCUSE,
+        "A line looks like a crash, but the system declares it ordinary, or it says that a client "
+        "has left.",
+    )
+    SURVIVED_TRACE = Row(Stage.CHECKER, Action.WARN, "A daemon logged a stack trace and went on.")
+    NEVER_STARTED = Row(
+        Stage.CHECKER,
+        Action.WITHDRAW,
+        "A daemon crashed before any client had reached the system, which may be set up wrongly.",
+    )
     RESTARTED_DAEMON = Row(
-        Stage.CHECKER, Action.WARN, "A daemon had exited, and was started once more."
+        Stage.CHECKER,
+        Action.WARN,
+        "A daemon had exited, and was started again. After the load that needs a reason: a fault "
+        "hit its disk, clock, resources or membership, or held it up or kept it from its peers "
+        "within {start_s} s of its start.",
+        start_s=3,
     )
     ENDED_DAEMON = Row(Stage.CHECKER, Action.WARN, "A daemon had exited, and is not judged for it.")
 
