@@ -7,22 +7,19 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
+from splitbrain.checking.rules import Rule
 from splitbrain.core.cluster import Cluster
-from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.facets import TellsStarting
-from splitbrain.core.fault_history import FaultLife, nodes_hit
+from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.runtime.exit_reasons import reason_to_exit
 from splitbrain.runtime.hosts import Specs
 
-GRACE_S = 3.0
+GRACE_S = Rule.RESTARTED_DAEMON["start_s"]
 """So long a daemon must be down, or up, for that to count: a restart takes a second."""
 _POLL_S = 0.25
 _LAYER = "second-start"
-_REASONS_TO_EXIT = (
-    *(Effect.DENIES_WRITES, Effect.CHANGES_CLOCKS, Effect.CHANGES_MEMBERS),
-    *(Effect.SLOWS_PROCESS, Effect.UNKNOWN),
-)
 
 Daemon = tuple[str, str]
 """Its node and its name."""
@@ -54,9 +51,12 @@ class DaemonWatch:
         if not self._seen_down or self.stopped():
             return False
         daemons, started = self.cluster.daemons, []
+        counts = {node: len(specs) for node, specs in self.specs.items()}
         for node, name in [*self._seen_down]:
-            if not self._restarts(node, name) and self._had_reason(node, lives):
-                text = self._text(node, name, "had exited under faults, and was started again")
+            reason = reason_to_exit(node, lives, counts, self._grace_s)
+            if reason is not None and not self._restarts(node, name):
+                what = f"had exited under faults, and was started again, since {reason}"
+                text = self._text(node, name, what)
                 self.record(Gap(GapKind.RESTARTED_DAEMON, text, node, name))
                 with contextlib.suppress(HarnessError):
                     daemons.kill(_LAYER, [node], name)
@@ -120,19 +120,6 @@ class DaemonWatch:
     def _restarts(self, node: str, name: str) -> bool:
         asks = getattr(self.cluster.daemons, "is_restarted", lambda _: False)
         return asks(node) or any(spec.restarts for spec in self.specs[node] if spec.name == name)
-
-    def _had_reason(self, node: str, lives: Sequence[FaultLife]) -> bool:
-        """Return whether a node's daemon may rightly have exited, as for lack of its peers."""
-        ends = [life for life in lives if node in life.hit(Effect.ENDS_PROCESS)]
-        return node in nodes_hit(lives, *_REASONS_TO_EXIT) or any(
-            sum(len(self.specs.get(one, ())) for one in end.hit(Effect.ENDS_PROCESS)) > 1
-            or any(self._overlap(end, other) for other in lives if other is not end)
-            for end in ends
-        )
-
-    def _overlap(self, end: FaultLife, other: FaultLife) -> bool:
-        began_ns, ready_ns = end.begun_ns or 0, (end.healed_ns or 0) + self._grace_s * 1e9
-        return (other.begun_ns or math.inf) <= ready_ns and began_ns <= (other.healed_ns or 0)
 
     def _text(self, node: str, name: str, what: str) -> str:
         text = f"the daemon {name} on {node} {what}"
