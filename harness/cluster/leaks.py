@@ -38,6 +38,8 @@ class LeakWatch:
         self._grudges: dict[str, Grudge] = {}
         self.leaks: dict[str, str] = {}
         """By healed layer, what got through."""
+        self.unwatched: dict[str, str] = {}
+        """By layer, why a leak may have gone unseen."""
 
     def begin(self, layer: str, grudge: Grudge) -> None:
         """Let both sides of a partition sample packets; a node that is down has none."""
@@ -46,6 +48,7 @@ class LeakWatch:
         }
         self._grudges[layer] = grudge
         self.leaks.pop(layer, None)
+        self.unwatched.pop(layer, None)
 
         def act(node: str) -> None:
             victims = [victim for victim, peers in grudge.items() if node in peers]
@@ -55,9 +58,13 @@ class LeakWatch:
                 "sent": [*self._addresses.known_ipv4(without=victims)],
             }
             try:
-                ask(self._host(node), "cut-watch", request, timeout_s=_ASK_S)
+                answer = ask(self._host(node), "cut-watch", request, timeout_s=_ASK_S)
             except RemoteError as error:
                 logger.info("%s is not watched for leaks: %s", layer, error)
+                self.unwatched[layer] = f"{node} could not sample packets (see run.log)"
+            else:
+                if answer.get("only_addresses"):
+                    self.unwatched[layer] = f"nftables on {node} is too old to see through NAT"
 
         on_nodes(_sides(grudge), act)
 
@@ -71,6 +78,8 @@ class LeakWatch:
             return {}
 
         samples = on_nodes(_sides(grudge), collect)
+        if lost := [node for node, its in samples.items() if "sent_ways" not in its]:
+            self.unwatched.setdefault(layer, f"{lost[0]} lost its samples, as in a reboot")
         if leak := next(leaks_in(grudge, samples, self._addresses.of), None):
             self.leaks[layer] = leak
 

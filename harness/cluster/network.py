@@ -45,6 +45,7 @@ class AgentNetwork:
         self._known = known = NodeAddresses(host, everyone)
         self._cuts = _Cuts(host, known)
         self._cuts.watch = LeakWatch(host, known) if watches else None
+        self._partitions: set[str] = set()
         self._packets = _Packets(host, known)
         self._packets.nodes = tuple(addresses)
         self._packets.is_up = is_up
@@ -58,11 +59,21 @@ class AgentNetwork:
         self._known.controller.update(filter(None, addresses))
 
     def cut(self, layer: str, grudge: Grudge) -> Value:
+        self._partitions.add(layer)
         return self._cuts.cut(layer, grudge)
 
     def leak(self, layer: str) -> str | None:
         """Return how packets got around a partition that is healed; None if none were seen to."""
         return None if self._cuts.watch is None else self._cuts.watch.leaks.get(layer)
+
+    def unwatched(self, layer: str) -> str | None:
+        """Return why a leak of a healed partition may have gone unseen; None for other faults."""
+        if layer not in self._partitions:
+            return None
+        self._partitions.remove(layer)  # the next run on these hosts uses the same names
+        if self._cuts.watch is None:
+            return "only embedded, SSH and Vagrant hosts are watched"
+        return self._cuts.watch.unwatched.get(layer)
 
     def heal(self, layer: str) -> None:
         self._cuts.heal(layer)

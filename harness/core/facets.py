@@ -86,7 +86,8 @@ class Network(_Layered, Protocol):
     The optional method `hold(layer, ways)` gets receivers by sender, and holds back one TCP
     connection among them until the layer is healed. It returns the proof, or None to be called
     again if it has seen no data. The optional method `leak(layer)` says how the system's packets
-    got around a partition that is healed, or returns None.
+    got around a partition that is healed, and `unwatched(layer)` why that may have gone unseen;
+    otherwise they return None.
     """
 
     def cut(self, layer: str, grudge: Grudge) -> Value:

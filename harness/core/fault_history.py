@@ -53,6 +53,8 @@ class FaultLife:
     unproved: str | None = None
     is_bypassed: bool = False
     """Whether the system was seen to escape it; `unproved` says how."""
+    unwatched: str | None = None
+    """For a partition, why packets may have got around it unseen."""
     proof: Value = field(default=None, hash=False)
     """The evidence that it was active."""
     recorded: Mapping[str, Sequence[str]] | None = field(default=None, hash=False)
@@ -167,6 +169,8 @@ def _advanced(life: FaultLife, index: int, event: FaultEvent) -> FaultLife:
             life = replace(life, begun_ns=at_ns, begun_index=index)
     if is_bypassed(event.proof):  # a partition's leak is known only when it is healed
         life = replace(life, is_bypassed=True, unproved=unproved(event.proof))
+    if unwatched := _object(event.proof).get("unwatched"):
+        life = replace(life, unwatched=str(unwatched))
     if state == FaultState.ACTIVE:
         why = unproved(event.proof)
         felt_ns = max(life.begun_ns or at_ns, at_ns - _away_ns(event.proof))

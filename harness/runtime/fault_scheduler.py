@@ -563,9 +563,12 @@ class ActiveSchedule:
                     facet.heal(layer)
 
     def _leak(self, entry: ScheduledFault) -> Value:
-        """Return what takes back the proof of a healed partition, if packets got around it."""
+        """Return what limits the proof of a healed partition: a leak, or that none could show."""
         why = getattr(self.testbed.network, "leak", lambda _: None)(entry.fault.id)
-        return {"unproved": why, "bypassed": True} if why else None
+        unwatched = getattr(self.testbed.network, "unwatched", lambda _: None)(entry.fault.id)
+        if why:
+            return {"unproved": why, "bypassed": True}
+        return {"unwatched": unwatched} if unwatched else None
 
     def _write(
         self,

@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
+from splitbrain.cluster import leaks
+from splitbrain.cluster.agent.faults import partition_watch
+from splitbrain.cluster.agent.tool import RefusedError
 from splitbrain.cluster.leaks import leaks_in
+from splitbrain.cluster.network import AgentNetwork
+from splitbrain.core.errors import RemoteError
 from splitbrain.core.facets import PacketFault
 
 APART = {"n1": frozenset({"n2"}), "n2": frozenset({"n1"})}
@@ -64,6 +71,7 @@ def test_faults_cover_a_second_address(five, shell, connects):
         assert connects("n3", "192.0.2.1")
         five.network.heal("fault")
         assert five.network.leak("fault") is None
+        assert five.network.unwatched("fault") is None
         assert connects("n2", "192.0.2.1")
     assert shell("nft list ruleset", *APART) == [b"", b""]
 
@@ -114,6 +122,43 @@ def test_rules_that_another_program_removes_are_a_leak(five, shell):
     shell("nft flush ruleset", "n2")
     five.network.heal("cut")
     assert "a program on n2 removed its firewall rules" in five.network.leak("cut")
+
+
+@pytest.mark.parametrize(
+    ("rejected", "samples", "why"),
+    [
+        ("tcp sequence", {"sent_ways": []}, "too old to see through NAT"),
+        ("typeof", {}, "could not sample packets"),
+        ("nothing", {}, "lost its samples"),
+    ],
+)
+def test_a_watch_that_does_not_work_says_why(monkeypatch, rejected, samples, why):
+    def nft(*lines):
+        if any(rejected in line for line in lines):
+            raise RefusedError("syntax error")
+
+    def ask(node, command, request, timeout_s):
+        try:
+            return partition_watch.begin(request) if command == "cut-watch" else samples
+        except RefusedError as error:
+            raise RemoteError(node, [command]) from error
+
+    monkeypatch.setattr(partition_watch, "nft", nft)
+    monkeypatch.setattr(partition_watch, "_LAYERS", Mock())
+    monkeypatch.setattr(leaks, "ask", ask)
+    watch = leaks.LeakWatch(str, Mock(known_ipv4=lambda without=(): ()))
+    watch.begin("cut", APART)
+    watch.end("cut")
+    assert why in watch.unwatched["cut"]
+
+
+@pytest.mark.embedded
+def test_a_network_without_a_watch_says_so(five):
+    network = AgentNetwork(five.host, five.topology.addresses)  # as that of containers and pods
+    network.cut("cut", APART)
+    network.heal("cut")
+    assert "only embedded, SSH and Vagrant hosts" in network.unwatched("cut")
+    assert network.unwatched("kill") is None
 
 
 def test_like_addresses_inside_two_nodes_and_traffic_of_others_are_no_leak():

@@ -210,6 +210,14 @@ def test_a_leak_that_shows_when_a_fault_is_healed_is_recorded(stage: Stage):
     assert healed.proof == {"unproved": "packets got through", "bypassed": True}
 
 
+def test_a_partition_that_was_not_watched_is_recorded(stage: Stage):
+    stage.network = SimpleNamespace(unwatched={"a": "nft is old"}.get)
+    stage.start(kill("a", duration_s=0.01))
+    stage.wait_for("a", "healed")
+    healed = next(e for e in stage.events() if e.state == "healed")
+    assert healed.proof == {"unwatched": "nft is old"}
+
+
 def test_an_injection_without_proof_is_recorded_as_unproved(stage: Stage):
     stage.nemesis.inject = lambda testbed, resolved: Injection(resolved=resolved)  # type: ignore[method-assign]
     stage.start(kill("a"))

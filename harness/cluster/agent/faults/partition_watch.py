@@ -25,7 +25,23 @@ _CHAINS = {
 
 
 def begin(request: dict[str, Any]) -> dict[str, Any]:
-    """Begin to sample for a "layer". "accepted", "sent": the IPv4 addresses to leave out."""
+    """Begin to sample for a "layer". "accepted", "sent": the IPv4 addresses to leave out.
+
+    "only_addresses" in the answer says that nftables cannot sample TCP segments, as in 0.9.8.
+    """
+    _LAYERS.add(request["layer"], True)
+    with contextlib.suppress(RefusedError):
+        nft(*_rules(request, _SAMPLES))
+        return {}
+    try:
+        nft(*_rules(request, {"ways": _SAMPLES["ways"]}))
+    except RefusedError:
+        heal(request["layer"])
+        raise
+    return {"only_addresses": True}
+
+
+def _rules(request: dict[str, Any], samples: dict[str, str]) -> list[str]:
     table = _table(request["layer"])
     lines = [f"add table {table}", f"delete table {table}", f"add table {table}"]
     for chain, (hook, local, other_end) in _CHAINS.items():
@@ -34,17 +50,11 @@ def begin(request: dict[str, Any]) -> dict[str, Any]:
         lines.append(f"{rule} {local} accept")
         if request[chain]:
             lines.append(f"{rule} {other_end} {{ {', '.join(request[chain])} }} accept")
-        for kind, key in _SAMPLES.items():
+        for kind, key in samples.items():
             declaration = f"typeof {key}; flags dynamic; size {_MOST_SAMPLES};"
             lines.append(f"add set {table} {chain}_{kind} {{ {declaration} }}")
             lines.append(f"{rule} add @{chain}_{kind} {{ {key} }}")
-    _LAYERS.add(request["layer"], True)
-    try:
-        nft(*lines)
-    except RefusedError:
-        heal(request["layer"])
-        raise
-    return {}
+    return lines
 
 
 def end(request: dict[str, Any]) -> dict[str, Any]:
