@@ -15,7 +15,8 @@ from dataclasses import dataclass
 from splitbrain.checkers.every_run.crash_reports import FATAL_SIGNAL, Crash, read_crash
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, without_prefix
 from splitbrain.checkers.every_run.stack_frames import is_part_of_stack, logged_stack
-from splitbrain.core.evidence import Log
+from splitbrain.core.evidence import Evidence, Log
+from splitbrain.core.gaps import GapKind, recorded_gaps
 
 LAST_MESSAGES = 5
 """A report that is among so many last messages of a process has ended it."""
@@ -89,6 +90,23 @@ def find_exits(log: Log, *, has_died: bool) -> Sequence[Exit]:
         if not is_restarted or last.last_words.frames:
             exits.append(last)
     return exits
+
+
+def unnoticed_exits(logs: Sequence[Log], evidence: Evidence) -> Iterator[str]:
+    """Yield a line for each daemon that exited, and that the healing of a later fault started.
+
+    The checker `recovery` reports those that were down after the load, or that a keeper restarted.
+    """
+    if evidence.phase_start_ns("final") is None:
+        return
+    kinds = (GapKind.RESTARTED_DAEMON, GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON)
+    noticed = {(gap.node, gap.daemon) for gap in recorded_gaps(evidence.notes, *kinds)}
+    for log in logs:
+        statuses = {mark["status"] for piece in log.pieces() for mark in _MARK.finditer(piece)}
+        if statuses and None not in statuses and (log.node, log.daemon) not in noticed:
+            what = f"the daemon {log.daemon} on {log.node} exited by itself, and ran again later"
+            for first in find_exits(log, has_died=False)[:1]:
+                yield f"{what}: {first.last_words.description}"
 
 
 def _exit(output: Sequence[str], line: int, mark: re.Match[str] | None) -> Exit:

@@ -25,8 +25,9 @@ import re2
 
 from splitbrain.checkers.every_run.crash_reports import Crash, read_crash
 from splitbrain.checkers.every_run.crash_times import crash_time_text, exit_time_ns, logged_between
-from splitbrain.checkers.every_run.daemon_exits import Exit, find_exits
-from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, report_lines
+from splitbrain.checkers.every_run.daemon_exits import Exit, find_exits, unnoticed_exits
+from splitbrain.checkers.every_run.damage_reports import TEXT_SHOWN, damage_in_log
+from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, report_lines, without_prefix
 from splitbrain.checkers.every_run.stack_frames import logged_stack
 from splitbrain.checkers.every_run.stack_traces import (
     DAMAGE_ERRORS,
@@ -34,10 +35,11 @@ from splitbrain.checkers.every_run.stack_traces import (
     NETWORK_ERRORS,
     StackTrace,
 )
+from splitbrain.checking.rules import Rule
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Log, Need
-from splitbrain.core.fault_history import fault_lives, nodes_hit
+from splitbrain.core.fault_history import FaultLife, fault_lives, nodes_hit
 from splitbrain.core.findings import FORMER_SIGNATURE
 from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import FAIL_CODE, OK_CODE
@@ -105,7 +107,7 @@ SURVIVABLE = frozenset(
 
 ABORT = r"(?i)\b(?:signal 6|SIGABRT|aborted|core dumped)\b"
 """How the end of a process that aborted is reported, often by another process."""
-ABORT_LINES = 100
+ABORT_LINES = int(Rule.EXPLAINED_CRASH["lines"])
 """An abort or a fatal line is explained by a disk error, or by another such line, that was logged
 fewer than this many lines before."""
 DEFECT = r"(?i)\b(?:signal:? (?:4|7|8|11)|SIG(?:BUS|FPE|ILL|SEGV)|segmentation fault)\b"
@@ -190,11 +192,12 @@ class Logs:
         lives = fault_lives(evidence.faults)
         firsts: dict[tuple[str, str, str, bool], _Match] = {}
         counts = Counter[tuple[str, str, str, bool]]()
+        excuses: list[tuple[Rule, str]] = []
         for log in logs:
-            injected = [self._network_errors] if any(life.nodes for life in lives) else []
-            injected += [self._disk_errors] * (log.node in nodes_hit(lives, Effect.DENIES_WRITES))
-            injected += [self._damage_errors] * (log.node in nodes_hit(lives, Effect.DAMAGES_FILES))
-            matches = [*_one_per_crash(self._matches(log, injected, evidence))]
+            injected = self._injected(log, lives)
+            excused: dict[Rule, tuple[int, str]] = {}
+            matches = [*_one_per_crash(self._matches(log, injected, evidence, excused))]
+            excuses += [(rule, _quoted(log, *line)) for rule, line in excused.items()]
             for match in (*matches, *self._silent_crashes(log, matches, evidence)):
                 name = (log.node, log.daemon, match.crash.signature, match.is_survived)
                 first = firsts.setdefault(name, match)
@@ -202,19 +205,16 @@ class Logs:
                     firsts[name] = replace(first, is_final=True)
                 counts[name] += 1
         anomalies: list[Anomaly] = []
-        warnings: list[str] = []
+        survived: list[tuple[_Match, int]] = []
         reported: set[str] = set()
         for name, match in firsts.items():
             is_needed = match.is_final or match.crash.signature not in reported
             if match.is_survived:
-                if len(warnings) < WARNING_LIMIT:
-                    warnings.append(_warning(match, counts[name], evidence))
+                survived.append((match, counts[name]))
             elif is_needed or len(anomalies) < ANOMALY_LIMIT:
                 anomalies.append(_anomaly(match, counts[name], evidence))
                 reported.add(match.crash.signature)
-        if anomalies and _never_started(evidence):
-            return unknown(f"the system never started: {anomalies[0].explanation}")
-        return Verdict(
+        verdict = Verdict(
             status=Status.INVALID if anomalies else Status.VALID,
             anomalies=tuple(anomalies),
             reasons=tuple(
@@ -228,12 +228,38 @@ class Logs:
                 "matches": counts.total(),
             },
             judges=bool(anomalies),
-            warnings=tuple(warnings),
         )
+        if anomalies and _never_started(evidence):
+            why = f"the system never started: {anomalies[0].explanation}"
+            return Rule.NEVER_STARTED.withdraw(verdict, why)
+        for rule, text in excuses:
+            verdict = rule.apply(verdict, text, excused="crash-in-log")
+        crashed = {(it.log.node, it.log.daemon) for it in firsts.values() if not it.is_survived}
+        running = [log for log in logs if (log.node, log.daemon) not in crashed]
+        verdict = Rule.REPORTED_DAMAGE.apply(verdict, *self._damage(running, lives))
+        verdict = Rule.RESTARTED_DAEMON.apply(verdict, *unnoticed_exits(running, evidence))
+        warnings = (_warning(match, count, evidence) for match, count in survived[:WARNING_LIMIT])
+        return Rule.SURVIVED_TRACE.apply(verdict, *warnings)
+
+    def _injected(self, log: Log, lives: Sequence[FaultLife]) -> Sequence[Any]:
+        """Return patterns for the errors that faults may have caused on the node of a log."""
+        injected = [self._network_errors] if any(life.nodes for life in lives) else []
+        injected += [self._disk_errors] * (log.node in nodes_hit(lives, Effect.DENIES_WRITES))
+        injected += [self._damage_errors] * (log.node in nodes_hit(lives, Effect.DAMAGES_FILES))
+        return injected
+
+    def _damage(self, logs: Sequence[Log], lives: Sequence[FaultLife]) -> Iterator[str]:
+        """Yield a warning about the first report of damaged data that no fault explains."""
+        for log in logs:
+            for number, line in damage_in_log(log, lives):
+                if not self._is_ordinary([line]):
+                    quote = _quoted(log, number, line)
+                    yield f"data may be damaged, and no fault explains it: {quote}"
+                    return
 
     def final_crash(self, log: Log, evidence: Evidence) -> Crash | None:
         """Return the crash that ended a daemon for the last time, even if a fault explains it."""
-        matches = _one_per_crash(self._matches(log, (), evidence))
+        matches = _one_per_crash(self._matches(log, (), evidence, {}))
         final = [match.crash for match in matches if match.is_final]
         return final[0] if final else None
 
@@ -263,10 +289,17 @@ class Logs:
                     is_final=has_died and ending is exits[-1],
                 )
 
-    def _matches(self, log: Log, injected: Sequence[Any], evidence: Evidence) -> Iterator[_Match]:
+    def _matches(
+        self,
+        log: Log,
+        injected: Sequence[Any],
+        evidence: Evidence,
+        excused: dict[Rule, tuple[int, str]],
+    ) -> Iterator[_Match]:
         """Yield lines that look like a crash.
 
         injected: patterns for the errors that faults may have caused on its node.
+        excused: gets the first line that each rule has excused, with its number.
         """
         has_died, history = _has_died(log, evidence), evidence.history
         has_served = history is not None and bool((history.outcome == OK_CODE).any())
@@ -296,13 +329,21 @@ class Logs:
             lines[0] = lines[0] if is_prefixed else text  # other patterns may match the prefix
             if length := self._explained_lines(pattern, lines, injected, has_ended=has_ended):
                 skipped = number + length
+                excused.setdefault(
+                    Rule.EXPLAINED_CRASH, (number, text + _exception(lines[1:length]))
+                )
             if is_failing and any(_found(self._disk_errors, lines[: length or 1])):
+                excused.setdefault(Rule.EXPLAINED_CRASH, (number, text))
                 disk_error = number
                 explained.append(text)
                 continue
-            if length or any(
+            if length:
+                continue
+            raised = _exception(lines[1:]) if _TRACEBACK.match(lines[0]) else ""
+            if (_OF_A_REQUEST in before and _CLIENT_LEFT.search(raised)) or any(
                 self._is_ordinary(form[: 1 + MESSAGE_LINES]) for form in (logged, lines)
             ):
+                excused.setdefault(Rule.ORDINARY_LINE, (number, text + raised))
                 continue
             is_deliberate = pattern in self._fatal or self._abort.search(data)
             is_deliberate = is_deliberate or _repeats(text, explained)
@@ -311,14 +352,10 @@ class Logs:
                 and is_deliberate
                 and not self._defect.search(data)
             ):
+                excused.setdefault(Rule.EXPLAINED_CRASH, (number, text))
                 disk_error = number
                 explained.append(text)
                 continue
-            if _TRACEBACK.match(lines[0]):
-                raised = _exception(lines[1:])
-                if _OF_A_REQUEST in before and _CLIENT_LEFT.search(raised):
-                    continue
-                text += raised
             is_crash = (
                 not has_served
                 or any(any(_found(one, lines[:1])) for one in graver)
@@ -329,7 +366,7 @@ class Logs:
             yield _Match(
                 log=log,
                 line=number,
-                text=_printable(text),
+                text=_printable(text + raised),
                 pattern=pattern,
                 is_survived=not is_crash,
                 crash=crash,
@@ -542,6 +579,11 @@ def _warning(match: _Match, count: int, evidence: Evidence) -> str:
     if match.next_exit is not None:
         what = f"a stack trace {match.next_exit.line - match.last_line} lines before an exit"
     return f"{what}: {_anomaly(match, count, evidence).explanation}"
+
+
+def _quoted(log: Log, number: int, line: str) -> str:
+    text = _printable(without_prefix(line).strip()[:TEXT_SHOWN])
+    return f"{log.daemon} on {log.node} wrote in line {number} of its log: {text}"
 
 
 def _printable(text: str) -> str:

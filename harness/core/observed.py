@@ -11,6 +11,8 @@ import msgspec
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.value import Value
 
+REACHED = "reached_by_clients"
+"""The name of the fact that says for each node whether it sent the clients any packet."""
 OBSERVED = "observed"
 """The name of the fact that holds it."""
 

@@ -25,6 +25,7 @@ REASONS_SHOWN = 3
 LEAST_DISPLAY_LIMIT = 5
 """Checkers that do not count their anomalies describe at least so many of each name."""
 FIGURES_SHOWN = 6
+ERRORS_SHOWN = 3
 LABEL_LIMIT = 32
 FIGURE_LIMIT = 24
 FIGURES_FOR_ALL: Mapping[str, Sequence[str]] = {
@@ -61,7 +62,10 @@ FIGURES_FOR_ALL: Mapping[str, Sequence[str]] = {
     "stream": ("published", "fetched"),
     "assertions": ("commands", "assertions"),
     "recovery": ("recovery_s",),
-    "stats": ("overlapping_operations", "availability_during_faults", "outage_s"),
+    "stats": (
+        *("overlapping_operations", "availability_during_faults", "outage_s"),
+        *("keys_written", "keys_read_back", "reads_of_writes_during_faults"),
+    ),
 }
 """The figures of built-in checkers that need no knowledge of their internals.
 
@@ -143,6 +147,10 @@ def _details(
         lines += _reasons(verdict, glyphs, verbose=verbose)
     if figures:
         lines.append(Text(figures, style="dim"))
+    if isinstance(errors := verdict.stats.get("rare_errors"), dict):
+        for error, count in [*errors.items()][: None if verbose else ERRORS_SHOWN]:
+            line = f"rare error {glyphs.times}{count}: {error}"
+            lines.append(Text(glyphs.text(line, REASON_LIMIT), style="dim"))
     return Text("\n").join(lines)
 
 

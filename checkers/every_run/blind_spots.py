@@ -1,0 +1,41 @@
+"""Adds to the statistics of a run what its other checkers cannot have seen."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from splitbrain.checkers.every_run.damage_reports import damage_in_history
+from splitbrain.checkers.every_run.rare_errors import rare_errors
+from splitbrain.checkers.every_run.read_back import with_read_back
+from splitbrain.checkers.every_run.unreached_nodes import unreached_nodes
+from splitbrain.checking.rules import Rule
+from splitbrain.core.columns import Booleans
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.fault_history import FaultLife, fault_lives
+from splitbrain.core.history import History
+from splitbrain.core.verdict import Verdict
+
+
+def with_blind_spots(
+    verdict: Verdict, history: History, evidence: Evidence, *, load: Booleans, during: Booleans
+) -> Verdict:
+    """Add telling errors, and the writes, nodes and partitions that nobody looked at.
+
+    load: the operations of the main phase. during: those that ran while a fault was active.
+    """
+    if not load.any():  # a history file records neither faults nor phases
+        return verdict
+    lives = fault_lives(evidence.faults)
+    if errors := rare_errors(history):
+        verdict = replace(verdict, stats={**verdict.stats, "rare_errors": errors})
+    verdict = Rule.REPORTED_DAMAGE.apply(verdict, *damage_in_history(history, lives))
+    verdict = Rule.UNREACHED_NODE.apply(verdict, *unreached_nodes(history, evidence))
+    verdict = Rule.UNWATCHED_PARTITION.apply(verdict, *_unwatched(lives))
+    return with_read_back(verdict, history, evidence, load=load, during=during)
+
+
+def _unwatched(lives: Sequence[FaultLife]) -> Iterator[str]:
+    if found := [life for life in lives if life.took_hold and life.unwatched]:
+        which = found[0].id if len(found) == 1 else f"{len(found)} partitions"
+        yield f"packets that got around {which} might not have been noticed: {found[0].unwatched}"

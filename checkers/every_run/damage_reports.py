@@ -1,0 +1,85 @@
+"""Finds errors that speak of damaged data, although no fault has damaged any.
+
+A system that notices its own damage refuses the request, and a refusal violates no guarantee. So
+only the words of the error show the bug. That is a guess, and never more than a warning.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from splitbrain.checkers.every_run.daemon_exits import log_lines
+from splitbrain.checkers.every_run.log_messages import LINE_LIMIT
+from splitbrain.core.effects import Effect
+from splitbrain.core.evidence import Log
+from splitbrain.core.fault_history import FaultLife, nodes_hit
+from splitbrain.core.history import History
+from splitbrain.core.value import from_canonical
+
+TEXT_SHOWN = 200
+
+_WORDS = ("corrupt", "checksum", "crc", "damaged", "malformed", "magic", "invalid page")
+"""Each match of `_DAMAGE` has one of them, and searching for a word is much faster."""
+_SUM = r"(?:checksums?|crc(?:-?(?:32c?|64))?)"
+_DAMAGE = re.compile(
+    r"(?<![a-z_/-])(?:corrupt(?:ed|ion)?|damaged)(?![\w/=-])"
+    r"|corrupt\w{0,30}(?:error|exception)|(?:err|sqlite_)corrupt"
+    rf"|(?:bad|invalid|wrong|incorrect|mismatched)[ _]?(?:\w{{1,20}} )?(?:{_SUM}|magic)\b"
+    rf"|{_SUM}[ _]?(?:\w{{1,20}} ){{0,4}}(?:mismatch|error|exception|fail|not match|wrong|invalid)"
+    r"|image is malformed|invalid page in"
+)
+_NO_REPORT = re.compile(
+    r"\b(?:no|not|without|0) (?:\w{1,20} )?(?:corrupt|damaged|checksum|crc)"
+    r"|\b(?:avoid|prevent|risk|against|lead to|result in|(?:can|may|could) cause|check\w{0,3} for)"
+    r"\b.{0,40}corrupt|corrupt\w{0,3} (?:check|detection)(?!.{0,20}(?:fail|found))"
+    r"|(?:corrupt|damaged|checksum|crc)[\w ]{0,20}\"? ?[:=] ?(?:0|false)(?![\w.])"
+)
+"""Advice, routine checks, and counters that are zero."""
+_AFTER_CRASH = re.compile(
+    r"truncat|recover(?!able)|rebuil|repair|discard|dropping|\btail|\btorn|last (?:record|entry)"
+    r"|shared memory|m(?:ay|ight) be corrupt\b"
+)
+"""What a daemon says when it cleans up after a process that ended in the middle of a write."""
+
+
+def reports_damage(text: str) -> bool:
+    """Return whether an error or a line of a log says that data is damaged."""
+    text = text[:LINE_LIMIT].lower()
+    return _has_word(text) and bool(_DAMAGE.search(text)) and not _NO_REPORT.search(text)
+
+
+def damage_in_history(history: History, lives: Sequence[FaultLife]) -> Iterator[str]:
+    """Yield a line about the operations that met damaged data before a fault damaged any file.
+
+    Crashes, power cuts and full disks are no excuse: clients must never meet what those tear.
+    """
+    errors = [str(from_canonical(text)) for text in history.error.dictionary]
+    rows = np.array([*map(reports_damage, errors), False])[history.error.items]
+    for life in lives:
+        if life.hit(Effect.DAMAGES_FILES):
+            rows &= history.complete_index < (life.begun_index or 0)
+    if count := int(rows.sum()):
+        error = errors[history.error.items[rows.argmax()]][:TEXT_SHOWN]
+        operations = f"{count:,} operation{'s' * (count > 1)}"
+        yield f"data may be damaged, and no fault explains it: {operations} ended with: {error}"
+
+
+def damage_in_log(log: Log, lives: Sequence[FaultLife]) -> Iterator[tuple[int, str]]:
+    """Yield the number and text of each line that reports damage which no fault explains."""
+    is_explained = (
+        nodes_hit(lives, Effect.DAMAGES_FILES)  # its peers may be sent the damaged data
+        or log.node in nodes_hit(lives, Effect.LOSES_UNSYNCED, Effect.DENIES_WRITES)
+    )
+    if is_explained or not any(_has_word(piece.lower()) for piece in log.pieces()):
+        return
+    has_crashed = log.node in nodes_hit(lives, Effect.ENDS_PROCESS)
+    for number, line in enumerate(log_lines(log), 1):
+        if reports_damage(line) and not (has_crashed and _AFTER_CRASH.search(line.lower())):
+            yield number, line
+
+
+def _has_word(text: str) -> bool:
+    return any(word in text for word in _WORDS)

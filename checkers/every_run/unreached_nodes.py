@@ -1,0 +1,39 @@
+"""Finds nodes that the history credits with answers, although they sent clients nothing.
+
+A driver that is given all addresses may always take the first. Then a run seems to test every node,
+and tests one. A client that follows a redirect has reached its node, and one that returns
+`served_by` credits the right one, so neither is reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from splitbrain.checking.rules import Rule
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.history import OK_CODE, History
+from splitbrain.core.observed import REACHED
+from splitbrain.core.value import from_canonical
+
+
+def unreached_nodes(history: History, evidence: Evidence) -> Iterator[str]:
+    """Yield a line about such nodes, if the run has watched the clients' traffic."""
+    is_reached = evidence.facts.get(REACHED)
+    if not isinstance(is_reached, dict):
+        return
+    nodes = [str(from_canonical(name)) for name in history.node.dictionary]
+    codes = history.node.items[history.outcome == OK_CODE]
+    successes = np.bincount(codes[codes >= 0], minlength=len(nodes))
+    reached = sorted(node for node in nodes if is_reached.get(node))
+    unreached = sorted(
+        node
+        for node, count in zip(nodes, successes, strict=True)
+        if is_reached.get(node) is False and count >= Rule.UNREACHED_NODE["operations"]
+    )
+    if reached and unreached:  # if none was reached, clients use a proxy or other addresses
+        yield (
+            f"no client reached {', '.join(unreached)}: all requests went to {', '.join(reached)}; "
+            "let each client connect to its own node, or return served_by if this is intended"
+        )
