@@ -36,6 +36,7 @@ from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.hunt.doubts import OpenOutages, lack_of_verdicts
 from splitbrain.hunt.experiments import Experiments
 from splitbrain.hunt.rechecks import recheck_earlier
+from splitbrain.hunt.run_warnings import RunWarnings
 from splitbrain.hunt.runner import PoolRunner, Runner
 from splitbrain.hunt.search import Search
 from splitbrain.hunt.trial import TrialResult, try_plan
@@ -105,6 +106,7 @@ class Hunt(Search):
     unfit_service: UnfitService | None = None
     """Set once an attached service has not recovered; no run is made after that."""
     _open_outages: OpenOutages = field(default_factory=OpenOutages)
+    _warnings: RunWarnings = field(default_factory=RunWarnings)
     _is_repetition_due: bool = False
     """Whether the run that was taken last left an outage open."""
     pool: Pool | None = None
@@ -273,6 +275,9 @@ class Hunt(Search):
     def take(self, result: TrialResult) -> Sequence[Finding]:
         """Count a run; return the findings that it is the first to show."""
         self.unfit_service = self.unfit_service or result.unfit_service
+        if result.run is not None:
+            path = None if result.path is None else str(result.path)
+            self._warnings.take(result.run, result.plan.seed, path)
         is_cut = result.interrupted and self.stops_runs() and not result.failures
         if not (is_cut or self.chooser.counts(result)):
             return ()
@@ -333,6 +338,8 @@ class Hunt(Search):
             runner.start(result.plan, is_alone=True)
 
     def _limit_size(self, valid: Path) -> None:
+        if self._warnings.points_to(str(valid)):
+            return
         had_room = self.valid_mb > 0
         self.valid_mb -= sum(file.lstat().st_size for file in valid.rglob("*")) / 1e6
         if self.valid_mb < 0:
@@ -410,6 +417,7 @@ class Hunt(Search):
             unknown_reasons=by_reason(self.unknown_reasons),
             unsettled=by_reason(self.unsettled),
             coverage=self.coverage.summary(),
+            warnings=self._warnings.groups(),
             no_faults=self.no_faults,
             doubts=self.doubts,
             tested=self.chooser.tested(),

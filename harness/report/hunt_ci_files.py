@@ -19,6 +19,7 @@ from splitbrain.report.findings import (
 )
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import count_text
+from splitbrain.report.many_runs import warning_lines
 from splitbrain.report.output import write_text
 from splitbrain.report.safe_text import escape_markdown
 from splitbrain.store.summary_file import HuntSummary
@@ -44,6 +45,7 @@ def _about(summary: HuntSummary) -> Sequence[str]:
     """Return the lines about the hunt as a whole."""
     runs = f"{count_text(summary.runs, 'run')} in {clock_text(summary.elapsed_s)}"
     lines = [f"unknown: {doubt}" for doubt in summary.doubts]
+    lines += warning_lines(summary)
     lines += [f"{runs}, with {count_text(sum(summary.faults.values()), 'fault')}; {summary.ended}"]
     lines += [line for _, line in recheck_lines(summary)]
     lines += [f"unknown in {len(it.seeds):,}: {it.reason}" for it in summary.unknown_reasons[:3]]

@@ -25,11 +25,13 @@ from splitbrain.report.indented import Indented, table_of
 from splitbrain.report.output import buffered_output, closed_pipe_raises
 from splitbrain.report.situations import tested_report
 from splitbrain.store.summary_file import (
+    RARE_ERROR,
     CampaignSummary,
     FailureGroup,
     HuntSummary,
     Summary,
     UnknownGroup,
+    WarningGroup,
     lcov_of,
     page_of,
 )
@@ -169,6 +171,8 @@ def _show_hunt(
         if path is not None:
             tables = f"tables and advice: {command_line('show', path, glyphs=glyphs)}"
             console.print(Text(f"  {tables}", "dim"), soft_wrap=True)
+    for line in rare_error_lines(summary)[:UNKNOWN_SHOWN_HUNT]:
+        console.print(Indented(Text(glyphs.text(line, TEXT_LIMIT), "dim")))
     for group in summary.unknown_reasons[:UNKNOWN_SHOWN_HUNT]:
         _show_unknown(console, group)
     for group in summary.unsettled[:UNKNOWN_SHOWN_HUNT]:
@@ -177,6 +181,15 @@ def _show_hunt(
     for status, line in recheck_lines(summary):
         _show_heading(console, status, line)
     show_findings(console, summary, None if path is None else path.parents[1])
+    _show_warnings_and_doubts(console, summary)
+
+
+def _show_warnings_and_doubts(console: Console, summary: HuntSummary) -> None:
+    glyphs = glyphs_for(console)
+    for line in warning_lines(summary):
+        console.print()
+        text = glyphs.text(line, LINE_LIMIT)
+        console.print(Text(text, STATUS_STYLES[Status.UNKNOWN]), soft_wrap=True)
     for doubt in summary.all_doubts:
         console.print()
         text = glyphs.text(f"unknown: {doubt}", LINE_LIMIT)
@@ -197,6 +210,30 @@ def _show_coverage(console: Console, summary: HuntSummary) -> None:
     for part in sections:
         console.print()
         console.print(part)
+
+
+def warning_lines(summary: HuntSummary) -> Sequence[str]:
+    """Return a line for each rule that warned in runs of a hunt, with one example."""
+    by_rule: dict[str, list[WarningGroup]] = {}
+    for group in summary.warnings:
+        if group.rule != RARE_ERROR:
+            by_rule.setdefault(group.rule, []).append(group)
+    lines = []
+    for groups in by_rule.values():
+        first, seeds = groups[0], {seed for group in groups for seed in group.seeds}
+        where = f"see {first.run}" if first.run else " ".join(_seeds_text(first.seeds).split())
+        example = ", for example" * (len(groups) > 1)
+        lines.append(f"warning in {count_text(len(seeds), 'run')}{example}: {first.text}; {where}")
+    return lines
+
+
+def rare_error_lines(summary: HuntSummary) -> Sequence[str]:
+    """Return a line for each error that few operations of a hunt's runs had, the rarest first."""
+    return [
+        f"rare error in {count_text(len(group.seeds), 'run')}: {group.text}"
+        for group in summary.warnings
+        if group.rule == RARE_ERROR
+    ]
 
 
 def runs_text(summary: HuntSummary) -> str:

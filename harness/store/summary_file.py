@@ -37,6 +37,20 @@ class UnknownGroup(msgspec.Struct, frozen=True, kw_only=True):
     seeds: Sequence[int] = ()
 
 
+RARE_ERROR = "rare-error"
+
+
+class WarningGroup(msgspec.Struct, frozen=True, kw_only=True):
+    """The runs of a hunt that have one warning."""
+
+    rule: str
+    """The name of its rule, or `RARE_ERROR`."""
+    text: str
+    run: str | None = None
+    """The directory of the first of them."""
+    seeds: list[int] = []
+
+
 class FailureGroup(msgspec.Struct, frozen=True, kw_only=True):
     """The runs with one kind of failure."""
 
@@ -130,6 +144,7 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     rechecked: Sequence[Rechecked] = ()
     exit_code: int | None = None
     unsettled: Sequence[UnknownGroup] = ()
+    warnings: Sequence[WarningGroup] = ()
     no_faults: bool = False
     doubts: Sequence[str] = ()
     tested: Tested | None = None

@@ -28,7 +28,13 @@ from splitbrain.report.findings import (
 )
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.html import asset, html
-from splitbrain.report.many_runs import runs_text, tested_text
+from splitbrain.report.many_runs import (
+    LINE_LIMIT,
+    rare_error_lines,
+    runs_text,
+    tested_text,
+    warning_lines,
+)
 from splitbrain.report.output import write_text
 from splitbrain.report.page import PAGE
 from splitbrain.report.page.cards import card
@@ -84,6 +90,8 @@ def campaign_page(file: Path, *, is_served: bool = True) -> str:
         counts={} if hunt else summary.counts,
         pace=pace_text(coverage) if coverage.behaviours and not tested else "",
         doubts=[UNICODE.text(doubt, REASON_LIMIT) for doubt in hunt.all_doubts] if hunt else (),
+        warnings=[UNICODE.text(line, LINE_LIMIT) for line in warning_lines(hunt)] if hunt else (),
+        errors=[UNICODE.text(line, LINE_LIMIT) for line in rare_error_lines(hunt)] if hunt else (),
         rechecked=[
             (status, UNICODE.text(line, TEXT_LIMIT))
             for status, line in (recheck_lines(hunt) if hunt else ())

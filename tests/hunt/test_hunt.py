@@ -12,12 +12,14 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from splitbrain.checking.rules import Rule
 from splitbrain.cli.main import run_command
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.findings import Symptom, Tally
+from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.run import Plan
-from splitbrain.core.verdict import Failure, Status
+from splitbrain.core.verdict import Failure, Status, figures
 from splitbrain.coverage.coverage import Coverage
 from splitbrain.findings.earlier import EarlierFinding, earlier_findings, folder_of, remember
 from splitbrain.findings.failures import UnknownReason
@@ -32,6 +34,8 @@ from splitbrain.hunt.trial import TrialResult, died, shrink_stored
 from splitbrain.report.many_runs import show_many_runs
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.shrinking.recheck import Presence, Recheck
+from splitbrain.store.summary_file import SummaryFile
+from splitbrain.web.summary_page import campaign_page
 
 PLAN = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=3.0)
 STALE, LOST = Failure("linearizable", "stale-read"), Failure("linearizable", "lost-write")
@@ -266,6 +270,33 @@ def test_unknown_reasons_have_their_seeds(tmp_path):
         found.take(tried(seed, status=Status.UNKNOWN, unknown_reason=unknown_reason))
     (reason,) = found.to_value()["unknown_reasons"]
     assert reason["seeds"] == [3, 4]
+
+
+def test_warnings_of_valid_runs_reach_the_last_lines_the_page_and_json(tmp_path):
+    found = begun(tmp_path, valid_mb=0)
+    for seed in (1, 2):
+        (path := tmp_path / str(seed)).mkdir()
+        (path / "journal").write_text("evidence")
+        verdict = figures(rare_errors={"odd": 1}).with_gaps(
+            [Gap(GapKind.RESTARTED_DAEMON, "again")]
+        )
+        verdict = Rule.REPORTED_DAMAGE.apply(verdict, f"<b>bad crc at {seed}")
+        run = replace(died(PLAN, HarnessError("gone")).run, verdicts={"stats": verdict})
+        found.handle(tried(seed, run=run, path=path), None)
+    assert found.exit_code == VALID
+    assert [(it["rule"], it["seeds"]) for it in found.to_value()["warnings"]] == [
+        (rule, [1, 2]) for rule in ("reported-damage", "restarted-daemon", "rare-error")
+    ]
+    assert [file.parent.name for file in tmp_path.glob("*/journal")] == ["1"]
+    console, file = Console(file=StringIO(), width=100), SummaryFile(tmp_path, PLAN)
+    show_many_runs(console, found.summary())
+    assert console.file.getvalue().splitlines()[-3::2] == [
+        f"warning in 2 runs: {text}; see {tmp_path}/1" for text in ("<b>bad crc at 1", "again")
+    ]
+    file.write(found.summary())
+    page = campaign_page(file.path)
+    assert "&lt;b&gt;bad crc" in page
+    assert "rare error in 2 runs: odd" in page
 
 
 def test_runs_that_were_slow_to_settle_are_listed_unless_they_failed(tmp_path):

@@ -1,0 +1,58 @@
+"""Gathers the warnings and rare errors of a hunt's runs, since nobody opens a valid run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from splitbrain.checkers.every_run.log_messages import normalised
+from splitbrain.checking.rules import Rule
+from splitbrain.core.run import RunResult
+from splitbrain.store.summary_file import RARE_ERROR, WarningGroup
+
+_RULES = (
+    *(Rule.REPORTED_DAMAGE, Rule.RESTARTED_DAEMON, Rule.ENDED_DAEMON, Rule.SURVIVED_TRACE),
+    *(Rule.UNCONFIRMED_WRITES, Rule.UNREACHED_NODE, Rule.UNWATCHED_PARTITION),
+)
+"""The gravest first. Other warnings say that one run tested little, which the next makes up for."""
+_NAMES = (*map(str, _RULES), RARE_ERROR)
+MOST_TEXTS = 50
+"""Of one rule. Lines that quote random text are all different."""
+
+
+@dataclass(slots=True)
+class RunWarnings:
+    """The warnings so far; those that differ only in numbers are one."""
+
+    _by_rule: dict[str, dict[str, WarningGroup]] = field(default_factory=dict)
+
+    def take(self, run: RunResult, seed: int, path: str | None) -> None:
+        """Take note of a run. path: where it is stored."""
+        for rule, text in _warnings(run):
+            groups, form = self._by_rule.setdefault(rule, {}), normalised(text)
+            if form in groups or len(groups) < MOST_TEXTS:
+                group = groups.setdefault(form, WarningGroup(rule=rule, text=text, run=path))
+                if seed not in group.seeds[-1:]:
+                    group.seeds.append(seed)
+
+    def points_to(self, path: str) -> bool:
+        """Return whether a run first reported some damage, so that its logs must be kept."""
+        groups = self._by_rule.get(str(Rule.REPORTED_DAMAGE), {})
+        return any(group.run == path for group in groups.values())
+
+    def groups(self) -> Sequence[WarningGroup]:
+        """Return them by the gravity of their rule; of one rule the rarest first."""
+        return [
+            group
+            for rule in _NAMES
+            for group in sorted(self._by_rule.get(rule, {}).values(), key=lambda it: len(it.seeds))
+        ]
+
+
+def _warnings(run: RunResult) -> Iterator[tuple[str, str]]:
+    for verdict in run.verdicts.values():
+        found = [(record.rule, record.text) for record in verdict.rules]
+        found += [(gap.kind.value, gap.text) for gap in verdict.gaps]
+        yield from ((rule, text) for rule, text in found if rule in _NAMES)
+        if isinstance(errors := verdict.stats.get("rare_errors"), dict):
+            yield from ((RARE_ERROR, text) for text in errors)
