@@ -27,7 +27,9 @@ _PUBLIC = {
         "splitbrain.core.roles": "Role",
         "splitbrain.core.system": "DaemonSpec LogLines System",
         "splitbrain.core.verdict": "Anomaly Checker Status Verdict",
-        "splitbrain.core.workload": "Workload",
+        "splitbrain.core.workload": "Floor Load",
+        "splitbrain.generators.processes": "Completion Process",
+        "splitbrain.workloads.workload": "Workload",
         "splitbrain.recorder": "Recorder",
         "splitbrain.checking.check": "judge",
         "splitbrain.system_under_test.client.connected_client": "ConnectedClient Meaning",
@@ -49,23 +51,27 @@ __all__ = [
     "At",
     "Checker",
     "Client",
+    "Completion",
     "ConnectedClient",
     "DaemonSpec",
     "Evidence",
     "Fail",
     "Fault",
+    "Floor",
     "Guarantee",
     "HTTPConnection",
     "HarnessError",
     "History",
     "Info",
     "Injection",
+    "Load",
     "LogLines",
     "Meaning",
     "Nemesis",
     "Ok",
     "Operation",
     "Outcome",
+    "Process",
     "Program",
     "Recorder",
     "Replica",
@@ -97,7 +103,8 @@ if TYPE_CHECKING:
     from splitbrain.core.roles import Role
     from splitbrain.core.system import DaemonSpec, LogLines, System
     from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict
-    from splitbrain.core.workload import Workload
+    from splitbrain.core.workload import Floor, Load
+    from splitbrain.generators.processes import Completion, Process
     from splitbrain.recorder import Recorder
     from splitbrain.system_under_test.client.connected_client import ConnectedClient, Meaning
     from splitbrain.system_under_test.client.every_node import ask_every_node, no_common_leader
@@ -109,6 +116,7 @@ if TYPE_CHECKING:
     from splitbrain.system_under_test.protocols.mysql import MySqlProtocol as MySqlProtocol
     from splitbrain.system_under_test.protocols.postgres import PostgresProtocol as PostgresProtocol
     from splitbrain.system_under_test.protocols.redis import RedisProtocol as RedisProtocol
+    from splitbrain.workloads.workload import Workload
 
 
 def __getattr__(name: str) -> object:

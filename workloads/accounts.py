@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, ClassVar
+from typing import Annotated
 
 import msgspec
 
@@ -11,7 +11,7 @@ from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import READ, Function, Kind, Vocabulary
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Floor, Load
+from splitbrain.core.workload import Floor, Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
 
@@ -45,7 +45,7 @@ class Accounts(KeyedWorkload[AccountsParameters]):
     parameters = AccountsParameters
     checker = "splitbrain.checkers.data_types.accounts:Accounts"
     checker_parameters = ("accounts",)
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "accounts": (2, 20),
         "ops_per_bank": (20, 1000),
         "reads": (3,),

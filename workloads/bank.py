@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import ClassVar, Literal
+from typing import Literal
 
 import msgspec
 
@@ -12,7 +12,7 @@ from splitbrain.core.operation import BANK, OPENING_BALANCES
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.final_reads import final_reads
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
@@ -41,7 +41,7 @@ class Bank(KeyedWorkload[BankParameters]):
     vocabulary = BANK
     parameters = BankParameters
     level_parameter = "consistency"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "reads": (5,),
         "transfers": (5,),
         "max_transfer": (1, 50),

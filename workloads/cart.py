@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import ClassVar, Literal
+from typing import Literal
 
 import msgspec
 
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import ADD, READ, REMOVE, Vocabulary
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.keyed import Count, KeyedWorkload, Positive, key_by_key
 
@@ -43,13 +41,13 @@ class ShoppingCart(KeyedWorkload[CartParameters]):
     vocabulary = Vocabulary.of(READ, ADD, REMOVE)
     parameters = CartParameters
     checker = "splitbrain.checkers.data_types.cart:Cart"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_cart": (8, 200),
         "concurrent_carts": (1, 5),
         "removals": (0, 6),
         "reads": (0, 10),
     }
-    facts: ClassVar[Mapping[str, Value]] = {}  # an unused cart reads as an empty list or null
+    facts = {}  # an unused cart reads as an empty list or null
 
     def operations(self, load: Load, parameters: CartParameters, rng: Keyed) -> Generator:
         adds, removals, reads = parameters.adds, parameters.removals, parameters.reads

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from splitbrain.core.generator import Context, Generator, Invocation
 from splitbrain.core.operation import READ, WRITE, Vocabulary
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Steady, Step
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
 
@@ -71,7 +71,7 @@ class CausalChains(KeyedWorkload[ChainParameters]):
     parameters = ChainParameters
     level_parameter = "consistency"
     checks_sessions = True
-    drawable_parameters: ClassVar[Drawable] = {"keys": (2, 10), "ops_per_ring": (50, 3000)}
+    drawable_parameters = {"keys": (2, 10), "ops_per_ring": (50, 3000)}
 
     def operations(self, load: Load, parameters: ChainParameters, rng: Keyed) -> Generator:
         chain = Chain(rng.child("chain"), parameters.keys, parameters.ops_per_ring)

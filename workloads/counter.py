@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import Literal
 
 from splitbrain.core.generator import Generator
 from splitbrain.core.operation import COUNTER
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.workloads.keyed import (
     Count,
     KeyedWorkload,
@@ -41,7 +41,7 @@ class Counters(KeyedWorkload[CounterParameters]):
     checker = "splitbrain.checkers.data_types.counter:Counter"
     checker_parameters = ("consistency",)
     level_parameter = "consistency"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_key": (20, 1000),
         "concurrent_keys": (1, 5),
         "decrements": (0,),

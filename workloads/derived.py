@@ -2,66 +2,50 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+import inspect
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 
 import msgspec
 
 from splitbrain.core.generator import Context, Event, Generator, Invocation
-from splitbrain.core.operation import TXN, Vocabulary
+from splitbrain.core.operation import TXN
+from splitbrain.core.plugin import derived
 from splitbrain.core.run import PlannedOperation
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
-from splitbrain.core.workload import ChecksLevels, DoesWithout, Floor, Load, Workload
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import DONE, Step, Wrapper
 from splitbrain.generators.limits import TimeLimit, time_limit
 from splitbrain.generators.replay import replay
+from splitbrain.workloads.workload import Workload
+
+VALUES_PER_KEY = 100
+"""A run has room for so many unique values for each key. They stay below 2**53."""
 
 
-@dataclass(frozen=True, slots=True)
-class Derived:
+@dataclass
+class Derived(Workload):
     """A wrapper that takes everything but the phases from the original workload.
 
     Subclasses define the phases.
     """
 
     original: Workload
+    facts = derived(lambda it: {} if isinstance(it, type) else it.original.facts)  # they may change
 
-    @property
-    def name(self) -> str:
-        return self.original.name
-
-    @property
-    def vocabulary(self) -> Vocabulary:
-        return self.original.vocabulary
-
-    @property
-    def optional(self) -> frozenset[str]:
-        original = self.original
-        return original.optional if isinstance(original, DoesWithout) else frozenset()
-
-    @property
-    def floor(self) -> Floor:
-        return self.original.floor
-
-    @property
-    def facts(self) -> Mapping[str, Value]:
-        return self.original.facts
-
-    @property
-    def level_parameter(self) -> str | None:
-        original = self.original
-        return original.level_parameter if isinstance(original, ChecksLevels) else None
+    def __post_init__(self) -> None:
+        for name in inspect.get_annotations(Workload).keys() - {"facts"}:
+            setattr(self, name, getattr(self.original, name))
 
     def level(self, load: Load) -> str | None:
-        original = self.original
-        return original.level(load) if isinstance(original, ChecksLevels) else None
+        return self.original.level(load)
 
     def checkers(self, load: Load) -> Sequence[Checker]:
         return self.original.checkers(load)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass
 class Replayed(Derived):
     """Performs planned operations instead of those of the original workload."""
 
@@ -123,7 +107,7 @@ class Renamed(Wrapper, frozen=True):
         return super().update(context, original)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass
 class NewKeys(Derived):
     """The original workload on unused keys, for a system that was in use before the run.
 
@@ -133,16 +117,20 @@ class NewKeys(Derived):
     names: Names
 
     def setup(self, load: Load) -> Generator | None:
-        return self._renamed(self.original.setup(load))
+        return self._renamed(self.original.setup(self._own(load)))
 
     def main(self, load: Load) -> Generator:
-        main = self.original.main(load)
+        main = self.original.main(self._own(load))
         if isinstance(main, TimeLimit):  # it stays outermost, where overtime removes it
             return msgspec.structs.replace(main, generator=Renamed(main.generator, self.names))
         return Renamed(main, self.names)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
-        return self._renamed(self.original.final(load, [self.names.old(key) for key in keys]))
+        old_keys = [self.names.old(key) for key in keys]
+        return self._renamed(self.original.final(self._own(load), old_keys))
+
+    def _own(self, load: Load) -> Load:
+        return replace(load, first_unique=load.first_unique + self.names.first * VALUES_PER_KEY)
 
     def _renamed(self, generator: Generator | None) -> Generator | None:
         return None if generator is None else Renamed(generator, self.names)

@@ -15,17 +15,17 @@ import msgspec
 from splitbrain.core.errors import UsageError
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.guarantee import ANY_VERSION
-from splitbrain.core.operation import Vocabulary
 from splitbrain.core.options import options_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
-from splitbrain.core.workload import MOST_CONTENDERS, Drawable, Floor, Load
+from splitbrain.core.workload import MOST_CONTENDERS, Floor, Load
 from splitbrain.generators.base import Numbered
 from splitbrain.generators.keys import independent_keys
 from splitbrain.generators.limits import time_limit
 from splitbrain.generators.timing import in_bursts, rate
 from splitbrain.workloads.final_reads import final_reads
+from splitbrain.workloads.workload import Workload
 
 P = TypeVar("P", bound=msgspec.Struct)
 
@@ -91,15 +91,13 @@ class KeyParameters(msgspec.Struct, frozen=True, kw_only=True):
         return self.concurrent_keys, self.ops_per_key
 
 
-class KeyedWorkload(ABC, Generic[P]):
+class KeyedWorkload(Workload, ABC, Generic[P]):
     """The base class of workloads that read and change values by key.
 
     After healing every key that was used is read, the last used first, since these were in use
     during the last faults; a read that is not OK is tried at other nodes.
     """
 
-    name: ClassVar[str]
-    vocabulary: ClassVar[Vocabulary]
     parameters: type[P]
     """The struct of its parameters, with their defaults."""
     checker: ClassVar[str | None] = None
@@ -109,18 +107,10 @@ class KeyedWorkload(ABC, Generic[P]):
     """Whether the four session guarantees are checked besides the level."""
     checker_parameters: ClassVar[tuple[str, ...]] = ()
     """The parameters that the checker gets."""
-    facts: ClassVar[Mapping[str, Value]] = {"initial": None}
-    """What checkers must know; by default, that an unwritten key reads as null."""
-    floor: ClassVar[Floor] = Floor(during=10, after=1)
-    """The minimum number of successful operations."""
-    drawable_parameters: ClassVar[Drawable] = {}
-    """See `DeclaresDrawableParameters`."""
-    needs_contention: ClassVar[bool] = True
-    """Whether the guarantee is about concurrency, so that operations must overlap to test it."""
     read_everywhere: ClassVar[int] = 0
     """The number of keys that are read at every node at the end."""
-    level_parameter: ClassVar[str | None] = None
-    """See `ChecksLevels`."""
+    floor = Floor(during=10, after=1)
+    needs_contention = True
 
     @abstractmethod
     def operations(self, load: Load, parameters: P, rng: Keyed) -> Generator:

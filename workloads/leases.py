@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import ClassVar
 
 import msgspec
 
@@ -46,7 +45,7 @@ class Leases(KeyedWorkload[LeasesParameters]):
     parameters = LeasesParameters
     checker = "splitbrain.checkers.data_types.leases:Leases"
     checker_parameters = ("expiry_s",)
-    facts: ClassVar = {}
+    facts = {}
 
     def operations(self, load: Load, parameters: LeasesParameters, rng: Keyed) -> Generator:
         def operation(number: int) -> Invocation:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from typing import Any, ClassVar
+from typing import Any
 
 import msgspec
 
@@ -12,7 +12,7 @@ from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import TRANSACTIONS
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.final_reads import final_reads
 from splitbrain.workloads.keyed import WORKER_RATE_HZ, KeyedWorkload, Positive, at_rate
@@ -58,7 +58,7 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
     checker = "splitbrain.checkers.transactions.list_append:ListAppend"
     checker_parameters = ("consistency",)
     level_parameter = "consistency"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "keys": (1, 20),
         "txns_per_set": (20, 1000),
         "length": (2, 10),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import ClassVar
 
 import msgspec
 
@@ -11,7 +10,7 @@ from splitbrain.core.generator import Context, Event, Generator, Invocation
 from splitbrain.core.operation import LOG, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators import each_worker, reserve
 from splitbrain.generators.base import DONE, Step
 from splitbrain.workloads.final_reads import FINAL_TRIES
@@ -61,13 +60,13 @@ class Logs(KeyedWorkload[LogParameters]):
     vocabulary = LOG
     parameters = LogParameters
     checker = "splitbrain.checkers.data_types.log:Log"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_key": (50, 5000),
         "concurrent_keys": (1, 5),
         "sends": (5,),
         "polls": (5,),
     }
-    facts: ClassVar = {}
+    facts = {}
 
     def operations(self, load: Load, parameters: LogParameters, rng: Keyed) -> Generator:
         weights = {"send": parameters.sends, "poll": parameters.polls}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -11,7 +11,7 @@ from splitbrain.core.generator import Context, Generator, Invocation
 from splitbrain.core.operation import TRANSACTIONS
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Steady, Step
 from splitbrain.workloads.final_reads import final_reads
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
@@ -66,7 +66,7 @@ class LongFork(KeyedWorkload[LongForkParameters]):
     checker = "splitbrain.checkers.transactions.long_fork:LongFork"
     checker_parameters = ("group_size",)
     level_parameter = "consistency"
-    drawable_parameters: ClassVar[Drawable] = {"group_size": (2, 5), "writes": (3,)}
+    drawable_parameters = {"group_size": (2, 5), "writes": (3,)}
 
     def operations(self, load: Load, parameters: LongForkParameters, rng: Keyed) -> Generator:
         return at_rate(Groups(rng.child("groups"), parameters), load, rng)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import ClassVar
 
 import msgspec
 
@@ -12,7 +11,7 @@ from splitbrain.core.operation import MEMBERSHIP
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Steady, Step
 from splitbrain.workloads.final_reads import final_reads
 from splitbrain.workloads.keyed import Count, KeyedWorkload, Positive, at_rate
@@ -72,7 +71,7 @@ class MembershipWorkload(KeyedWorkload[MembershipParameters]):
     vocabulary = MEMBERSHIP
     parameters = MembershipParameters
     needs_contention = False  # views are compared with the faults
-    drawable_parameters: ClassVar[Drawable] = {"updates": (0, 40), "moves": (0, 10)}
+    drawable_parameters = {"updates": (0, 40), "moves": (0, 10)}
 
     def operations(self, load: Load, parameters: MembershipParameters, rng: Keyed) -> Generator:
         operations = Membership(

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import Literal
 
 import msgspec
 
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import COUNTER
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
 
@@ -37,7 +37,7 @@ class MonotonicCounters(KeyedWorkload[MonotonicParameters]):
     checker = "splitbrain.checkers.data_types.monotonic:Monotonic"
     checker_parameters = ("order",)
     level_parameter = "order"
-    drawable_parameters: ClassVar[Drawable] = {"keys": (1, 20), "reads": (5,)}
+    drawable_parameters = {"keys": (1, 20), "reads": (5,)}
 
     def operations(self, load: Load, parameters: MonotonicParameters, rng: Keyed) -> Generator:
         growth, weights = rng.child("growth"), parameters.increments + parameters.reads

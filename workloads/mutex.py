@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import ClassVar
 
 import msgspec
 
@@ -11,7 +10,7 @@ from splitbrain.core.generator import Context, Event, Generator, Invocation
 from splitbrain.core.operation import LOCKS, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Step
 from splitbrain.workloads.final_reads import final_reads
 from splitbrain.workloads.keyed import Count, KeyedWorkload, KeyParameters, key_by_key
@@ -65,12 +64,12 @@ class Mutexes(KeyedWorkload[MutexParameters]):
     vocabulary = LOCKS
     parameters = MutexParameters
     checker = "splitbrain.checkers.data_types.mutex:Mutex"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_key": (1000,),
         "concurrent_keys": (1, 5),
         "held_ms": (20, 2000),
     }
-    facts: ClassVar = {}
+    facts = {}
 
     def operations(self, load: Load, parameters: MutexParameters, rng: Keyed) -> Generator:
         held_ns = parameters.held_ms * 1_000_000

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import ClassVar
-
 import msgspec
 
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import READ, Function, Kind, Vocabulary
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.workload import Drawable, Floor, Load
+from splitbrain.core.workload import Floor, Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.keyed import Count, KeyedWorkload, Positive, key_by_key
 
@@ -32,7 +30,7 @@ class PingChains(KeyedWorkload[PingParameters]):
     vocabulary = Vocabulary.of(READ, PING)
     parameters = PingParameters
     checker = "splitbrain.checkers.data_types.echo:Echo"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_chain": (1000,),
         "concurrent_chains": (1, 5),
     }

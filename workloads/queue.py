@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import ClassVar
 
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import QUEUE
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.workloads.final_reads import final_reads
 from splitbrain.workloads.keyed import KeyedWorkload, KeyParameters, Positive, key_by_key
 
@@ -40,13 +39,13 @@ class Queues(KeyedWorkload[QueueParameters]):
     checker = "splitbrain.checkers.data_types.queue:Queue"
     checker_parameters = ("model",)
     level_parameter = "model"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_key": (20, 1000),
         "concurrent_keys": (1, 5),
         "dequeues": (1, 5),
     }
-    facts: ClassVar = {}
-    optional: ClassVar = frozenset({"drain"})
+    facts = {}
+    optional = frozenset({"drain"})
 
     def operations(self, load: Load, parameters: QueueParameters, rng: Keyed) -> Generator:
         weights = {"enqueue": parameters.enqueues, "dequeue": parameters.dequeues}

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import Literal
 
 from splitbrain.core.generator import Generator
 from splitbrain.core.operation import READ, WRITE, Vocabulary
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.workloads.final_reads import EVERYWHERE
 from splitbrain.workloads.keyed import KeyedWorkload, KeyParameters, Positive, key_by_key
 from splitbrain.workloads.register import OneRegister
@@ -38,7 +38,7 @@ class QuorumRegister(KeyedWorkload[QuorumParameters]):
     parameters = QuorumParameters
     level_parameter = "promise"
     read_everywhere = EVERYWHERE
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_key": (10, 1000),
         "concurrent_keys": (1, 5),
         "reads": (1, 20),

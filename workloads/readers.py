@@ -94,7 +94,7 @@ def _only_reads(item: Invocation | Event) -> bool:
     return item.f in _READS
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass
 class WithReaders(Derived):
     """The original workload, with its last workers as `Readers`."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import Literal
 
 import msgspec
 
@@ -10,7 +10,7 @@ from splitbrain.core.generator import Context, Event, Generator, Invocation
 from splitbrain.core.operation import CAS, REGISTER, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Step
 from splitbrain.workloads.final_reads import EVERYWHERE
 from splitbrain.workloads.keyed import Count, KeyedWorkload, KeyParameters, key_by_key
@@ -96,7 +96,7 @@ class Register(KeyedWorkload[RegisterParameters]):
     parameters = RegisterParameters
     level_parameter = "consistency"
     read_everywhere = EVERYWHERE
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_key": (10, 1000),
         "concurrent_keys": (1, 5),
         "reads": (1, 20),

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import Literal
 
 import msgspec
 
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import READ, WRITE, Vocabulary
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.final_reads import EVERYWHERE
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
@@ -43,7 +43,7 @@ class Sessions(KeyedWorkload[SessionsParameters]):
     level_parameter = "level"
     checks_sessions = True
     read_everywhere = EVERYWHERE
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "keys": (1, 10),
         "ops_per_set": (50, 2000),
         "reads": (1, 10),

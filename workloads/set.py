@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import Literal
 
 from splitbrain.core.generator import Generator
 from splitbrain.core.operation import SET
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.workloads.keyed import Count, KeyedWorkload, KeyParameters, Positive, key_by_key
 
 
@@ -33,7 +33,7 @@ class Sets(KeyedWorkload[SetParameters]):
     checker = "splitbrain.checkers.data_types.set:Set"
     checker_parameters = ("consistency",)
     level_parameter = "consistency"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_key": (20, 1000),
         "concurrent_keys": (1, 5),
         "reads": (0, 6),

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from itertools import accumulate
-from typing import ClassVar
 
 import msgspec
 
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import INCREMENT, READ, Function, Kind, Vocabulary
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.keyed import Count, KeyedWorkload, Positive, key_by_key
 
@@ -45,7 +44,7 @@ class Supervision(KeyedWorkload[SupervisionParameters]):
     vocabulary = Vocabulary.of(READ, INCREMENT, FAIL, STOP)
     parameters = SupervisionParameters
     checker = "splitbrain.checkers.data_types.counter:Counter"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "ops_per_family": (20, 1000),
         "concurrent_families": (1, 5),
         "failures": (0, 16),

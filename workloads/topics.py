@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import ClassVar, Literal
+from collections.abc import Sequence
+from typing import Literal
 
 import msgspec
 
@@ -12,7 +12,7 @@ from splitbrain.core.generator import Context, Event, Generator, Invocation, Pen
 from splitbrain.core.operation import PUBSUB, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators import each_worker, limit, once, repeat, reserve, sequence, until_ok
 from splitbrain.generators.base import Numbered, Step
 from splitbrain.workloads.final_reads import FINAL_TRIES, final_reads
@@ -125,12 +125,12 @@ class Topics(KeyedWorkload[TopicParameters]):
     parameters = TopicParameters
     needs_contention = False  # messages race with subscriptions, whose keys are filters
     checker = "splitbrain.checkers.data_types.delivery:Delivery"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "topics": (1,),
         "kinds": tuple([kind] for kind in KINDS),
         "lasting_ms": (0, 500),
     }
-    facts: ClassVar[Mapping[str, Value]] = {}
+    facts = {}
 
     def operations(self, load: Load, parameters: TopicParameters, rng: Keyed) -> Generator:
         """Return subscriptions for the first workers and messages for the others.

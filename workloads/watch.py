@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import ClassVar
 
 import msgspec
 
@@ -12,7 +11,7 @@ from splitbrain.core.generator import Context, Generator, Invocation
 from splitbrain.core.operation import WATCHES
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Drawable, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators import each_process, rate, reserve
 from splitbrain.generators.base import Numbered, Steady, Step
 from splitbrain.workloads.final_reads import final_reads
@@ -83,11 +82,11 @@ class Watches(KeyedWorkload[WatchParameters]):
     vocabulary = WATCHES
     parameters = WatchParameters
     checker = "splitbrain.checkers.data_types.watch:Watch"
-    drawable_parameters: ClassVar[Drawable] = {
+    drawable_parameters = {
         "updates_per_compaction": (0,),
         "receives_hz": (2, 10),
     }
-    facts: ClassVar = {}
+    facts = {}
 
     def operations(self, load: Load, parameters: WatchParameters, rng: Keyed) -> Generator:
         def change(number: int) -> Invocation:

@@ -18,8 +18,9 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
-from splitbrain.core.workload import ChecksLevels, Load, Workload
+from splitbrain.core.workload import Load
 from splitbrain.hunt.supported_workloads import supported_workloads
+from splitbrain.workloads.workload import Workload
 
 NAMES = tuple(dict.fromkeys(finding.system for finding in catalog.findings()))
 """The databases: each has known findings."""
@@ -180,7 +181,7 @@ def _by_level(changes: Levels) -> str:
 
 
 def _default_level(workload: Workload, load: Load) -> str | None:
-    return workload.level(load) if isinstance(workload, ChecksLevels) else None
+    return workload.level(load)
 
 
 def _system(name: str, settings: Settings) -> System:

@@ -43,11 +43,6 @@ IN_CONTAINERS = replace(SYSTEM, methods={"client": 2})
 """The contract of a system that is not installed, since containers have it."""
 FOR_COMMANDS = replace(SYSTEM, methods={"install": 2, "daemons": 2})
 """The contract of a system whose workloads bring their own clients."""
-WORKLOAD = Contract(
-    role="workload",
-    attributes={"name": str, "vocabulary": Vocabulary, "facts": Mapping},
-    methods={"setup": 1, "main": 1, "final": 2, "checkers": 1},
-)
 CHECKER = Contract(role="checker", attributes={"name": str}, methods={"check": 1})
 CLUSTER = Contract(
     role="cluster",

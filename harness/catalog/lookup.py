@@ -43,7 +43,7 @@ from splitbrain.core.crash import located_error
 from splitbrain.core.errors import ContractError, HarnessError, UsageError
 from splitbrain.core.fault import FORMER_KINDS, Nemesis
 from splitbrain.core.names import did_you_mean
-from splitbrain.core.plugin_calls import Guarded, call_plugin, is_users
+from splitbrain.core.plugin_calls import Guarded, call_plugin
 from splitbrain.core.role_systems import WithRoleSystems
 from splitbrain.core.roles import split_aim
 from splitbrain.core.value import Value
@@ -53,7 +53,7 @@ from splitbrain.deprecated.forwarding import former_argument
 if TYPE_CHECKING:
     from splitbrain.core.cluster import Cluster
     from splitbrain.core.system import System
-    from splitbrain.core.workload import Workload
+    from splitbrain.workloads.workload import Workload
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -159,9 +159,9 @@ def workload(name: str) -> Workload:
 
     Raises: UsageError if the name is unknown, ContractError if it is not a workload.
     """
-    built = _build("workload", name, {})
-    contracts.require(built, name, contracts.WORKLOAD)
-    return cast("Workload", Guarded("workload", built) if is_users(built) else built)
+    from splitbrain.workloads.adapter import WorkloadAdapter  # noqa: PLC0415 - slow to import
+
+    return WorkloadAdapter.of(_build("workload", name, {}), name)
 
 
 @_loading("nemesis")

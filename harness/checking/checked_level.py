@@ -17,8 +17,9 @@ from splitbrain.core.guarantee import ANY_VERSION, CheckedLevel, Guarantee, Sour
 from splitbrain.core.host import Topology
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
-from splitbrain.core.workload import ChecksLevels, Load, Workload
+from splitbrain.core.workload import Load
 from splitbrain.workloads.keyed import WITH_LINEARIZABLE_WRITES
+from splitbrain.workloads.workload import Workload
 
 _PARAMETERS: Mapping[str, str] = {
     "list-append": "consistency",
@@ -48,7 +49,7 @@ def with_level(
     so. Such a run is checked for the workload's default, and its anomalies do not count.
     Raises: ContractError if the system guarantees a level that the workload does not know.
     """
-    parameter = workload.level_parameter if isinstance(workload, ChecksLevels) else None
+    parameter = workload.level_parameter
     named = None if parameter is None else load.params.get(parameter)
     if named is not None:
         setting = f"{parameter}={named}"
@@ -81,13 +82,13 @@ def _promise(system: System, workload: Workload, topology: Topology) -> Guarante
             message = f"{system.name}: guarantee returned {promised!r}, not a Guarantee or None"
             raise ContractError(message)
     level = system.facts.get(workload.name)
-    has_levels = isinstance(workload, ChecksLevels) and workload.level_parameter is not None
+    has_levels = workload.level_parameter is not None
     return Guarantee(level) if has_levels and isinstance(level, str) else None
 
 
 def _level(workload: Workload, load: Load) -> str | None:
     with plugin_code(f"{workload.name}: level"):
-        return workload.level(load) if isinstance(workload, ChecksLevels) else None
+        return workload.level(load)
 
 
 def _not_promised(system: System, workload: Workload, promised: Guarantee) -> str:

@@ -32,6 +32,8 @@ class Clues(msgspec.Struct, frozen=True, kw_only=True):
     logs: tuple[Clue, ...] = ()
     passing_runs: int = 0
     """With how many the logs were compared; 0 if with this run's time before the fault."""
+    has_old_data: bool = False
+    """Whether a user's workload may have met the data of earlier runs."""
 
 
 class LogForms(msgspec.Struct, frozen=True, kw_only=True):

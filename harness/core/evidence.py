@@ -46,6 +46,8 @@ OVERTIME = "overtime_s"
 CLIENTS = "clients"
 """The name of the fact that has the "concurrency" of a run, and the "nodes" among which its workers
 are spread in turn. An operation names only the node that answered it."""
+OLD_DATA = "old_data"
+"""The fact that a user's workload ran on a system that may have had data of earlier runs."""
 OWN_CLIENTS = "own_clients"
 """The name of the fact that operations may succeed without the system, as commands do."""
 MACHINE = "machine"

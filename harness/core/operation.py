@@ -108,13 +108,18 @@ class Vocabulary:
     """Whether operations have keys."""
 
     @classmethod
-    def of(cls, *functions: Function, keyed: bool = True) -> Vocabulary:
-        """Build a vocabulary from functions.
+    def of(cls, *functions: Function | str, keyed: bool = True) -> Vocabulary:
+        """Build a vocabulary from functions, or their names if any value is allowed.
 
         Raises: ContractError when two share a name.
         """
         table: dict[str, Function] = {}
-        for function in functions:
+        for given in functions:
+            function = (
+                Function(name=given, argument=Kind.VALUE, result=Kind.VALUE)
+                if isinstance(given, str)
+                else given
+            )
             if function.name in table:
                 raise ContractError(f"the vocabulary names {function.name!r} twice")
             table[function.name] = function

@@ -201,6 +201,13 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "FILE_NAMES": "splitbrain.catalog.lookup:FILE_NAMES",
         "SIMULATED_RATE_HZ": "splitbrain.cluster.sim.kind:RATE_HZ",
     },
+    "splitbrain.core.workload": {
+        "Workload": "splitbrain.workloads.workload:Workload",
+        **{
+            name: f"splitbrain.deprecated.workloads:{name}"
+            for name in ("ChecksLevels", "DeclaresDrawableParameters", "DoesWithout")
+        },
+    },
     "splitbrain.dealing": {
         "Crew": "splitbrain.executors:Executor",
         "CrewLostError": "splitbrain.executors:ExecutorLostError",

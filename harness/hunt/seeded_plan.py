@@ -16,7 +16,6 @@ from splitbrain.core.fault import DrawContext
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS, LIMITS, Plan
 from splitbrain.core.value import Value
-from splitbrain.core.workload import DeclaresDrawableParameters
 from splitbrain.runs.plan import nodes_of_roles, with_two_clients_per_node
 
 _TIMES: Mapping[str, tuple[float, float]] = {
@@ -65,7 +64,7 @@ def plan_of_seed(
 
 def with_parameter(plan: Plan, name: str, value: Value) -> Plan:
     """Return a plan with this parameter, if its workload could draw it and it is not set."""
-    values = getattr(catalog.workload(plan.workload), "drawable_parameters", {}).get(name, ())
+    values = catalog.workload(plan.workload).drawable_parameters.get(name, ())
     return replace(plan, parameters={name: value, **plan.parameters}) if value in values else plan
 
 
@@ -89,10 +88,7 @@ def _drawable_options(base: Plan) -> Mapping[str, Sequence[Value]]:
 
 
 def _drawn_parameters(base: Plan, rng: Keyed) -> Mapping[str, Value]:
-    workload = catalog.workload(base.workload)
-    if not isinstance(workload, DeclaresDrawableParameters):
-        return {}
-    return _some_of(workload.drawable_parameters, rng)
+    return _some_of(catalog.workload(base.workload).drawable_parameters, rng)
 
 
 def _some_of(

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from splitbrain import catalog
+from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS
 from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin import implemented
 from splitbrain.core.roles import node_count
 from splitbrain.core.simulated import Simulated, require_simulated
 from splitbrain.core.value import Value
-from splitbrain.core.workload import BringsClients
 from splitbrain.runs.prepare import cluster_for_systems, vocabulary_of
 
 NODES = 5
@@ -35,7 +36,7 @@ def supports(
     if built.cluster_kind.is_simulated:
         require_simulated(tested)
     load = catalog.workload(workload)
-    if isinstance(load, BringsClients):  # it is no workload of a system
+    if implemented(load.clients):  # it is no workload of a system
         return False
     try:
         vocabulary_of(load, tested, built)
@@ -47,13 +48,15 @@ def supports(
 def supported_workloads(
     system: str, cluster: str, options: Mapping[str, Value] | None = None
 ) -> Sequence[str]:
-    """Return the names of all workloads in the catalogue that a system supports.
+    """Return the names of the built-in workloads that a system supports, after its own one.
 
     Its `default_workload` says what its operations mean. A workload that has an operation of the
     same name with other arguments is left out, as `accounts` is for a `bank`.
     """
     names = [name for name in catalog.WORKLOADS if supports(system, name, cluster, options)]
     default = abilities_of(catalog.system(system, options or {}, seed=0)).default_workload
+    if default not in (*catalog.WORKLOADS, *MAELSTROM_WORKLOADS):
+        return [default, *names]
     if default not in names:
         return names
     meant = catalog.workload(default).vocabulary

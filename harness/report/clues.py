@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.core.clues import Clue, Clues, OtherRuns, Window
-from splitbrain.core.evidence import Evidence
+from splitbrain.core.evidence import OLD_DATA, Evidence
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.file_damage import file_damage
 from splitbrain.core.suspects import likeliest, nodes_of, period_of, suspects_of
@@ -50,6 +50,7 @@ def clues_of(evidence: Evidence, anomaly: Anomaly, run: Path | None = None) -> C
         files=tuple(file_damage(evidence, suspects[:FILE_SUSPECTS])),
         logs=tuple(unusual_lines(evidence, window_of(anomaly, faults), others)),
         passing_runs=others.passing.runs,
+        has_old_data=bool(evidence.facts.get(OLD_DATA)),
     )
 
 
@@ -73,6 +74,9 @@ def evidence_sections(happened: Sequence[str], clues: Clues) -> Iterator[Section
 
 def clue_sections(clues: Clues) -> Iterator[tuple[str, Sequence[Row]]]:
     """Yield a heading and rows for each kind of clue that there is. The rows need escaping."""
+    if clues.has_old_data:
+        text = "tokens or ids that earlier runs left may explain this; confirm it on fresh data"
+        yield "data was reused", [Row("", "all nodes", text)]
     if clues.files:
         yield "files", [*map(_row_of, clues.files)]
     if clues.logs:

@@ -6,14 +6,9 @@ from collections.abc import Mapping
 
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
-from splitbrain.core.workload import (
-    CONTENTION,
-    CONTENTION_EXPECTED,
-    CONTENTION_REQUIRED,
-    ChecksLevels,
-    Workload,
-)
+from splitbrain.core.workload import CONTENTION, CONTENTION_EXPECTED, CONTENTION_REQUIRED
 from splitbrain.generators.bursts import OPENING_WORKERS
+from splitbrain.workloads.workload import Workload
 
 
 def contention_facts(plan: Plan, workload: Workload, *, writers: int) -> Mapping[str, Value]:
@@ -21,10 +16,10 @@ def contention_facts(plan: Plan, workload: Workload, *, writers: int) -> Mapping
 
     writers: the workers that perform the workload's operations.
     """
-    declared = getattr(workload, "needs_contention", None)
+    declared = workload.needs_contention
     if not plan.contended or plan.operations is not None or declared is False:
         return {}
-    level = workload.level_parameter if isinstance(workload, ChecksLevels) else None
+    level = workload.level_parameter
     is_own = declared is None  # a workload that the user wrote
     is_chosen = is_own or writers < OPENING_WORKERS or bool(plan.parameters.keys() - {level})
     return {CONTENTION: CONTENTION_EXPECTED if is_chosen else CONTENTION_REQUIRED}

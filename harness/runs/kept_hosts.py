@@ -7,6 +7,9 @@ The next run of a hunt uses the same daemons if it tests the same system with th
 its operations have keys, which are then new ones, and if the run before ended well: all faults
 healed, the system settled, and none of them could have left damage. Every other run starts its own
 daemons without data. Hosts that cannot be made ready for that are taken down and set up anew.
+
+A user's workload shares no daemons unless it sets `tolerates_old_data`: an application may remember
+more than keys, such as the tokens of requests.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, daemons_of
 from splitbrain.core.effects import TRANSIENT
 from splitbrain.core.errors import HarnessError, InterruptedRunError
-from splitbrain.core.evidence import Evidence
+from splitbrain.core.evidence import OLD_DATA, Evidence
 from splitbrain.core.fault import Prepares
 from splitbrain.core.observed import observed_in
 from splitbrain.core.operation import TXN, Vocabulary
@@ -76,13 +79,20 @@ class KeptHosts(RunHosts):
         """Return an experiment on the kept hosts, with new keys if their daemons are used again."""
         cluster = self._cluster_for(cast("SshCluster[Any]", experiment.cluster))
         setup = _setup_of(experiment)
-        shares_daemons = shares_daemons and not cluster.is_attached
+        shares_daemons = (
+            shares_daemons and experiment.tolerates_old_data and not cluster.is_attached
+        )
         self._has_daemons &= shares_daemons and self._setup == setup
         self._has_daemons &= has_keys(experiment.vocabulary)
         self._setup = setup
         if self._system is not None and self._has_daemons:
             workload = NewKeys(experiment.workload, Names(self._runs * KEYS_BETWEEN_RUNS))
-            experiment = replace(experiment, system=self._system, workload=workload)
+            facts = (
+                {**experiment.facts, OLD_DATA: True}
+                if experiment.has_users_workload
+                else experiment.facts
+            )
+            experiment = replace(experiment, system=self._system, workload=workload, facts=facts)
         else:
             self._system, self._runs = experiment.system, 0
         # Traces and dumps are complete only once the daemons have stopped.

@@ -25,7 +25,7 @@ from splitbrain.core.cluster import (
 from splitbrain.core.effects import STOPPING, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
 from splitbrain.core.errors import ESCAPES, ContractError, PluginError, UsageError
-from splitbrain.core.evidence import PLAN_WARNINGS, Evidence
+from splitbrain.core.evidence import OLD_DATA, PLAN_WARNINGS, Evidence
 from splitbrain.core.fault import (
     BRANCH,
     After,
@@ -38,6 +38,8 @@ from splitbrain.core.fault import (
 )
 from splitbrain.core.guarantee import FACT, UNPROMISED
 from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin_adapter import warnings_of
 from splitbrain.core.plugin_calls import guarded, is_users, with_timeout
 from splitbrain.core.role_systems import leading_roles
 from splitbrain.core.roles import ROLES, assigned, named, split_aim
@@ -49,7 +51,7 @@ from splitbrain.core.system import (
 )
 from splitbrain.core.value import Value, require_value
 from splitbrain.core.verdict import Checker
-from splitbrain.core.workload import BringsClients, DoesWithout, Load, Workload
+from splitbrain.core.workload import Load
 from splitbrain.coverage.goals import Goal, goals_of
 from splitbrain.nemeses.branch import Branch
 from splitbrain.nemeses.drawing import draw
@@ -65,6 +67,7 @@ from splitbrain.runtime.experiment import Experiment, Probe
 from splitbrain.runtime.testbed import left_out, make_testbed, require_allowed
 from splitbrain.workloads.derived import Names, NewKeys, Replayed
 from splitbrain.workloads.readers import WithReaders, own_timeouts, reader_count
+from splitbrain.workloads.workload import Workload
 
 logger = logging.getLogger(__name__)
 
@@ -105,15 +108,14 @@ def _prepared(plan: Plan) -> Prepared:
     plan = with_release(plan, system)
     use_home(system, plan.home)
     workload = catalog.workload(plan.workload)
-    has_users_workload = is_users(workload)
-    own_clients = workload if isinstance(workload, BringsClients) else None
+    has_users_workload, near_misses = is_users(workload), warnings_of(workload)
+    own_clients = workload if implemented(workload.clients) else None
     cluster = cluster_for_systems(
         plan.cluster, plan.node_count, plan.cluster_options, system, guesses_leader=plan.observes
     )
     asked_nodes = len(cluster.topology.client_nodes)
     readers = reader_count(plan, workload.vocabulary, asked_nodes)
     contention = contention_facts(plan, workload, writers=plan.concurrency - readers)
-    workload = _derived(workload, plan, cluster, readers)
     nemeses, optional = _nemeses(plan, system, cluster)
     if not cluster.daemons_of(cluster.topology.nodes[0]):
         require_daemons(system, plan.system, is_attached=cluster.is_attached)
@@ -124,7 +126,9 @@ def _prepared(plan: Plan) -> Prepared:
     cluster.require_memory(abilities_of(system).needed_memory_mb)
     cluster.precheck()
     vocabulary = workload.vocabulary if own_clients else vocabulary_of(workload, system, cluster)
+    _require_final_read(workload, vocabulary)
     _require_spreadable(plan, system, cluster, vocabulary)
+    workload = _derived(workload, plan, cluster, readers)
     schedule = _schedule(plan, system, cluster, nemeses, optional)
     load = Load(
         seed=plan.seed,
@@ -145,13 +149,15 @@ def _prepared(plan: Plan) -> Prepared:
     checkers = _checkers(plan, system, workload, load, always=always, required_faults=required)
     with plugin_code(f"{plan.workload}: setup"):
         workload.setup(load)  # reports invalid parameters before there are hosts
-    warnings = (*abilities_of(system).warnings, *mounts_left_out(system, cluster).values())
+    warnings = (
+        *abilities_of(system).warnings,
+        *near_misses,
+        *mounts_left_out(system, cluster).values(),
+    )
     facts: dict[str, Value] = {} if level is None else {FACT: level.to_value()}
-    facts |= contention
-    if plan.rate_hz and plan.operations is None:
-        facts["rate_hz"] = plan.rate_hz
-    if cluster.topology.roles:
-        facts[ROLES] = json.decode(json.encode(cluster.topology.roles))
+    facts |= {**contention, **_plan_facts(plan, cluster)}
+    if has_users_workload and isinstance(workload, NewKeys):
+        facts[OLD_DATA] = True
     if unpromised is not None:
         names = {checker.name for checker in workload.checkers(load)} - {*ALWAYS, *plan.checkers}
         facts[UNPROMISED] = dict.fromkeys(sorted(names), unpromised)
@@ -162,6 +168,7 @@ def _prepared(plan: Plan) -> Prepared:
         system=system,
         workload=workload,
         has_users_workload=has_users_workload,
+        tolerates_old_data=workload.tolerates_old_data or not has_users_workload,
         own_clients=own_clients,
         vocabulary=vocabulary,
         load=load,
@@ -197,6 +204,15 @@ def _missing_keys(
     from splitbrain.checking.missing_data import keys_to_read_again  # noqa: PLC0415 - slow
 
     return keys_to_read_again(checkers, evidence, keys)
+
+
+def _plan_facts(plan: Plan, cluster: Cluster) -> Mapping[str, Value]:
+    facts: dict[str, Value] = {}
+    if plan.rate_hz and plan.operations is None:
+        facts["rate_hz"] = plan.rate_hz
+    if cluster.topology.roles:
+        facts[ROLES] = json.decode(json.encode(cluster.topology.roles))
+    return facts
 
 
 def _derived(workload: Workload, plan: Plan, cluster: Cluster, readers: int) -> Workload:
@@ -253,8 +269,10 @@ def vocabulary_of(workload: Workload, system: System, cluster: Cluster) -> Vocab
     Raises: UsageError if the workload requires more than the system supports.
     """
     whole = workload.vocabulary
-    spare = workload.optional if isinstance(workload, DoesWithout) else frozenset()
+    spare = frozenset(workload.optional)
     functions = abilities_of(system).functions
+    if implemented(workload.process) and not whole.functions:
+        return _all_operations(workload, system, cluster)
     if functions is not None:
         lacking = set(whole.functions) - set(functions)
         needed = sorted(lacking - spare)
@@ -276,12 +294,40 @@ def vocabulary_of(workload: Workload, system: System, cluster: Cluster) -> Vocab
     return whole
 
 
+def _all_operations(workload: Workload, system: System, cluster: Cluster) -> Vocabulary:
+    """Return the vocabulary of a workload that names none.
+
+    Raises: UsageError if the system needs the names, as ours do to choose a data type.
+    """
+    advice = 'name the operations in the workload: `vocabulary = Vocabulary.of("read", "write")`'
+    if not is_users(system):
+        raise UsageError(f"the workload {workload.name!r} has no vocabulary", advice=advice)
+    whole = Vocabulary.of(*sorted(abilities_of(system).functions or ()))
+    try:
+        _require_client(system, cluster, whole)
+    except (ContractError, PluginError):
+        raise
+    except UsageError as error:
+        raise UsageError(str(error), advice=advice) from error
+    return whole
+
+
+def _require_final_read(workload: Workload, vocabulary: Vocabulary) -> None:
+    if implemented(workload.final) or not vocabulary.functions:
+        return
+    if (f := workload.final_read) not in vocabulary:
+        raise UsageError(
+            f"the workload {workload.name!r} has no operation {f!r} for its final reads",
+            advice=f"set `final_read` to one of {', '.join(vocabulary.functions)}",
+        )
+
+
 def _workload_advice(functions: Collection[str]) -> str:
     """Return how to choose a workload that needs only these operations."""
     fitting = []
     for name in catalog.WORKLOADS:
         workload = catalog.workload(name)
-        spare = workload.optional if isinstance(workload, DoesWithout) else frozenset()
+        spare = frozenset(workload.optional)
         if set(workload.vocabulary.functions) - spare <= set(functions):
             fitting.append(name)
     if not fitting:
@@ -318,7 +364,7 @@ def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) ->
 def share_memory(system: System, workload: Workload, vocabulary: Vocabulary) -> bool:
     """Return whether the clients of a run must be in one process."""
     clients_share = abilities_of(system).clients_share
-    return isinstance(workload, BringsClients) or bool(clients_share and clients_share(vocabulary))
+    return bool(implemented(workload.clients) or (clients_share and clients_share(vocabulary)))
 
 
 def _require_spreadable(

@@ -14,8 +14,9 @@ from splitbrain.core.roles import Roles
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
-from splitbrain.core.workload import BringsClients, Load, Workload
+from splitbrain.core.workload import Load
 from splitbrain.runtime.episode_player import Overtime
+from splitbrain.workloads.workload import Workload
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +38,9 @@ class Experiment:
     workload: Workload
     has_users_workload: bool = False
     """Whether the workload is not built in, so that its generators are watched."""
-    own_clients: BringsClients | None = None
+    tolerates_old_data: bool = True
+    """Whether the run may use the daemons and data of an earlier one, with new keys."""
+    own_clients: Workload | None = None
     """The workload, if it does not use the clients of the system."""
     vocabulary: Vocabulary
     """The workload's operations that the system supports."""

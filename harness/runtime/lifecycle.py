@@ -56,7 +56,7 @@ from splitbrain.core.scenario import PLAYED, Played
 from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import Value
-from splitbrain.core.workload import Load, Workload, known_facts
+from splitbrain.core.workload import Load, known_facts
 from splitbrain.coverage.traced_messages import traced_messages
 from splitbrain.runtime.cancellations import Cancellations
 from splitbrain.runtime.collection import Collector, expected_evidence
@@ -87,6 +87,7 @@ from splitbrain.runtime.testbed import left_out, make_testbed
 from splitbrain.runtime.thread_watch import ThreadWatch
 from splitbrain.runtime.timing import Workers, timing_of
 from splitbrain.store.run_directory import MemoryRun, RunDirectory
+from splitbrain.workloads.workload import Workload
 
 logger = logging.getLogger(__name__)
 

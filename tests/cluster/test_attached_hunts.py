@@ -10,14 +10,17 @@ import pytest
 from splitbrain.cli.main import run_command
 from splitbrain.cluster.inventory.attached import AttachedInventory
 from splitbrain.core.errors import UsageError
+from splitbrain.core.evidence import OLD_DATA
 from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
 from splitbrain.core.system import DaemonSpec
 from splitbrain.hunt.plans import plans_of
 from splitbrain.planner.planner import Planner
 from splitbrain.runs.node_data import keep_data
 from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.prepare import prepare
 from splitbrain.store.run_directory import load_run
 
+TOKENS = Path(__file__).parents[1] / "testdata" / "plugins" / "tokens.py"
 START = "setsid /opt/kv-server 8000 >/dev/null 2>&1 </dev/null &"
 # The fault of a user that its healing does not undo.
 WRECK = """
@@ -74,6 +77,12 @@ def test_only_faults_that_are_allowed_work_and_leave_no_damage_are_planned(tmp_p
 def test_a_workload_without_keys_is_refused(tmp_path):
     with pytest.raises(UsageError, match="'bank' has no keys"):
         plans_of(attached(tmp_path, ["pause"], system="postgres"), ["register", "bank"])
+
+
+@pytest.mark.usefixtures("no_logins")
+def test_runs_of_an_own_workload_record_that_data_is_reused(tmp_path):
+    plans = plans_of(attached(tmp_path, ["pause"]), ["register", f"{TOKENS}:FourKeys"])
+    assert [OLD_DATA in prepare(plan).experiment.facts for plan in plans] == [False, True]
 
 
 @pytest.fixture

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from one_node import require_packages
 
 from splitbrain import catalog
-from splitbrain.core.evidence import Evidence
+from splitbrain.core.evidence import OLD_DATA, Evidence
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.observed import OBSERVED
 from splitbrain.core.run import Plan
@@ -30,6 +31,7 @@ PLAN = Plan(
     concurrency=2,
     schedule=Schedule(()),
 )
+TOKENS = Path(__file__).parents[1] / "testdata" / "plugins" / "tokens.py"
 MARK = ("redis-cli", "-h", "10.77.0.11")
 
 
@@ -82,3 +84,18 @@ def test_data_directories_that_one_run_has_traced_are_given_to_the_next():
             for one in (replace(plan, seed=2), replace(plan, system="etcd"))
         )
     assert (same, other) == ({"redis": ("/srv/redis",)}, {})
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize(("name", "is_reused"), [("FourKeys", False), ("Tolerant", True)])
+def test_an_own_workload_meets_old_data_only_if_it_opts_in(tmp_path, name, is_reused):
+    require_packages(catalog.system("redis", {}, seed=1))
+    plan = replace(PLAN, workload=f"{TOKENS}:{name}")
+    with OWN.kept:
+        call_of(PLAN, tmp_path, (), None).perform()
+        results = [call_of(plan, tmp_path, (), None).perform()[0] for _ in range(2)]
+    assert [result.status for result in results] == [Status.VALID] * 2, results
+    runs = [load_run(result.path).evidence for result in results]
+    assert [OLD_DATA in run.facts for run in runs] == [is_reused] * 2
+    first, second = ({item.argument for item in run.history} - {None} for run in runs)
+    assert first.isdisjoint(second) == is_reused

@@ -1,0 +1,201 @@
+"""A generator made of ordinary code: each worker runs a coroutine that awaits its operations.
+
+The problem: generators are values. A rate limit asks one for an operation, drops the answer, and
+asks again later. A coroutine cannot be rewound like that.
+
+The method: a coroutine runs until it awaits an operation, and `step` only shows that operation, as
+often as it is asked. The coroutine goes on when `update` brings the outcome. There is no thread and
+no event loop, so the simulator repeats it exactly. Unlike other generators, this one can be run
+only once.
+"""
+
+from __future__ import annotations
+
+import inspect
+import itertools
+import random
+import types
+from collections import abc
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from splitbrain.core.crash import definition_location, located_error
+from splitbrain.core.errors import PluginError
+from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
+from splitbrain.core.names import did_you_mean
+from splitbrain.core.operation import Outcome
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.value import require_value
+from splitbrain.core.workload import Load
+from splitbrain.generators.base import Step
+
+SHORTEST_SLEEP_NS = 1_000_000
+"""Time must pass in a loop that only sleeps, or a simulated run would never end."""
+IDLE_NS = 10_000_000
+"""The pause of a client whose function has returned without awaiting anything."""
+
+_Request = Invocation | int
+"""What a coroutine awaits: an operation, or so many nanoseconds."""
+_NOT_AWAITED = "client.call and client.sleep need `await`, one at a time"
+
+
+@dataclass(frozen=True, slots=True)
+class Completion:
+    """How an operation ended."""
+
+    outcome: Outcome
+    result: Any = None
+    """What the client returned in `Ok`; otherwise None."""
+    applied: bool = True
+    """False if a precondition did not hold, as for a compare-and-set that did not match."""
+
+    @property
+    def is_ok(self) -> bool:
+        """Whether the system has answered it."""
+        return self.outcome is Outcome.OK
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether it may have taken effect, or still may, as after a timeout."""
+        return self.outcome is Outcome.INFO
+
+    def __bool__(self) -> bool:
+        """Return whether it certainly took effect."""
+        return self.is_ok and self.applied
+
+
+class Process:
+    """One client, as `Workload.process` sees it."""
+
+    number: int
+    """From 0, and the same throughout the run."""
+    node: str
+    """The node that it talks to."""
+    rng: random.Random
+    """Its own random numbers, which the run's seed determines."""
+    load: Load
+    """The run's load; `load.params` has the values of `--parameter`."""
+
+    def __init__(self, number: int, load: Load) -> None:
+        self.number, self.load = number, load
+        self.node = load.nodes[number % len(load.nodes)]
+        self.rng = random.Random(Keyed.of(load.seed, "process", number).bits())
+        self._unique = itertools.count(load.first_unique + number, load.concurrency)
+        self._has_request = self._is_over = False
+
+    def call(
+        self, f: str, key: object = None, argument: object = None
+    ) -> abc.Awaitable[Completion]:
+        """Perform an operation, when the rate allows it. key, argument: JSON values."""
+        if (known := self.load.functions) and f not in known:
+            raise ValueError(f"there is no operation {f!r}; {did_you_mean(f, sorted(known))}")
+        return self._request(Invocation(f, require_value(key), require_value(argument)))
+
+    def sleep(self, seconds: float) -> abc.Awaitable[None]:
+        """Do nothing for at least this long, while other clients go on."""
+        return self._request(max(SHORTEST_SLEEP_NS, int(seconds * 1e9)))
+
+    def unique(self) -> int:
+        """Return a positive number that no client has had, also in earlier runs on this data."""
+        return next(self._unique)
+
+    def _request(self, request: _Request) -> abc.Awaitable[Any]:
+        if self._is_over:  # Python is discarding the coroutine, and has run into a `finally`
+            raise GeneratorExit
+        if self._has_request:
+            raise RuntimeError(_NOT_AWAITED)
+        self._has_request = True
+        return self._suspend(request)
+
+    @types.coroutine
+    def _suspend(self, request: _Request) -> abc.Generator[_Request, object, object]:
+        self._has_request = False
+        try:
+            return (yield request)
+        except GeneratorExit:
+            self._is_over = True
+            raise
+
+
+ProcessFunction = abc.Callable[[Process], abc.Coroutine[Any, Any, None]]
+
+
+class _Runner:
+    """Calls the function of one client again and again."""
+
+    def __init__(self, function: ProcessFunction, client: Process) -> None:
+        self._function, self._client = function, client
+        self._coroutine: abc.Coroutine[Any, Any, None] | None = None
+        self.awaited: Invocation | int = 0
+        """Its next operation, or the time until which it sleeps."""
+
+    def resume(self, now_ns: int, completion: Completion | None = None) -> None:
+        """Run until the next `await`. Raises: PluginError for a mistake in the function."""
+        request = self._send(completion) or self._start() or IDLE_NS
+        self.awaited = request if isinstance(request, Invocation) else now_ns + request
+
+    def _start(self) -> _Request | None:
+        coroutine: object = self._function(self._client)
+        if not inspect.iscoroutine(coroutine):
+            raise self._mistake("it must be an `async def` without `yield`")
+        self._coroutine = coroutine
+        return self._send(None)
+
+    def _send(self, completion: Completion | None) -> _Request | None:
+        """Return what the coroutine awaits next; None if it has returned."""
+        if self._coroutine is None:
+            return None
+        try:
+            request = self._coroutine.send(completion)
+        except StopIteration:
+            self._coroutine = None
+            if self._client._has_request:  # noqa: SLF001 - not for users
+                raise self._mistake(_NOT_AWAITED) from None
+            return None
+        except Exception as error:
+            uses_asyncio = isinstance(error, RuntimeError) and "event loop" in str(error)
+            advice = "await only client.call and client.sleep" if uses_asyncio else None
+            message = f"{self._name} raised {located_error(error)}"
+            raise PluginError(message, advice=advice, role="workload") from error
+        if not isinstance(request, _Request):
+            raise self._mistake("await only client.call and client.sleep")
+        return request
+
+    @property
+    def _name(self) -> str:
+        return getattr(self._function, "__qualname__", "process")
+
+    def _mistake(self, problem: str) -> PluginError:
+        at = definition_location(self._function)
+        return PluginError(f"{self._name}: {problem} ({at})", role="workload")
+
+
+class Processes(msgspec.Struct, frozen=True):
+    """The operations that each worker's coroutine awaits."""
+
+    runners: tuple[_Runner, ...]
+    holders: frozenset[int] = frozenset()
+    """The workers that are running one of its operations."""
+
+    def step(self, context: Context) -> Step:
+        runner = self.runners[context.worker]
+        if isinstance(runner.awaited, int) and runner.awaited <= context.time_ns:
+            runner.resume(context.time_ns)
+        if isinstance(runner.awaited, int):
+            return Pending(runner.awaited, is_fixed=True), self
+        return runner.awaited, Processes(self.runners, self.holders | {context.worker})
+
+    def update(self, context: Context, event: Event) -> Generator:
+        if event.worker not in self.holders:
+            return self
+        completion = Completion(event.outcome, event.result, event.applied)
+        self.runners[event.worker].resume(context.time_ns, completion)
+        return Processes(self.runners, self.holders - {event.worker})
+
+
+def processes(function: ProcessFunction, load: Load) -> Generator:
+    """Return an endless generator in which each worker calls this function again and again."""
+    clients = (Process(number, load) for number in range(load.concurrency))
+    return Processes(tuple(_Runner(function, client) for client in clients))

@@ -1,0 +1,111 @@
+"""The base class of workloads: what clients do, in which phases, and what is checked afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Annotated
+
+from splitbrain.core.client import ClientFactory
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.generator import Generator, Invocation
+from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin import (
+    PROMISE,
+    STRICT,
+    Duration,
+    Plugin,
+    Rules,
+    derived,
+    hyphenated_name,
+    method,
+)
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.value import Value
+from splitbrain.core.verdict import Checker
+from splitbrain.core.workload import Drawable, Floor, Load
+from splitbrain.generators.limits import time_limit
+from splitbrain.generators.processes import Process, processes
+from splitbrain.generators.timing import in_bursts
+from splitbrain.workloads.final_reads import final_reads
+
+
+class Workload(Plugin):
+    """What clients do, and the checkers that judge it. Write `process` and `checkers`."""
+
+    name: Annotated[str, STRICT] = derived(hyphenated_name)
+    """Its name in reports; by default that of the class, as in `hot-key`."""
+    vocabulary: Annotated[Vocabulary, STRICT] = Vocabulary()
+    """Its operations, as in `Vocabulary.of("read", "write")`; by default all of your own system."""
+    optional: Collection[str] = frozenset()
+    """The operations that it can do without; `load.functions` has those of the system."""
+    final_read: str = "read"
+    """The operation that reads each key once all faults are healed."""
+    rate_hz: float = 200.0
+    """Operations a second of all clients together, unless the run has a rate."""
+    floor: Floor = Floor()
+    """How many operations must succeed for a valid verdict."""
+    initial: Annotated[Value, PROMISE] = None
+    """The value of an unwritten key; with None, the system's counts."""
+    facts: Annotated[Mapping[str, Value], STRICT] = derived(lambda it: {"initial": it.initial})
+    """What checkers must know; by default only `initial`."""
+    tolerates_old_data: bool = False
+    """Whether new keys are enough to keep runs apart, so that a hunt need not delete the data."""
+    needs_contention: bool | None = None
+    """If no operations overlap, a run is unknown (True), gets a warning (None), or neither."""
+    drawable_parameters: Drawable = {}
+    """Values of parameters that hunts may try. No combination may change what is guaranteed."""
+    level_parameter: Annotated[str | None, Rules(needs="level")] = None
+    """The parameter that selects the level of consistency; None if there is only one level."""
+
+    @method(strict=True, only_inherited=True, is_guarded=False)
+    async def process(self, client: Process) -> None:
+        """Do what one client does. It is called again when it returns, until the time is up."""
+        raise NotImplementedError
+
+    @method(strict=True, accepts=Sequence[object])
+    def checkers(self, load: Load) -> Sequence[Checker]:
+        """Return the checkers of the history; those of the system and of every run are added."""
+        raise NotImplementedError
+
+    def level(self, load: Load) -> str | None:
+        """Return the level of consistency that a load is checked for; None: the checker chooses."""
+        return None
+
+    @method(strict=True)
+    def setup(self, load: Load) -> Generator | None:
+        """Return the operations before the faults begin, or None.
+
+        It is also called before anything starts. Raises: UsageError for invalid parameters.
+        """
+        return None
+
+    @method(strict=True)
+    def main(self, load: Load) -> Generator:
+        """Return the operations during the faults; by default those of `process`, at the rate."""
+        hz, rng = load.rate_hz or self.rate_hz, Keyed.of(load.seed, "rate")
+        paced = in_bursts(processes(self.process, load), hz, rng, nodes=len(load.nodes))
+        return time_limit(paced, load.time_limit_s)
+
+    @method(strict=True)
+    def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
+        """Return the operations after healing; by default `final_read` of each key, with retries.
+
+        It may be called more than once. keys: those used, in the order of their first use.
+        """
+        latest_first = reversed(keys or [None])
+        return final_reads(load, (Invocation(self.final_read, key) for key in latest_first))
+
+    def clients(self, load: Load, cluster: Cluster) -> AbstractContextManager[ClientFactory]:
+        """Provide clients in place of the system's, from when the hosts are up until the run ends.
+
+        They may succeed while the system is down, so the checker `recovery` is left out.
+        """
+        raise NotImplementedError
+
+    def precheck(self, load: Load, cluster: Cluster) -> None:
+        """With `clients`: check the parameters before there are hosts. Raises: UsageError."""
+
+    @method(duration=Duration.LONG)
+    def before_up(self, cluster: Cluster) -> None:
+        """With `clients`: configure the cluster, which is about to come up."""
