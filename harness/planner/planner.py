@@ -132,7 +132,8 @@ class Planner:
         self._knowledge = Knowledge(self._usual, file_of(store, first))
         self.experience = self._knowledge.experience
         functions = {name: ready.vocabulary.functions for name, ready in experiments.items()}
-        self._turns = WorkloadTurns(functions, self.experience.turns)
+        own = [name for name, ready in experiments.items() if ready.has_users_workload]
+        self._turns = WorkloadTurns(functions, self.experience.turns, own)
         self._repeats = Repeats(frozenset(avoided), weights.avoided_share)
         self._costs = RunCosts()
         self._judged_workloads: set[str] = set()

@@ -4,7 +4,7 @@ Nobody knows beforehand how many scenarios a run has time for, so it gets more t
 most urgent first:
 
 1. A survey of the system's design, if one is due.
-2. Each effect that has not come yet, alone, and each new nemesis of the user.
+2. Each new nemesis of the user, and then each effect that has not come yet, alone.
 3. The situations that are furthest behind their weights.
 
 Slow links or short pauses of threads may lie under all of them, and a crash of all nodes may end
@@ -191,7 +191,7 @@ class ScenarioChooser:
             """Failovers come early, to be timed. What is slow or seldom matters comes late."""
             is_silencing = kind.effect in SILENCING
             is_late = kind.is_trap or kind.ends_by_itself or kind.effect in (STRESS, DNS)
-            return kind.effect != CORRUPTION, is_late, not is_silencing
+            return kind.effect != CORRUPTION, kind.is_built_in, is_late, not is_silencing
 
         for kind in sorted(self.rng.shuffled([*by_name.values()]), key=urgency):
             yield self._write(self._first_situation(kind, situations), kind)

@@ -16,6 +16,7 @@ CATCHING_UP = ("set", "log", "watch")
 STRONG, IMPLIED = 2.0, 0.25
 """Factors for those whose checkers see the most, and for those with only a register's operations:
 linearizability implies their guarantees."""
+OWN_SHARE = 0.5
 _TXN_OPERATIONS = 3
 """As how many operations a transaction counts: it reads, writes and commits."""
 
@@ -25,20 +26,25 @@ class WorkloadTurns:
 
     functions: the operations of each workload.
     turns: the numbers of light and of heavy runs of each workload so far. It is updated.
+    own: those that the user wrote. They come first, and get at least `OWN_SHARE` of the runs.
     """
 
     def __init__(
-        self, functions: Mapping[str, Collection[str]], turns: dict[str, tuple[int, int]]
+        self,
+        functions: Mapping[str, Collection[str]],
+        turns: dict[str, tuple[int, int]],
+        own: Collection[str] = (),
     ) -> None:
         users = Counter(name for names in functions.values() for name in names)
         shares = {f: (_TXN_OPERATIONS if f == TXN.name else 1) / users[f] for f in users}
-        self._weights = {name: sum(shares[f] for f in functions[name]) for name in functions}
+        self._weights = {name: sum(shares[f] for f in functions[name]) or 1.0 for name in functions}
         for name, used in functions.items():
             if name in (REGISTER, *ACCUMULATING):
                 self._weights[name] *= STRONG
             elif {*used} <= {*functions.get(REGISTER, ())}:
                 self._weights[name] *= IMPLIED
-        self._turns = turns
+        self._turns, self._own = turns, own
+        self._untried = {*own}
         self.unfit: dict[str, str] = {}
         """The workloads that the client does not fit, each with why. They get no more turns."""
 
@@ -54,7 +60,11 @@ class WorkloadTurns:
             return turns / self._weights[name]
 
         names = [name for name in self._weights if name not in self.unfit] or [*self._weights]
-        name = min([name for name in names if name in preferred] or names, key=due)
+        is_own_turn = rng.child("own").uniform(0, 1) < OWN_SHARE
+        first = self._untried or (self._own if is_own_turn else ())
+        own = [name for name in names if name in first]
+        name = min(own or [name for name in names if name in preferred] or names, key=due)
+        self._untried.discard(name)
         light, heavy = self._turns.get(name, (0, 0))
         self._turns[name] = (light, heavy + 1) if is_heavy else (light + 1, heavy)
         return name

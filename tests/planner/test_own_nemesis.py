@@ -135,3 +135,8 @@ def test_it_is_still_planned_whatever_was_recorded(file, tmp_path, effect):
     record(planner, 0, {"cut": frozenset({effect})})
     scenarios = planner.plan_of(1).scenarios
     assert {step.kind for scenario in scenarios for step in scenario.injects} == {"cut"}
+
+
+def test_it_comes_before_all_built_in_kinds(file, tmp_path):
+    first = planner_of(tmp_path, "all", f"{file}:Slow").plan_of(0).scenarios[0]
+    assert [step.kind for step in first.injects] == ["a-delay"]
