@@ -1,0 +1,154 @@
+"""Gives names to the classes and instances that Python code passes in place of names.
+
+A plan holds only names, because it is stored, replayed and sent to other processes. So:
+
+- A class at the top of a module gets the name that one would type: `file.py:Name` or `module:Name`.
+- Anything else that a system declares is `system-SLOT:Name`. Each process that creates the system
+  learns this name again, so it works everywhere.
+- Anything else that a caller passes is `in-python:Name`, and exists until the call returns. Child
+  processes unpickle a copy from a temporary directory that their environment names. It is never
+  stored with a run, since opening a run must execute nothing.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import itertools
+import os
+import pickle
+import re
+import sys
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from msgspec import structs
+
+from splitbrain.core.crash import error_text
+from splitbrain.core.errors import UsageError
+from splitbrain.core.roles import Roles
+
+_PASSED = re.compile(r"in-python(-\d+)?:\w+")
+_DECLARED = re.compile(r"system-[\w-]+:\w+")
+_FOLDER = "_SPLITBRAIN_OBJECTS"
+_ADVICE = "pass a class that is defined at the top level of a file"
+_objects: dict[str, object] = {}
+
+
+def module_name_of(file: Path) -> str:
+    """Return the name under which the file of `file.py:Name` is imported."""
+    digest = hashlib.sha256(str(file.resolve()).encode()).hexdigest()[:8]
+    return f"splitbrain_plugin_{file.stem}_{digest}"
+
+
+def _lasting_name(thing: object) -> str | None:
+    """Return a name by which any process can find a class or function, if there is one."""
+    if isinstance(thing, str | os.PathLike):
+        return os.fspath(thing)
+    name = getattr(thing, "__qualname__", "")
+    module = sys.modules.get(getattr(thing, "__module__", ""))
+    file = Path(getattr(module, "__file__", None) or "")
+    if module is None or getattr(module, name, None) is not thing or file.suffix != ".py":
+        return None
+    # pytest may invent a package, which no other program can import.
+    is_here = file == Path.cwd() / f"{module.__name__.replace('.', '/')}.py"
+    is_packaged = module.__package__ and (is_here or file.with_name("__init__.py").exists())
+    if module.__name__ != "__main__" and (is_packaged or "site-packages" in file.parts):
+        return f"{module.__name__}:{name}"
+    sys.modules[module_name_of(file)] = module  # or the file would be executed a second time
+    return f"{file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file}:{name}"
+
+
+def _class_name(thing: object) -> str:
+    return re.sub(r"\W", "", getattr(thing, "__name__", type(thing).__name__))
+
+
+def declared_name(thing: object, slot: str) -> str:
+    """Return the name of something that a system declares. slot: tells it from the others."""
+    name = _lasting_name(thing)
+    if name is None:
+        name = f"system-{slot}:{_class_name(thing)}"
+        _objects[name] = thing
+    return name
+
+
+def with_named_systems(roles: Roles) -> Roles:
+    """Return roles whose systems are names."""
+    return {
+        name: structs.replace(role, system=role.system and declared_name(role.system, f"role-{at}"))
+        for at, (name, role) in enumerate(roles.items(), 1)
+    }
+
+
+@contextmanager
+def passing(*, to_children: bool = True) -> Iterator[Callable[[object], str]]:
+    """Yield a function that names an object for as long as the context lasts."""
+
+    def name_of(thing: object) -> str:
+        if (lasting := _lasting_name(thing)) is not None:
+            return lasting
+        numbers = ("" if number == 1 else f"-{number}" for number in itertools.count(1))
+        names = (f"in-python{number}:{_class_name(thing)}" for number in numbers)
+        name = next(name for name in names if name not in _objects)
+        _objects[name] = thing
+        stack.callback(_objects.pop, name)
+        if to_children:
+            if _FOLDER not in os.environ:
+                folder = tempfile.TemporaryDirectory(prefix="splitbrain-")
+                os.environ[_FOLDER] = stack.enter_context(folder)
+                stack.callback(os.environ.pop, _FOLDER)
+            Path(os.environ[_FOLDER], name).write_bytes(_pickled(thing))
+        return name
+
+    with ExitStack() as stack:
+        yield name_of
+
+
+def _pickled(thing: object) -> bytes:
+    """Return a pickle of an object, or of the reason why there is none: nobody may need it."""
+    import cloudpickle  # type: ignore[import-untyped]  # noqa: PLC0415 - few runs need it
+
+    try:
+        return bytes(cloudpickle.dumps(thing))
+    except Exception as error:  # noqa: BLE001 - an object may raise anything
+        return pickle.dumps(error_text(error))
+
+
+def names_object(name: str) -> bool:
+    """Return whether a name is that of an object which cannot be imported."""
+    return bool(_PASSED.fullmatch(name) or _DECLARED.fullmatch(name))
+
+
+def named_object(name: str) -> object:
+    """Return the object of such a name. Raises: UsageError if this process cannot have it."""
+    if name in _objects:
+        return _objects[name]
+    own = name.partition(":")[2]
+    if not _PASSED.fullmatch(name):
+        raise UsageError(f"{own} exists only with the system that declares it", advice=_ADVICE)
+    if _FOLDER not in os.environ or not (file := Path(os.environ[_FOLDER], name)).exists():
+        raise UsageError(str(why_only_here([name])), advice=_ADVICE)
+    try:
+        thing: object = pickle.loads(file.read_bytes())
+    except Exception as error:  # noqa: BLE001 - its modules may raise anything
+        thing = error_text(error)
+    if isinstance(thing, str):
+        raise UsageError(f"{own} cannot be sent to another process: {thing}", advice=_ADVICE)
+    return thing
+
+
+def why_only_here(names: Iterable[str]) -> str | None:
+    """Return why a run with these names cannot be repeated elsewhere; None if it can."""
+    for name in filter(_PASSED.fullmatch, names):
+        return (
+            f"{name.partition(':')[2]} was passed as an instance or a local class, "
+            "so its runs cannot be replayed or sent to another machine"
+        )
+    return None
+
+
+def require_portable(names: Iterable[str]) -> None:
+    """Raises: UsageError if another machine could not find one of the names."""
+    if why := why_only_here(names):
+        raise UsageError(why, advice=_ADVICE)
