@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Awaitable, Coroutine
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 
 from splitbrain.system_under_test.client.database_client import DatabaseClient
 
@@ -31,7 +31,7 @@ class EventLoopClient(DatabaseClient[C], Generic[C]):
 
     def wait(self, work: Coroutine[Any, Any, T]) -> T:
         """Return the result of a coroutine. Raises: TimeoutError when the time is up."""
-        return self._awaited(work)
+        return cast("T", self._awaited(cast("Any", work)))
 
     async def change(self, work: Awaitable[T]) -> T:
         """Await a request that may change data, even if no response arrives."""
