@@ -15,11 +15,12 @@ from __future__ import annotations
 
 import io
 import shutil
+import textwrap
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeVar, Unpack
 
 import pytest
 
@@ -32,8 +33,10 @@ if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
     from rich.console import Console
 
     from splitbrain.core.findings import Symptom, Tally
+    from splitbrain.core.history import History
     from splitbrain.core.run import Plan, RunResult
     from splitbrain.core.verdict import Status, Verdict
+    from splitbrain.pytest_arguments import HuntArguments, RunArguments
     from splitbrain.runs.kept_hosts import KeptHosts
     from splitbrain.shrinking.recheck import Recheck
     from splitbrain.store.summary_file import HuntedFailure, HuntSummary
@@ -125,6 +128,13 @@ class Checked:
         return self.result.verdicts
 
     @property
+    def history(self) -> History:
+        """The operations of the run; `history.frame()` has them as a pandas frame."""
+        history = self.result.evidence.history
+        assert history is not None, "every run records one"
+        return history
+
+    @property
     def anomalies(self) -> tuple[str, ...]:
         """The names of all anomalies found."""
         found = [item.name for verdict in self.verdicts.values() for item in verdict.anomalies]
@@ -133,9 +143,12 @@ class Checked:
     @property
     def explanation(self) -> str:
         """The report as plain text. Its first line, which pytest's summary quotes, says why."""
+        from splitbrain.references import why_only_here  # noqa: PLC0415
         from splitbrain.report.console import show_result  # noqa: PLC0415 - only if a test fails
 
-        return f"{self._verdict}\n{_printed(show_result, self.result, self.width)}"
+        note = why_only_here(self.result.plan.names() if self.result.plan else ())
+        report = _printed(show_result, self.result, self.width)
+        return f"{self._verdict}\n{report}{textwrap.fill(note or '', self.width)}"
 
     @property
     def _verdict(self) -> str:
@@ -209,16 +222,18 @@ class Runner:
     """The Vagrant or SSH hosts that the tests of the session share."""
     width: int = _USUAL_WIDTH
     """That of reports, in columns."""
+    folders: tuple[Path, ...] = ()
+    """Those from the test's own up to pytest's root, in which a project may name its system."""
 
     def _sharing_hosts(self) -> AbstractContextManager[None]:
         return nullcontext() if self.hosts is None else self.hosts.in_use()
 
-    def run(self, **arguments: object) -> Checked:
+    def run(self, **arguments: Unpack[RunArguments]) -> Checked:
         """Run and check a system; each option of `splitbrain run` is an argument.
 
         `--time-limit 10` is `time_limit=10`, and a flag is `True`. An option that may be repeated
         takes a list, `--option` and `--parameter` take a dictionary, and `--schedule` also takes a
-        `Schedule`.
+        `Schedule`. Classes and instances can stand for names. The default system is the project's.
 
         Raises: pytest's failure with one line when the harness itself failed.
         """
@@ -230,7 +245,7 @@ class Runner:
             session |= {"cluster": self.cluster, "seed": self.seed, "trust": True}
         try:
             with self._sharing_hosts():
-                code, results = run_with(session | given)
+                code, results = run_with(session | given, self.folders)
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
         for result in results:
@@ -244,7 +259,7 @@ class Runner:
             pytest.fail(f"the runs ended early with code {code}; see standard error", pytrace=False)
         return Checked(deciding, tuple(results), self.width)
 
-    def hunt(self, *, duration: float | str, **arguments: object) -> Hunted:
+    def hunt(self, *, duration: float | str, **arguments: Unpack[HuntArguments]) -> Hunted:
         """Hunt for a time, such as "5m"; the other options of `splitbrain hunt` are as for `run`.
 
         Raises: pytest's failure when the harness itself failed, or the system did not start.
@@ -255,7 +270,7 @@ class Runner:
         session = {"for": duration, "store": self.store, "cluster": self.cluster, "seed": self.seed}
         try:
             with self._sharing_hosts():
-                summary = hunt_with({**session, "attach": self.is_attached} | given)
+                summary = hunt_with({**session, "attach": self.is_attached} | given, self.folders)
             hunted = Hunted(summary, self.width)
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
@@ -305,7 +320,9 @@ def _splitbrain_hosts() -> Iterator[KeptHosts]:
 def splitbrain(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Runner:
     """Return a runner for the cluster that `--cluster` names."""
     store = request.config.getoption("--splitbrain-store")
+    root = request.config.rootpath
     return Runner(
+        folders=tuple(folder for folder in request.path.parents if folder.is_relative_to(root)),
         cluster=request.config.getoption(OPTION) or _EMBEDDED,
         store=tmp_path_factory.mktemp("store") if store is None else Path(store),
         seed=request.config.getoption("--splitbrain-seed"),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import importlib
 import importlib.util
 import sys
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from splitbrain.core.crash import is_harness_module, located_error
 from splitbrain.core.errors import UsageError
+from splitbrain.references import module_name_of, named_object, names_object
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoints
@@ -34,6 +34,8 @@ def load_reference(reference: str) -> object:
     fails; the message names the line of the failure.
     """
     _see_working_directory()
+    if names_object(reference):
+        return named_object(reference)
     source, _, attribute = reference.rpartition(":")
     module = _load_file(Path(source)) if source.endswith(".py") else _load_module(source)
     try:
@@ -96,8 +98,7 @@ def _defined(module: ModuleType) -> list[str]:
 def _load_file(path: Path) -> ModuleType:
     if not path.is_file():
         raise UsageError(f"there is no file {path}")
-    digest = hashlib.sha256(str(path.resolve()).encode()).hexdigest()[:8]
-    name = f"splitbrain_plugin_{path.stem}_{digest}"
+    name = module_name_of(path)
     if name in sys.modules:
         return sys.modules[name]
     spec = importlib.util.spec_from_file_location(name, path)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import cast
 
 from splitbrain import catalog
 from splitbrain.checking.case import Case
@@ -38,10 +39,11 @@ from splitbrain.core.names import did_you_mean
 from splitbrain.core.resource_limits import USUAL, Limits, within
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Verdict, valid
+from splitbrain.core.verdict import Checker, Verdict, valid
 from splitbrain.formats.imported import Imported
 from splitbrain.formats.read import read_history
 from splitbrain.formats.recognize import history_in
+from splitbrain.references import passing
 from splitbrain.store.expected_files import disk_bytes
 from splitbrain.store.reading import named, read_json_file, readable
 from splitbrain.store.result_file import (
@@ -68,8 +70,10 @@ def check_path(path: Path, options: CheckOptions, imported: Imported | None = No
         return check_file(history_in(path) if path.is_dir() else path, options, imported)
 
 
-def judge(evidence: Evidence | History, checker: str, **parameters: Value) -> Verdict:
-    """Check a history, or other evidence, with one checker: a name, or file.py:Name.
+def judge(
+    evidence: Evidence | History, checker: str | type[object] | Checker, **parameters: object
+) -> Verdict:
+    """Check a history, or other evidence, with one checker: a name, a class or an instance.
 
     parameters: of the checker, and `initial`, the value of every key before the first operation.
     For a bare history it defaults to null. A history in which nothing was observed is unknown.
@@ -77,9 +81,14 @@ def judge(evidence: Evidence | History, checker: str, **parameters: Value) -> Ve
     """
     if isinstance(evidence, History):
         evidence = from_history(evidence, initial=None)
-    if INITIAL in parameters and catalog.is_builtin("checker", checker):
-        evidence = with_facts({INITIAL: parameters.pop(INITIAL)}, evidence)
-    built = catalog.checker(checker, parameters)
+    if checker == "linearizable" and isinstance(model := parameters.get("model"), type):
+        parameters["model"] = model()
+    given = cast("dict[str, Value]", parameters)
+    with passing(to_children=False) as name_of:
+        name = name_of(checker)
+        if INITIAL in given and catalog.is_builtin("checker", name):
+            evidence = with_facts({INITIAL: given.pop(INITIAL)}, evidence)
+        built = catalog.checker(name, given)
     (verdict,) = judge_all([built], evidence).values()
     return verdict
 

@@ -13,7 +13,7 @@ import json
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import click
@@ -23,26 +23,33 @@ from splitbrain.checking.check import show_path
 from splitbrain.cli.main import usage_line
 from splitbrain.cli.options import PLAN_FIELDS
 from splitbrain.cli.output import Collected
+from splitbrain.cli.project_system import with_project_system
 from splitbrain.cli.run import run
 from splitbrain.cluster.embedded.network_namespace import is_program_private
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.fault import Schedule
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.run import RunResult
+from splitbrain.references import passing
 from splitbrain.runs.replay import load_replay
 from splitbrain.signals import end_despite_threads, note_interruptions
 from splitbrain.store.run_directory import find_run
 
+_PLUGIN_OPTIONS = ("--system", "--workload", "--nemesis", "--checker", "--cluster")
 _HEALING_S = 60
 """How long the separate program may take to end after Ctrl-C."""
 
 
-def run_with(arguments: Mapping[str, object]) -> tuple[int, Sequence[RunResult]]:
+def run_with(
+    arguments: Mapping[str, object], folders: Sequence[Path] = ()
+) -> tuple[int, Sequence[RunResult]]:
     """Execute `splitbrain run`, and return its exit code and the result of each run.
 
     Raises: UsageError for arguments that cannot be used, HarnessError when there is no result.
     """
-    with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder:
+    arguments = with_project_system("run", options_by_name(run), arguments, folders)
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder, passing() as name_of:
+        arguments = with_names(run, arguments, name_of)
         words = [*command_words(run, arguments, Path(folder))]
         if not needs_own_program(_cluster(arguments)):
             return _here(words)
@@ -80,6 +87,27 @@ def options_by_name(command: click.Command = run) -> dict[str, click.Option]:
     return found | {"nemeses": found["nemesis"]}
 
 
+def with_names(
+    command: click.Command, arguments: Mapping[str, object], name_of: Callable[[object], str]
+) -> Mapping[str, object]:
+    """Return the arguments with names for classes and instances; `{Kind: "db"}` is `Kind@db`."""
+
+    def named(value: object) -> object:
+        match value:
+            case None | int() | float():
+                return value
+            case Mapping():
+                return [name_of(it) + (f"@{role}" if role else "") for it, role in value.items()]
+            case list() | tuple() | set() | frozenset():
+                return [*map(name_of, value)]
+            case _:
+                return name_of(value)
+
+    options = options_by_name(command).items()
+    plugins = {name for name, option in options if option.opts[0] in _PLUGIN_OPTIONS}
+    return {name: named(value) if name in plugins else value for name, value in arguments.items()}
+
+
 def command_words(
     command: click.Command, arguments: Mapping[str, object], folder: Path
 ) -> Iterator[str]:
@@ -115,7 +143,7 @@ def _here(words: Sequence[str]) -> tuple[int, Sequence[RunResult]]:
 
 def invoke(command: click.Command, words: Sequence[str], collector: object) -> int:
     """Run a command with `--json` in this process. collector: takes what it would print."""
-    # A test says what it runs: neither variables nor the settings file change that.
+    # A test says what it runs: variables do not change that. For the file see project_system.py.
     options = [copy.copy(option) for option in command.params]
     for option in options:
         option.envvar = None

@@ -10,17 +10,28 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.cli.from_python import call_main, command_words, invoke, needs_own_program
+from splitbrain.cli.from_python import (
+    call_main,
+    command_words,
+    invoke,
+    needs_own_program,
+    options_by_name,
+    with_names,
+)
 from splitbrain.cli.hunt import hunt
 from splitbrain.cli.output import CollectedSummaries
+from splitbrain.cli.project_system import with_project_system
 from splitbrain.core.errors import HarnessError
+from splitbrain.references import passing
 from splitbrain.signals import note_interruptions
 from splitbrain.store.summary_file import HuntSummary
 
 
-def hunt_with(arguments: Mapping[str, object]) -> HuntSummary:
+def hunt_with(arguments: Mapping[str, object], folders: Sequence[Path] = ()) -> HuntSummary:
     """Execute `splitbrain hunt`. The arguments must name the cluster. Raises: HarnessError."""
-    with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder:
+    arguments = with_project_system("hunt", options_by_name(hunt), arguments, folders)
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder, passing() as name_of:
+        arguments = with_names(hunt, arguments, name_of)
         words = [*command_words(hunt, arguments, Path(folder))]
         if needs_own_program(str(arguments["cluster"])):
             file = Path(folder, "answer.json")

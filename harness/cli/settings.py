@@ -139,6 +139,13 @@ def use_file(context: click.Context, folder: Path) -> None:
     }
 
 
+def settings_of(command: str, folder: Path) -> tuple[str, Mapping[str, object]]:
+    """Return the settings file of a directory, and what it sets for a command."""
+    file, settings = _read(folder)
+    own = settings.get(command)
+    return file, {**settings, **(own if isinstance(own, dict) else {})}
+
+
 def settings_in_use(context: click.Context) -> Iterator[str]:
     """Yield a line for the settings file and one for the environment, if they set any option."""
     found: dict[str, list[str]] = {}

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from splitbrain.core.errors import HarnessError, UsageError
+from splitbrain.references import require_portable
 from splitbrain.sources import sources_hash
 from splitbrain.version import __version__
 
@@ -66,7 +67,12 @@ def origin_of(names: Iterable[str]) -> Origin:
 
 
 def plugin_files(names: Iterable[str]) -> Iterator[Path]:
-    """Yield all Python files beside those that names refer to, and in the working directory."""
+    """Yield all Python files beside those that names refer to, and in the working directory.
+
+    Raises: UsageError for a plug-in that is in no file.
+    """
+    names = [*names]
+    require_portable(names)
     modules = {name if name.endswith(".py") else name.rpartition(":")[0] for name in names}
     folders = {Path(module).parent for module in modules if module.endswith(".py")}
     if folders:

@@ -1,0 +1,66 @@
+"""Gives a test that names no system the one in its project's settings file.
+
+Only the settings that say what is tested apply. Faults, times and the cluster are the test's own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import click
+
+from splitbrain.cli.settings import settings_of
+from splitbrain.core.errors import UsageError
+
+_CHOOSING = frozenset({"system", "bug", "finding", "replay"})
+_APPLIED = (
+    *("system", "option", "nodes", "home", "release", "mount"),
+    *("workload", "parameter", "commands", "checker"),
+)
+_REPLACES = {
+    "workload": ("parameter", "commands"),
+    "commands": ("parameter", "workload"),
+    "home": ("release",),
+    "release": ("home",),
+}
+"""The settings that an argument replaces, beside that of its own name."""
+
+
+def with_project_system(
+    command: str,
+    options: Mapping[str, click.Option],
+    arguments: Mapping[str, object],
+    folders: Sequence[Path],
+) -> Mapping[str, object]:
+    """Return the arguments of a command with the project's system, unless they choose one.
+
+    options: by the names of their arguments. folders: searched before the working directory.
+    """
+    given = {options[name].opts[0][2:]: name for name in arguments if name in options}
+    if _CHOOSING & given.keys():
+        return arguments
+    replaced = {other for name in given for other in _REPLACES.get(name, ())}
+    merged = dict(arguments)
+    for name, value in _settings(command, folders).items():
+        if name not in _APPLIED or name in replaced:
+            continue
+        own = merged.setdefault(given.get(name, name), value)
+        if name in given and isinstance(own, Mapping) and isinstance(value, Mapping):
+            merged[given[name]] = {**value, **own}
+    return merged
+
+
+def _settings(command: str, folders: Sequence[Path]) -> Mapping[str, object]:
+    """Return the first settings that name a system.
+
+    Raises: UsageError unless they are in the working directory, where their paths begin.
+    """
+    for folder in (*folders, Path.cwd()):
+        file, settings = settings_of(command, folder)
+        if settings.keys() & {"system", "commands"}:
+            if not folder.samefile(Path.cwd()):
+                message = f"{folder / file} names the system, and is not in the working directory"
+                raise UsageError(message, advice="run pytest there, or pass system=")
+            return settings
+    return {}

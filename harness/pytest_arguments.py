@@ -1,0 +1,99 @@
+"""The keyword arguments of the pytest fixture's `run` and `hunt`, for editors and type checkers.
+
+Each is an option of the command, and None means its default. A test compares them with the options.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from os import PathLike
+from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict, TypeVar
+
+if TYPE_CHECKING:
+    from splitbrain import Checker, Nemesis, Schedule, System, Workload
+
+T = TypeVar("T")
+
+File: TypeAlias = str | PathLike[str]
+Plugin: TypeAlias = File | Callable[..., object] | T
+"""A name as on the command line, a class, or an instance."""
+Several: TypeAlias = T | Collection[T]
+Settings: TypeAlias = Mapping[str, object] | Several[str]
+
+
+class _Common(TypedDict, total=False):
+    system: Plugin[System] | None
+    nemesis: Several[Plugin[Nemesis]] | Mapping[Any, str | None] | None
+    nemeses: Several[Plugin[Nemesis]] | Mapping[Any, str | None] | None
+    checker: Several[Plugin[Checker]] | None
+    checkers: Several[Plugin[Checker]] | None
+    option: Settings | None
+    options: Settings | None
+    parameter: Settings | None
+    parameters: Settings | None
+    cluster: Plugin[str] | None
+    commands: File | None
+    home: File | None
+    store: File | None
+    summary: File | None
+    junit: File | None
+    mount: Several[File] | None
+    mounts: Several[File] | None
+    disk: str | None
+    release: str | None
+    dask: str | None
+    nodes: int | None
+    node_count: int | None
+    seed: int | None
+    workers: int | None
+    time_limit: float | None
+    time_limit_s: float | None
+    rate: float | None
+    rate_hz: float | None
+    plugin_timeout: float | None
+    plugin_timeout_s: float | None
+    attach: bool | None
+    trust: bool | None
+    yes: bool | None
+
+
+class RunArguments(_Common, total=False):
+    """The options of `splitbrain run`."""
+
+    workload: Plugin[Workload] | None
+    schedule: Schedule | File | None
+    resolved: File | None
+    replay: File | None
+    bug: str | None
+    finding: str | None
+    drawing: str | None
+    require: str | None
+    concurrency: int | str | None
+    client_processes: int | None
+    test_count: int | None
+    keep_data: int | None
+    repetitions: int | None
+    operation_timeout: float | None
+    operation_timeout_s: float | None
+    interval: float | None
+    interval_s: float | None
+    keep_for: float | str | None
+    new_machine: bool | None
+    messages: bool | None
+    stop_on_violation: bool | None
+    keep: bool | None
+
+
+class HuntArguments(_Common, total=False):
+    """The options of `splitbrain hunt`."""
+
+    workload: Several[Plugin[Workload]] | None
+    goal: Several[str] | None
+    goals: Several[str] | None
+    accepted: File | None
+    branches: int | None
+    keep_valid: int | None
+    known: bool | None
+    fail_fast: bool | None
+    no_shrink: bool | None
+    coverage: bool | None

@@ -1,0 +1,117 @@
+"""Classes and instances in place of names, and the project's own system, in the fixture."""
+
+import threading
+from pathlib import Path
+
+import pytest
+
+from splitbrain import HarnessError, catalog
+from splitbrain.cli import from_python
+from splitbrain.cli.hunt import hunt
+from splitbrain.cli.run import run
+from splitbrain.core.verdict import valid
+from splitbrain.executors.origin import origin_of
+from splitbrain.pytest_arguments import HuntArguments, RunArguments
+from splitbrain.pytest_plugin import Runner
+from splitbrain.references import passing
+
+SHORT = {"nemesis": [], "time_limit": 1, "rate": 50}
+Raft = type(catalog.system("raft", {}, seed=0))
+Register = type(catalog.workload("register"))
+
+
+class Counts:
+    needs = frozenset()
+
+    def __init__(self, name="counts", held=None):
+        self.name, self.held = name, held
+
+    def check(self, evidence):
+        return valid(operations=len(evidence.history))
+
+
+@pytest.fixture
+def runner(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return Runner(cluster="sim", store=tmp_path / "store", seed=3, folders=(tmp_path,))
+
+
+@pytest.fixture
+def apart(monkeypatch):
+    """Gives each run a process, as on embedded hosts."""
+    monkeypatch.setattr(from_python, "needs_own_program", lambda _: True)
+
+
+def test_a_class_of_the_test_file_can_be_replayed(runner):
+    first = runner.run(checker=Counts, **SHORT)
+    assert first.result.plan.checkers == (f"{__file__}:Counts",)
+    again = runner.run(replay=first.result.path)
+    assert again.verdicts["counts"].stats == {"operations": len(first.history)}
+    assert "cannot be replayed" not in first.explanation
+
+
+@pytest.mark.usefixtures("apart")
+def test_local_classes_and_instances_reach_the_process_of_the_run(runner):
+    class Own(Raft):
+        pass
+
+    class Load(Register):
+        pass
+
+    checked = runner.run(system=Own, workload=Load(), checkers=[Counts("a"), Counts("b")], **SHORT)
+    assert checked.valid, checked.explanation
+    assert checked.result.label == "Own Load"
+    assert {"a", "b"} <= checked.verdicts.keys()
+
+
+def test_an_instance_cannot_be_replayed_and_says_so(runner):
+    first = runner.run(checker=Counts(held=threading.Lock()), **SHORT)
+    assert "cannot be replayed" in " ".join(first.explanation.split())
+    with pytest.raises(pytest.fail.Exception, match=r"Counts was passed as .* top level of a file"):
+        runner.run(replay=first.result.path)
+    with pytest.raises(HarnessError, match="or sent to another machine"):
+        origin_of(first.result.plan.names())
+
+
+@pytest.mark.usefixtures("apart")
+def test_what_cannot_be_pickled_says_so(runner):
+    with pytest.raises(pytest.fail.Exception, match=r"Counts cannot be sent to another .*lock"):
+        runner.run(checker=Counts(held=threading.Lock()), **SHORT)
+
+
+def test_a_class_can_aim_at_a_role():
+    class End:
+        pass
+
+    with passing() as name_of:
+        named = from_python.with_names(hunt, {"nemeses": {End: "db", "kill": None}}, name_of)
+    assert named == {"nemeses": ["in-python:End@db", "kill"]}
+
+
+def test_the_system_of_the_project_is_the_default(runner):
+    Path("pyproject.toml").write_text(
+        '[tool.splitbrain]\nsystem = "store"\nworkload = "register"\ntest-count = 9\n'
+        "[tool.splitbrain.run]\nnodes = 3\nparameter = {cas = 0, ops_per_key = 5}\n"
+    )
+    (result,) = runner.run(parameters={"ops_per_key": 7}, **SHORT).results
+    plan = result.plan
+    assert (plan.system, plan.workload, plan.node_count) == ("store", "register", 3)
+    assert plan.parameters == {"cas": 0, "ops_per_key": 7}
+    plan = runner.run(system="raft", **SHORT).result.plan
+    assert (plan.system, plan.node_count, plan.parameters) == ("raft", 5, {})
+
+
+def test_no_other_system_is_tested_in_place_of_that_of_the_project(runner, monkeypatch):
+    Path("splitbrain.toml").write_text('system = "orders.py"')
+    with pytest.raises(pytest.fail.Exception, match=r"there is no file orders\.py"):
+        runner.hunt(duration=1)
+    Path("tests").mkdir()
+    monkeypatch.chdir("tests")
+    with pytest.raises(pytest.fail.Exception, match="run pytest there, or pass system="):
+        runner.run()
+
+
+@pytest.mark.parametrize(("command", "typed"), [(run, RunArguments), (hunt, HuntArguments)])
+def test_the_typed_arguments_are_the_options(command, typed):
+    names = from_python.options_by_name(command).keys() - {"for", "limit_s", "shows_coverage"}
+    assert typed.__annotations__.keys() == names
