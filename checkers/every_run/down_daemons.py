@@ -22,13 +22,13 @@ from splitbrain.core.findings import FORMER_SIGNATURE
 from splitbrain.core.gaps import Gap, GapKind, recorded_gaps
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly, Verdict, invalid
+from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 
 _RESTART_MARK = "splitbrain: it ended by itself, and was started again"
 
 
-def with_down_daemons(verdict: Verdict, history: History, evidence: Evidence) -> Verdict:
-    """Add to a verdict on recovery an anomaly for each that should have survived, else its gap."""
+def judge_daemons(history: History, evidence: Evidence, *, others_serve: bool = True) -> Verdict:
+    """Return an anomaly for each daemon that should have survived, and a gap for each other."""
     lives = fault_lives(evidence.faults)
     gaps = [*recorded_gaps(evidence.notes, GapKind.RESTARTED_DAEMON, GapKind.ENDED_DAEMON)]
     gaps += _restarts(evidence)
@@ -44,11 +44,9 @@ def with_down_daemons(verdict: Verdict, history: History, evidence: Evidence) ->
             accused.append(gap)
         else:
             gaps.append(gap)
-    if accused:
-        name = "daemon-down" if verdict.stats.get("recovery_s", 0) is not None else "no-recovery"
-        found = [_anomaly(name, gap, evidence) for gap in accused]
-        verdict = invalid([*found, *verdict.anomalies], **verdict.stats)
-    return verdict.with_gaps(gaps)
+    name = "daemon-down" if others_serve else "no-recovery"
+    found = [_anomaly(name, gap, evidence) for gap in accused]
+    return (invalid(found) if found else figures()).with_gaps(gaps)
 
 
 def _restarts(evidence: Evidence) -> Iterator[Gap]:

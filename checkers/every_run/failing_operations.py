@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from splitbrain.checking.rules import Rule
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
@@ -13,10 +14,6 @@ from splitbrain.core.gaps import GapKind
 from splitbrain.core.history import FAIL_CODE, OK_CODE, History
 from splitbrain.core.system import recovery_bound_s
 
-RARE_SHARE = 0.05
-LEAST_TRIED = 20
-ENOUGH = 100
-"""So many successes test an operation, however often it failed."""
 CONDITIONAL = frozenset({"cas", "acquire", "release", "dequeue", "transfer"})
 """A healthy system refuses these whenever their condition does not hold."""
 
@@ -29,7 +26,8 @@ def failing_operations(
 
     def is_rare(rows: Booleans) -> bool:
         tried, succeeded = int(rows.sum()), int((rows & ok).sum())
-        return tried >= LEAST_TRIED and succeeded < min(ENOUGH, RARE_SHARE * tried)
+        rule = Rule.FAILING_OPERATION
+        return tried >= rule["tried"] and succeeded < min(rule["enough"], rule["share"] * tried)
 
     for f in sorted(history.functions):
         every = history.is_f(f)

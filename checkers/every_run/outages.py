@@ -1,326 +1,229 @@
-"""Finds kinds of operation that worked, and did not work again after a fault.
+"""Judges the outages of single kinds of operation, and of single nodes.
 
-A system that serves reads and refuses all writes has not recovered. Nor has one that stayed down
-until a later fault happened to restart it. So each kind of operation is followed through each
-quiet period of the load, from the healing of all faults to the beginning of the next. A series of
-failures there is an outage if it goes on beyond the recovery bound, was tried at every node, and is
-too long to be chance, given how often that kind had failed before.
-
-A failure is an unknown outcome, or a `Fail` of an operation that has no condition. Where a
-condition may not hold, as for a compare-and-set, `Fail` counts only if the client has shown by
-`Ok(applied=False)` that it tells the two apart. Without that, even the unknown outcomes of
-operations that may block, and of users' own ones, do not count. Those of locks never do.
+A system that serves reads and refuses all writes has not recovered. Nor has one that works on two
+nodes of three, or that stayed down until a later fault happened to restart it. An outage counts if
+it goes on beyond the recovery bound, and is too long to be chance. That of a kind must have been
+seen at every node. That of a node counts while others serve, unless they have taken its place.
 """
 
 from __future__ import annotations
 
-import math
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import numpy as np
 
-from splitbrain.checkers.every_run.refusals import with_refusals
-from splitbrain.checkers.every_run.stats import ERROR_SHOWN, client_errors, most_frequent_error
-from splitbrain.checkers.every_run.unavailable_keys import ATTEMPTS
-from splitbrain.core.columns import Booleans, Integers, TransactionColumn
-from splitbrain.core.evidence import Evidence
-from splitbrain.core.fault_history import by_beginning, fault_lives
-from splitbrain.core.gaps import GapKind, recorded_gaps
-from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
-from splitbrain.core.operation import TXN
-from splitbrain.core.operation_kinds import (
-    LEAST_FAILURES,
-    MICRO_READS,
-    READ_ONLY_TXN,
-    WRITING_TXN,
-    kind_of,
-    outage_outcomes,
+from splitbrain.checkers.every_run.refusals import (
+    error_text,
+    failed_disks,
+    prompt_refusals,
+    restart_hint,
 )
-from splitbrain.core.value import from_canonical
-from splitbrain.core.verdict import Anomaly, Status, Verdict
+from splitbrain.checking.rules import Rule
+from splitbrain.core.effects import Effect
+from splitbrain.core.fault_history import nodes_hit
+from splitbrain.core.gaps import GapKind, recorded_gaps
+from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
+from splitbrain.service.failover import has_handed_over, others_serve
+from splitbrain.service.kinds import LEAST_FAILURES
+from splitbrain.service.model import NEVER, NS, Outage, Service
 
-NS = 1_000_000_000
-CHANCE = 1e-9
-"""A series of failures must be less likely than this: a hunt looks at millions of series."""
-NEVER = int(np.iinfo(np.int64).max)
-_CODES = {"fail": FAIL_CODE, "info": INFO_CODE}
+NO_RECOVERY = "no-recovery"
+CHANCE, UNLIKELY = Rule.UNPROVED_OUTAGE["chance"], Rule.UNPROVED_OUTAGE["unlikely"]
+_NOT_EXPECTED_BACK = (Effect.CHANGES_MEMBERS, Effect.DAMAGES_FILES, Effect.LOSES_ALL_DATA)
 _EXIT_MARKS = ("ended by itself", "ends by itself")
 """What the harness writes to the log of a daemon that exits."""
 
 
-@dataclass(frozen=True, slots=True)
-class QuietPeriod:
-    """A time without faults."""
-
-    after: str
-    """The fault whose healing began it."""
-    from_ns: int
-    until_ns: int = NEVER
-
-
-@dataclass(frozen=True, slots=True)
-class _Kind:
-    """The operations of one kind."""
-
-    name: str
-    answered_ns: Integers
-    """When the system answered one, sorted."""
-    failed: Integers
-    """The rows of those that it did not serve during the load."""
-    quiet_answers_ns: Integers
-    quiet_failures_ns: Integers
-    """When those ended that met no fault."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Series:
-    """Failures of one kind in a quiet period, without an answer between them."""
-
-    kind: _Kind
-    period: QuietPeriod
-    rows: Integers
-    from_ns: int
-    """The healing, or the first failure if the kind has worked since."""
-    answered_ns: int | None
-    """When the kind worked again, if it did."""
-
-
-def with_outages(verdict: Verdict, history: History, evidence: Evidence, bound_s: float) -> Verdict:
-    """Return a verdict on recovery with what the single kinds of operation show."""
-    periods = quiet_periods(evidence)
+def judge_kinds(service: Service) -> Iterator[Verdict]:
+    """Yield what the outages of each kind of operation after faults amount to."""
+    outages = [
+        outage
+        for kind in service.kinds
+        # Final reads go on with the keys that fail, which says nothing about the other keys.
+        for outage in service.outages(kind=kind, until_ns=service.final_ns)
+        if outage.period.after and _is_significant(outage)
+    ]
+    proved = [it for it in outages if it.outlasts_bound and _is_at_every_node(service, it)]
     exits = (GapKind.RESTARTED_DAEMON, GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON)
-    if verdict.anomalies or not periods or any(recorded_gaps(evidence.notes, *exits)):
-        return verdict
-    all_series = [
-        series
-        for kind in _kinds(history, evidence, periods)
-        for period in periods
-        for series in _series_of(history, kind, period)
-    ]
-    verdict = _with_slowest_recovery(verdict, all_series)
-    outages = [series for series in all_series if _is_outage(history, series, bound_s)]
-    if outages and has_exit_in_log(evidence):
-        # A daemon may rightly exit under a fault, and during the load only a crash restarts it.
-        outages = [series for series in outages if series.period.until_ns == NEVER]
-    if not outages:
-        return _with_open_ends(verdict, history, all_series, bound_s)
-    outages.sort(key=lambda series: series.from_ns)
-    first = outages[0]
-    if first.answered_ns is None or first.answered_ns > first.period.until_ns:
-        verdict = with_refusals(verdict, history, evidence, first.rows)
-    return replace(
-        verdict,
-        status=Status.INVALID,
-        anomalies=(_anomaly(history, outages, bound_s),),
-        reasons=(),
-        stats={**verdict.stats, "recovery_s": None},
-    )
+    if any(recorded_gaps(service.evidence.notes, *exits)):
+        yield _excused(Rule.OUTAGE_AFTER_EXIT, service, proved)
+        return
+    if proved and _has_exit_in_log(service):
+        earlier = (outage for outage in proved if outage.period.until_ns != NEVER)
+        yield _excused(Rule.OUTAGE_AFTER_EXIT, service, earlier)
+        proved = [outage for outage in proved if outage.period.until_ns == NEVER]
+    if proved:
+        yield _accused_kind(service, proved)
+        return
+    for outage in outages:
+        if outage.served_ns is not None and outage.from_ns == service.healed_ns:
+            yield figures(recovery_s=round((outage.served_ns - outage.from_ns) / NS, 3))
+    yield from _open_ends(service, outages)
 
 
-def quiet_periods(evidence: Evidence) -> list[QuietPeriod]:
-    """Return the times from the healing of all faults to the beginning of the next."""
-    periods: list[QuietPeriod] = []
-    for life in by_beginning(fault_lives(evidence.faults)):
-        if life.begun_ns is None or life.healed_ns is None:
-            continue
-        following = QuietPeriod(life.id, life.healed_ns)
-        if not periods:
-            periods.append(following)
-        elif life.begun_ns > periods[-1].from_ns:
-            periods[-1:] = [replace(periods[-1], until_ns=life.begun_ns), following]
-        elif life.healed_ns > periods[-1].from_ns:
-            periods[-1] = following
-    return periods
-
-
-def _kinds(history: History, evidence: Evidence, periods: Sequence[QuietPeriod]) -> Iterator[_Kind]:
-    ok = history.outcome == OK_CODE
-    counts = history.end_ns.present & ~client_errors(history)
-    # Final reads go on with the keys that fail, which says nothing about the other keys.
-    in_load = history.start_ns < (evidence.phase_start_ns("final") or NEVER)
-    ended, is_quiet = history.end_ns.items, _met_no_fault(history, evidence, periods)
-    for name, rows in rows_by_kind(history):
-        failed = unserved(history, evidence, name, rows)
-        in_question = np.flatnonzero(failed & in_load)
-        if len(in_question) >= LEAST_FAILURES and (rows & ok).any():
-            answered = rows & counts & ~failed
-            yield _Kind(
-                name=name,
-                answered_ns=np.sort(ended[answered]),
-                failed=in_question,
-                quiet_answers_ns=ended[answered & is_quiet],
-                quiet_failures_ns=ended[in_question[is_quiet[in_question]]],
-            )
-
-
-def unserved(history: History, evidence: Evidence, kind: str, rows: Booleans) -> Booleans:
-    """Return the operations of a kind whose failure shows that the system did not serve them."""
-    marks_refusals = bool((rows & (history.outcome == OK_CODE) & ~history.applied).any())
-    codes = [_CODES[outcome] for outcome in outage_outcomes(kind, marks_refusals=marks_refusals)]
-    succeeded_late = [
-        note.data.get("invoke", -1)
-        for _, note in evidence.notes
-        if isinstance(note.data, dict) and note.data.get("outcome") == "ok"
-    ]
-    is_slow = np.isin(history.invoke_index, np.array(succeeded_late))
-    counts = rows & history.end_ns.present & ~client_errors(history) & ~is_slow
-    failed: Booleans = counts & np.isin(history.outcome, codes)
-    return failed
-
-
-def _met_no_fault(history: History, evidence: Evidence, periods: Sequence[QuietPeriod]) -> Booleans:
-    first_fault_ns = by_beginning(fault_lives(evidence.faults))[0].begun_ns
-    until_ns = np.array([first_fault_ns, *(period.until_ns for period in periods)])
-    number = np.searchsorted([period.from_ns for period in periods], history.start_ns, "right")
-    is_quiet: Booleans = history.end_ns.items <= until_ns[number]
-    return is_quiet
-
-
-def rows_by_kind(history: History) -> Iterator[tuple[str, Booleans]]:
-    """Yield each kind of operation with its rows."""
-    for f in sorted(history.functions):
-        if f == TXN.name:
-            writes = _writing_transactions(history)
-            yield READ_ONLY_TXN, history.is_f(f) & ~writes
-            yield WRITING_TXN, history.is_f(f) & writes
-        else:
-            yield f, history.is_f(f)
-
-
-def _writing_transactions(history: History) -> Booleans:
-    column, writes = history.argument, np.zeros(len(history), np.bool_)
-    if isinstance(column, TransactionColumn):
-        names = [from_canonical(name) for name in column.f.dictionary]
-        is_write = np.array([name not in MICRO_READS for name in names], np.bool_)
-        row_of_step = np.repeat(np.arange(len(column)), column.count)
-        writes[row_of_step[is_write[column.f.items[column.indexes()]]]] = True
-    else:
-        for row in np.flatnonzero(history.is_f(TXN.name)).tolist():
-            writes[row] = kind_of(TXN.name, column.value(row)) == WRITING_TXN
-    return writes
-
-
-def _series_of(history: History, kind: _Kind, period: QuietPeriod) -> Iterator[_Series]:
-    """Yield the series of failures that chance does not explain."""
-    started, ended = history.start_ns[kind.failed], history.end_ns.items[kind.failed]
-    inside = (started >= period.from_ns) & (ended <= period.until_ns)
-    # The failures of one series have the same number of answers before them.
-    answers_before = np.searchsorted(kind.answered_ns, ended[inside])
-    numbers, sizes = np.unique(answers_before, return_counts=True)
-    for answers in numbers[(numbers > 0) & (sizes >= LEAST_FAILURES)].tolist():
-        worked_ns = int(kind.answered_ns[answers - 1])
-        rows = kind.failed[inside][(answers_before == answers) & (started[inside] >= worked_ns)]
-        overall = chance_of_series(len(rows), answers, int((ended <= worked_ns).sum()))
-        without_faults = chance_of_series(
-            len(rows),
-            int((kind.quiet_answers_ns <= worked_ns).sum()),
-            int((kind.quiet_failures_ns <= worked_ns).sum()),
-        )
-        if len(rows) < LEAST_FAILURES or min(overall, without_faults) > CHANCE:
-            continue
-        from_ns = period.from_ns if worked_ns < period.from_ns else int(history.start_ns[rows[0]])
-        again_ns = int(kind.answered_ns[answers]) if answers < len(kind.answered_ns) else None
-        yield _Series(kind, period, rows, from_ns, again_ns)
-
-
-def chance_of_series(length: int, answers: int, failures: int) -> float:
-    """Return how likely so many failures in a row are, after these answers and failures.
-
-    It is Laplace's rule of succession, applied to one failure after another.
-    """
-    failed, tried = failures + 1, failures + answers + 2
-    numerator = math.lgamma(failed + length) - math.lgamma(failed)
-    return math.exp(numerator - math.lgamma(tried + length) + math.lgamma(tried))
-
-
-def _is_outage(history: History, series: _Series, bound_s: float) -> bool:
-    is_late = history.start_ns[series.rows] >= series.from_ns + round(bound_s * NS)
-    if is_late.sum() < ATTEMPTS:
-        return False
+def _is_at_every_node(service: Service, outage: Outage) -> bool:
     # Perhaps only a primary serves this kind. Successes may name nodes that clients never ask.
-    asked = np.unique(history.node.items[history.outcome != OK_CODE])
-    return bool(np.isin(asked, history.node.items[series.rows]).all())
+    nodes = service.history.node.items
+    return bool(np.isin(np.unique(nodes[~service.ok]), nodes[outage.rows]).all())
 
 
-def has_exit_in_log(evidence: Evidence) -> bool:
-    """Return whether a daemon exited by itself at some time."""
-    pieces = (piece for log in evidence.logs or () for piece in log.pieces())
-    return any(mark in piece for piece in pieces for mark in _EXIT_MARKS)
+def _accused_kind(service: Service, outages: Sequence[Outage]) -> Verdict:
+    """Describe the first outage, and name the other kinds that failed in the same period."""
+    first = min(outages, key=lambda outage: outage.from_ns)
+    text = (
+        f"{_headline(first)}, though no fault was active and {len(first.rows):,} were tried; the "
+        f"recovery bound is {service.bound_s:g} s"
+    )
+    kinds = {str(outage.kind) for outage in outages if outage.period == first.period}
+    if others := sorted(kinds - {str(first.kind)}):
+        text += f"; {', '.join(others)} failed too"
+    if successes := _other_successes(service, first):
+        text += f"; {successes:,} other operations succeeded meanwhile"
+    if first.served_ns is not None and first.served_ns > first.period.until_ns:
+        text += "; it worked again only after a later fault"
+    text += error_text(service, first.rows) + restart_hint(failed_disks(service, first.from_ns))
+    return _accused(service, first, text)
 
 
-def _with_slowest_recovery(verdict: Verdict, all_series: Sequence[_Series]) -> Verdict:
-    """Return the verdict with the time until the last kind worked again, not the first."""
-    first_s = verdict.stats.get("recovery_s")
-    if not isinstance(first_s, float):
-        return verdict
-    times_s = [
-        (series.answered_ns - series.from_ns) / NS
-        for series in all_series
-        if series.answered_ns is not None
-        and (series.period.from_ns, series.period.until_ns) == (series.from_ns, NEVER)
-    ]
-    slowest_s = round(max([first_s, *times_s]), 3)
-    return replace(verdict, stats={**verdict.stats, "recovery_s": slowest_s})
-
-
-def _with_open_ends(
-    verdict: Verdict, history: History, all_series: Sequence[_Series], bound_s: float
-) -> Verdict:
+def _open_ends(service: Service, outages: Sequence[Outage]) -> Iterator[Verdict]:
     """Name the kinds that still failed when the load ended, while others worked.
 
     That is a warning, or unknown if their failures in quiet periods add up to the bound.
     """
-    by_kind: dict[str, list[_Series]] = {}
-    for series in all_series:
-        if series.answered_ns is None and _other_successes(history, series) >= LEAST_FAILURES:
-            by_kind.setdefault(series.kind.name, []).append(series)
+    by_kind: dict[str | None, list[Outage]] = {}
+    for outage in outages:
+        if outage.served_ns is None and _other_successes(service, outage) >= LEAST_FAILURES:
+            by_kind.setdefault(outage.kind, []).append(outage)
     for kind, own in by_kind.items():
-        failed_s = sum(_length_s(history, series) for series in own)
+        failed_s = sum(outage.length_s for outage in own)
         text = (
-            f"no {kind} succeeded again: {sum(len(series.rows) for series in own):,} failed in "
+            f"no {kind} succeeded again: {sum(len(outage.rows) for outage in own):,} failed in "
             f"{failed_s:.1f} s without faults, while other operations worked; to judge that, the "
-            f"load must go on at every node for over {bound_s:g} s after the last fault"
+            f"load must go on at every node for over {service.bound_s:g} s after the last fault"
         )
-        verdict = replace(verdict, stats={**verdict.stats, "recovery_s": None})
-        if failed_s > bound_s:
-            verdict = replace(verdict, status=Status.UNKNOWN, reasons=(*verdict.reasons, text))
-        else:
-            verdict = replace(verdict, warnings=(*verdict.warnings, text))
-    return verdict
+        rule = Rule.UNPROVED_OUTAGE if failed_s > service.bound_s else Rule.OUTAGE_AT_END
+        yield rule.apply(figures(recovery_s=None), text)
 
 
-def _length_s(history: History, series: _Series) -> float:
-    return (int(history.start_ns[series.rows[-1]]) - series.from_ns) / NS
-
-
-def _other_successes(history: History, series: _Series) -> int:
+def _other_successes(service: Service, outage: Outage) -> int:
     """Count the operations that began and succeeded between the first and the last failure."""
-    between = slice(int(series.rows[0]), int(series.rows[-1]))
-    has_ended = history.end_ns.items[between] <= history.start_ns[series.rows[-1]]
-    return int(((history.outcome[between] == OK_CODE) & has_ended).sum())
+    between = slice(int(outage.rows[0]), int(outage.rows[-1]))
+    has_ended = service.ended[between] <= service.started[outage.rows[-1]]
+    return int((service.ok[between] & has_ended).sum())
 
 
-def _anomaly(history: History, outages: Sequence[_Series], bound_s: float) -> Anomaly:
-    """Describe the first outage, and name the other kinds that failed in the same period."""
-    first = outages[0]
-    text = (
-        f"no {first.kind.name} succeeded for {_length_s(history, first):.1f} s after "
-        f"{first.period.after} was healed, though no fault was active and {len(first.rows):,} were "
-        f"tried; the recovery bound is {bound_s:g} s"
+def judge_nodes(service: Service) -> Iterator[Verdict]:
+    """Yield what the gravest outage of each node amounts to, the earliest first."""
+    unexplained, expected = node_outages(service), nodes_expected_back(service)
+    for node in service.nodes:
+        if node not in unexplained:
+            long = [outage for outage in _outages_at(service, node) if outage.outlasts_bound]
+            rule = Rule.REPLACED_NODE if node in expected else Rule.REMOVED_NODE
+            yield _excused(rule, service, long[:1])
+    has_exit = bool(unexplained) and _has_exit_in_log(service)
+    for node, outage in sorted(unexplained.items(), key=lambda item: item[1].from_ns):
+        if has_exit and outage.period.until_ns != NEVER:
+            yield _excused(Rule.OUTAGE_AFTER_EXIT, service, [outage])
+        else:
+            yield _of_node(service, node, outage)
+
+
+def nodes_expected_back(service: Service) -> Sequence[str]:
+    """Return the nodes that have served, and were neither removed nor damaged."""
+    if "leave" in service.kinds:  # the workload itself removes members
+        return ()
+    exits = recorded_gaps(service.evidence.notes, GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON)
+    excused = {gap.node for gap in exits} | nodes_hit(service.faults, *_NOT_EXPECTED_BACK)
+    served = (node for node, rows in service.nodes.items() if (rows & service.ok).any())
+    return [node for node in served if node not in excused]
+
+
+def node_outages(service: Service) -> Mapping[str, Outage]:
+    """Return the gravest outage of each node that has one without a good reason."""
+    found = {}
+    for node in nodes_expected_back(service):
+        own = [it for it in _outages_at(service, node) if not has_handed_over(service, node, it)]
+        if own:
+            found[node] = max(own, key=lambda it: (it.outlasts_bound, it.served_ns is None))
+    return found
+
+
+def _outages_at(service: Service, node: str) -> Iterator[Outage]:
+    """Yield a node's outages that are as long as the bound or open, while other nodes served."""
+    for kind in (None, *service.kinds):
+        for outage in service.outages(kind=kind, node=node):
+            is_long = outage.length_s >= service.bound_s or outage.is_open
+            is_usual = outage.outlasts_bound and outage.chance > UNLIKELY
+            if not is_long or is_usual or not others_serve(service, node, outage):
+                continue
+            if kind is None or _serves_other_kinds(service, node, outage):
+                yield outage
+
+
+def _serves_other_kinds(service: Service, node: str, outage: Outage) -> bool:
+    """Return whether the node answered other operations until the end of this outage."""
+    last_ns = service.started[outage.rows[-1]]
+    recent = (service.started >= (outage.from_ns + last_ns) // 2) & (service.ended <= last_ns)
+    return int((recent & service.ok & service.nodes[node]).sum()) >= LEAST_FAILURES
+
+
+def _of_node(service: Service, node: str, outage: Outage) -> Verdict:
+    text = f"{_headline(outage)}, while other nodes served; {len(outage.rows):,} were tried"
+    text += error_text(service, outage.rows)
+    if not outage.outlasts_bound:
+        text += (
+            f"; to judge that, the load must go on for over {service.bound_s:g} s without faults"
+        )
+        return Rule.OUTAGE_AT_END.apply(figures(), text) if _is_significant(outage) else figures()
+    text += f"; the recovery bound is {service.bound_s:g} s"
+    verdict = figures(recovery_s=None) if outage.served_ns is None else figures()
+    if outage.served_ns is not None:
+        meanwhile = range(outage.period.until_ns, outage.served_ns)
+        cures = (life for life in service.faults if (life.begun_ns or 0) in meanwhile)
+        if node not in nodes_hit(cures, Effect.ENDS_PROCESS):
+            text += (
+                f"; it served again after {(outage.served_ns - outage.from_ns) / NS:.1f} s: if "
+                "that is acceptable, raise recovery_bound_s"
+            )
+            return Rule.LATE_NODE.apply(verdict, text, excused=NO_RECOVERY)
+        text += "; it served again only after a later fault had restarted it"
+    if node in nodes_hit(service.faults, Effect.DENIES_WRITES):
+        text += restart_hint([node])
+        return Rule.OUTAGE_AFTER_DISK_ERROR.apply(verdict, text, excused=NO_RECOVERY)
+    if outage.chance > CHANCE:
+        text += "; too few were tried to be sure: raise --rate"
+        return Rule.UNPROVED_OUTAGE.apply(verdict, text)
+    return _accused(service, outage, text)
+
+
+def _is_significant(outage: Outage) -> bool:
+    return len(outage.rows) >= LEAST_FAILURES and outage.chance <= CHANCE
+
+
+def _has_exit_in_log(service: Service) -> bool:
+    """Return whether a daemon exited by itself at some time."""
+    pieces = (piece for log in service.evidence.logs or () for piece in log.pieces())
+    return any(mark in piece for piece in pieces for mark in _EXIT_MARKS)
+
+
+def _headline(outage: Outage) -> str:
+    where = f" at {outage.node}" if outage.node else ""
+    since = f" after {outage.period.after} was healed" if outage.period.after else ""
+    return f"no {outage.kind or 'operation'} succeeded{where} for {outage.length_s:.1f} s{since}"
+
+
+def _excused(rule: Rule, service: Service, outages: Iterable[Outage]) -> Verdict:
+    texts = (_headline(outage) + error_text(service, outage.rows) for outage in outages)
+    return rule.apply(figures(), *texts, excused=NO_RECOVERY)
+
+
+def _accused(service: Service, outage: Outage, text: str) -> Verdict:
+    shown = outage.rows[[0, len(outage.rows) // 2, -1]].tolist()
+    is_overcome = outage.served_ns is not None and outage.served_ns <= outage.period.until_ns
+    anomaly = Anomaly(
+        name=NO_RECOVERY,
+        explanation=text,
+        operations=tuple(service.history[row] for row in shown),
+        prompt_refusals=0 if is_overcome else prompt_refusals(service, outage.rows),
     )
-    kinds = {series.kind.name for series in outages if series.period == first.period}
-    if others := sorted(kinds - {first.kind.name}):
-        text += f"; {', '.join(others)} failed too"
-    if successes := _other_successes(history, first):
-        text += f"; {successes:,} other operations succeeded meanwhile"
-    if first.answered_ns is not None and first.answered_ns > first.period.until_ns:
-        text += "; it worked again only after a later fault"
-    failed = np.zeros(len(history), np.bool_)
-    failed[first.rows] = True
-    if error := most_frequent_error(history, failed):
-        text += f"; {error[1]:,} ended with: {error[0][:ERROR_SHOWN]}"
-    shown = first.rows[[0, len(first.rows) // 2, -1]].tolist()
-    return Anomaly(
-        name="no-recovery", explanation=text, operations=tuple(history[row] for row in shown)
-    )
+    return invalid([anomaly], recovery_s=None)

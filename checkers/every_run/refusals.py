@@ -1,55 +1,69 @@
-"""Tells an outage in which the system refuses requests from one in which it may only be slow.
+"""Says how the operations of an outage failed, and whether the system may only have been slow.
 
 A starved machine makes answers late. It does not make a system answer hundreds of requests at once
-with an error, until the end of the run. So the checker `recovery` counts such refusals, and
-`checking/overload.py` does not withdraw an outage that has them.
+with an error, until the end of the run. So the anomaly of an outage counts such refusals, and
+overload does not excuse one that has them.
 """
 
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from collections.abc import Collection
 
-import numpy as np
-
+from splitbrain.checkers.every_run.stats import ERROR_SHOWN, most_frequent_error
+from splitbrain.checking.rules import Rule
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import Effect
-from splitbrain.core.evidence import Evidence
-from splitbrain.core.fault_history import fault_lives, nodes_hit
-from splitbrain.core.history import History
-from splitbrain.core.verdict import Verdict
-
-PROMPT_REFUSALS = "prompt_refusals"
-"""In the stats of a verdict, their number, if they show that its outage is more than lateness."""
-PROMPT_NS = 500_000_000
-LEAST_REFUSALS = 50
-LEAST_SHARE = 0.8
+from splitbrain.core.fault_history import nodes_hit
+from splitbrain.service.model import NEVER, NS, Service
 
 _TIMEOUT = re.compile(r"timed?[ _-]?out|deadline|no reply", re.IGNORECASE)
 """A short timeout is prompt too, but it is no answer."""
 _NOT_LISTENING = re.compile(r"connection ?refused|no connection|cannot open", re.IGNORECASE)
 """The kernel answers so for a daemon that is still starting, however long that takes."""
+_NOT_CONNECTED = re.compile(r"no connection", re.IGNORECASE)
 
 
-def with_refusals(
-    verdict: Verdict, history: History, evidence: Evidence, rows: Integers
-) -> Verdict:
-    """Return the verdict with `PROMPT_REFUSALS`, if nearly all of these operations were such.
+def answered_errors(service: Service) -> Booleans:
+    """Return the operations with an error that a slow machine or client would not cause."""
+    has_error: Booleans = service.history.error.items >= 0
+    return has_error & ~service.has_error(_TIMEOUT) & ~service.has_error(_NOT_CONNECTED)
+
+
+def prompt_refusals(service: Service, rows: Integers) -> int:
+    """Count the operations that were refused at once; 0 unless they are many, and nearly all.
 
     rows: the failures of an outage that the system did not overcome by itself.
     """
-    errors = history.error.items[rows]
-    is_prompt = history.end_ns.items[rows] - history.start_ns[rows] <= PROMPT_NS
-    is_prompt &= ~errors_matching(history, _TIMEOUT)[errors]
-    if nodes_hit(fault_lives(evidence.faults), Effect.ENDS_PROCESS):
-        is_prompt &= ~errors_matching(history, _NOT_LISTENING)[errors]
+    rule = Rule.OVERLOAD_IN_RECOVERY
+    is_prompt = service.ended[rows] - service.started[rows] <= rule["prompt_s"] * NS
+    is_prompt &= ~service.has_error(_TIMEOUT)[rows]
+    if nodes_hit(service.faults, Effect.ENDS_PROCESS):
+        is_prompt &= ~service.has_error(_NOT_LISTENING)[rows]
     count = int(is_prompt.sum())
-    if count < max(LEAST_REFUSALS, LEAST_SHARE * len(rows)):
-        return verdict
-    return replace(verdict, stats={**verdict.stats, PROMPT_REFUSALS: count})
+    return count if count >= max(rule["refusals"], rule["refused_share"] * len(rows)) else 0
 
 
-def errors_matching(history: History, pattern: re.Pattern[str]) -> Booleans:
-    """Return for each code of `history.error` whether its text matches; no error does not."""
-    found = [pattern.search(text) is not None for text in history.error.dictionary]
-    return np.array([*found, False])
+def error_text(service: Service, rows: Integers) -> str:
+    """Return a clause with the most frequent error of these operations, if they have any."""
+    error = most_frequent_error(service.history, rows)
+    return f"; {error[1]:,} ended with: {error[0][:ERROR_SHOWN]}" if error else ""
+
+
+def failed_disks(service: Service, at_ns: int = NEVER) -> Collection[str]:
+    """Return the nodes that had a disk error before a time, and that no fault restarted since."""
+    healed = [life for life in service.faults if (life.healed_ns or NEVER) <= at_ns]
+    nodes: set[str] = set()
+    for life in sorted(healed, key=lambda life: life.healed_ns or 0):
+        nodes = (nodes - life.hit(Effect.ENDS_PROCESS)) | life.hit(Effect.DENIES_WRITES)
+    return nodes
+
+
+def restart_hint(nodes: Collection[str]) -> str:
+    """Return a clause about `to_restart` for nodes that had a disk error, if there are any."""
+    if not nodes:
+        return ""
+    return (
+        f"; {', '.join(sorted(nodes))} had a disk error: if the system needs a restart after that "
+        "by design, return its daemon from `to_restart`"
+    )

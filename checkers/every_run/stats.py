@@ -2,7 +2,7 @@
 
 The checker affects the result only if there is too little to judge: an operation that hardly ever
 succeeded, fewer successes than the workload's minimum, or no operations that overlap. While every
-node is down or paused nothing can succeed, and no minimum applies.
+node of the system or of one role is down, paused or without a disk, no minimum applies.
 """
 
 from __future__ import annotations
@@ -17,24 +17,25 @@ from numpy.typing import NDArray
 from splitbrain.checkers.every_run.failing_operations import failing_operations
 from splitbrain.checkers.every_run.overlaps import count_overlaps
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.core.columns import Booleans
+from splitbrain.checking.rules import Rule
+from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.controller_pause import paused_load_s
-from splitbrain.core.crash import is_programming_error
 from splitbrain.core.effects import STOPPING
 from splitbrain.core.evidence import OWN_CLIENTS, Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
 from splitbrain.core.journal import FaultEvent, Phase
+from splitbrain.core.roles import recorded_roles
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Status, Verdict, unknown
 from splitbrain.core.workload import CONTENTION, CONTENTION_EXPECTED, CONTENTION_REQUIRED
+from splitbrain.service.blocking import blocks_service, needed_groups
+from splitbrain.service.model import client_errors
 
 NS = 1_000_000_000
 _QUANTILES = {"p50": 50.0, "p95": 95.0, "p99": 99.0, "max": 100.0}
 _OUTCOMES = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
-LEAST_PAUSE_S = 5.0
-"""Shorter pauses never make a run unknown: a busy machine can cause them."""
 OUTAGE_S = 1.0
 """So long without any success is an outage."""
 ERROR_SHOWN = 200
@@ -69,11 +70,12 @@ class Stats(HistoryChecker):
         gaps = [Gap(GapKind.FAILING_OPERATION, text) for text in _mostly_client_errors(history)]
         gaps += [Gap(GapKind.TOO_LITTLE_LOAD, text) for text in _mostly_paused(evidence)]
         gaps += _failing(history, evidence, _within(history, [main] if main else []))
-        outages = _outages(history, evidence.faults or (), main)
+        outages = _blocked(history, evidence, main)
         can_answer = any(
             not any(start <= span[0] and span[1] <= end for start, end in outages) for span in spans
         )
-        if can_answer and int((ok & during).sum()) < self.floor_during:
+        has_too_few = bool(spans) and int((ok & during).sum()) < self.floor_during
+        if has_too_few and can_answer:
             gaps.append(_too_few("while a fault was active", ok & during, self.floor_during))
         if main is not None and int((ok & after).sum()) < self.floor_after:
             where = "in the final phase" if final else "in a final phase, which never began"
@@ -85,7 +87,7 @@ class Stats(HistoryChecker):
         is_measured = spans and not evidence.facts.get(OWN_CLIENTS)
         load = _main(history, main)
         outage_s = 0.0 if load is None else load["longest_outage_s"]
-        return Verdict(
+        verdict = Verdict(
             status=Status.VALID,
             stats={
                 "operations": len(history),
@@ -102,6 +104,10 @@ class Stats(HistoryChecker):
             },
             judges=False,
         ).with_gaps(gaps)
+        if has_too_few and not can_answer:
+            text = "no operation had to succeed during faults: each hit all nodes, or all of a role"
+            return Rule.NOTHING_COULD_SERVE.apply(verdict, text)
+        return verdict
 
 
 def active_spans(
@@ -129,12 +135,11 @@ def _going_down(events: Sequence[tuple[int, FaultEvent]]) -> Sequence[Span]:
     return [(life.begun_index or 0, life.active[0]) for life in lives if life.active]
 
 
-def _outages(
-    history: History, events: Sequence[tuple[int, FaultEvent]], main: Span | None
-) -> Sequence[Span]:
-    """Return the spans of the journal in which one fault kept every node from answering."""
-    nodes = {from_canonical(name) for name in history.node.dictionary}
-    total = {life.id for life in fault_lives(events) if nodes and nodes <= life.hit(*STOPPING)}
+def _blocked(history: History, evidence: Evidence, main: Span | None) -> Sequence[Span]:
+    """Return the spans of the journal in which one fault left the system unable to answer."""
+    nodes = [str(from_canonical(name)) for name in history.node.dictionary]
+    groups, events = needed_groups(nodes, recorded_roles(evidence.facts)), evidence.faults or ()
+    total = {life.id for life in fault_lives(events) if blocks_service(life, groups)}
     return active_spans([item for item in events if item[1].fault in total], main)
 
 
@@ -195,7 +200,7 @@ def _mostly_client_errors(history: History) -> Iterator[str]:
 def _mostly_paused(evidence: Evidence) -> Iterator[str]:
     """Yield a reason if there was hardly any load because the controller was paused."""
     paused_s, load_s = paused_load_s(evidence)
-    if paused_s >= LEAST_PAUSE_S and 2 * paused_s > load_s:
+    if paused_s >= Rule.TOO_LITTLE_LOAD["pause_s"] and 2 * paused_s > load_s:
         yield (
             f"the controller was paused for {paused_s:.1f} s of the load of {load_s:.1f} s: "
             "the system was hardly tested"
@@ -264,14 +269,7 @@ def _main(history: History, main: Span | None) -> dict[str, Any] | None:
     }
 
 
-def client_errors(history: History) -> Booleans:
-    """Return the operations that ended with a programming error in the client."""
-    errors = history.error
-    found = [is_programming_error(str(from_canonical(text))) for text in errors.dictionary]
-    return np.array([*found, False])[errors.items]
-
-
-def most_frequent_error(history: History, rows: Booleans) -> tuple[str, int] | None:
+def most_frequent_error(history: History, rows: Booleans | Integers) -> tuple[str, int] | None:
     """Return the most frequent error of these operations and its count; None if there is none."""
     codes = history.error.items[rows]
     counts = np.bincount(codes[codes >= 0])

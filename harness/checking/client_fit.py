@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from splitbrain.checkers.every_run.stats import client_errors, most_frequent_error
+from splitbrain.checkers.every_run.stats import most_frequent_error
 from splitbrain.checkers.shared.compose import unlimited
 from splitbrain.checkers.shared.phrases import shown
 from splitbrain.checkers.shared.shapes import COLLECTION, NUMBER, NUMBERS, Form
@@ -22,6 +22,7 @@ from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.verdict import Checker, Verdict
+from splitbrain.service.model import client_errors
 
 LEAST_OPERATIONS = Rule.UNFIT_CLIENT["operations"]
 """One or two odd answers do not show what a client always does."""

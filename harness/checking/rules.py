@@ -63,7 +63,15 @@ class Rule(Enum):
     TOO_LITTLE_LOAD = Row(
         Stage.CHECKER,
         Action.DOUBT,
-        "Too few operations succeeded during or after faults, or none overlapped on a key.",
+        "Too few operations succeeded during or after faults, none overlapped on a key, or the "
+        "controller was paused for {pause_s} s and half of the load.",
+        pause_s=5,  # a busy machine can cause shorter pauses
+    )
+    NOTHING_COULD_SERVE = Row(
+        Stage.CHECKER,
+        Action.EXCUSE,
+        "Too few operations succeeded during faults, but each fault stopped all nodes of the "
+        "system or of a role, or made their disks fail.",
     )
     UNCONTENDED_LOAD = Row(
         Stage.CHECKER,
@@ -73,7 +81,11 @@ class Rule(Enum):
     FAILING_OPERATION = Row(
         Stage.CHECKER,
         Action.DOUBT,
-        "A kind of operation never or hardly ever succeeded, even without faults.",
+        "A kind of operation never succeeded, or even without faults less than {enough} times and "
+        "in less than {share:.0%} of at least {tried} attempts.",
+        enough=100,
+        share=0.05,
+        tried=20,
     )
     HINDERED_OPERATION = Row(
         Stage.CHECKER,
@@ -142,6 +154,89 @@ class Rule(Enum):
     ENDED_DAEMON = Row(Stage.CHECKER, Action.WARN, "A daemon had exited, and is not judged for it.")
 
     # Recovery:
+    UNPROVED_HEALING = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "A fault was not healed, or a node healed itself, so recovery cannot be judged.",
+    )
+    NEVER_SERVED = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "Nothing ever succeeded, so the client may be at fault. A system that declares its "
+        "recovery bound is accused all the same after a fault.",
+    )
+    UNPROVED_OUTAGE = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "Operations failed, but they were too few, did not reach every node, left a gap of over "
+        "{gap_share:.0%} of the recovery bound, or only timed out on a key. Failures of a kind or "
+        "a node must also be less likely than {chance:g} by chance; at a node they are ignored "
+        "above {unlikely:g}.",
+        gap_share=1 / 3,
+        chance=1e-9,  # a hunt looks at millions of series
+        unlikely=1e-3,
+    )
+    SLOW_SUCCESSES = Row(
+        Stage.CHECKER,
+        Action.WITHDRAW,
+        "Operations did succeed within the recovery bound, but after their timeout.",
+    )
+    CLIENT_ERROR = Row(
+        Stage.CHECKER,
+        Action.WITHDRAW,
+        "A programming error in the client ended operations after healing.",
+    )
+    DAMAGED_KEYS = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "Keys could not be read, but a fault had damaged or erased files, or a daemon is down.",
+    )
+    ERROR_AS_ANSWER = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "Final reads returned `Fail`, but their key may have been deleted, or they are operations "
+        "of your own that also fail on a healthy system.",
+    )
+    UNCLEAR_FAILURE = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "Final operations of your own returned `Fail` beyond the recovery bound. That may be an "
+        "answer, unless they are the workload's `final_read`, or the client returns "
+        "`Ok(applied=False)` for such answers.",
+    )
+    OUTAGE_AT_END = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "A kind of operation, a node or a key still failed when the run ended, but not yet for "
+        "the recovery bound.",
+    )
+    OUTAGE_AFTER_DISK_ERROR = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "A node or a key was not served after a disk error, which may be by design.",
+    )
+    OUTAGE_AFTER_EXIT = Row(
+        Stage.CHECKER,
+        Action.EXCUSE,
+        "A daemon had exited, as it may under a fault, and during the load only another fault "
+        "restarts it. The exit is judged by itself.",
+    )
+    REPLACED_NODE = Row(
+        Stage.CHECKER,
+        Action.EXCUSE,
+        "A node no longer serves, but it sends clients on to a leader, or others have taken over.",
+    )
+    REMOVED_NODE = Row(
+        Stage.CHECKER,
+        Action.EXCUSE,
+        "A node no longer serves, but it was removed, a fault damaged its files, or its daemon is "
+        "reported as down.",
+    )
+    LATE_NODE = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "One node served again by itself, but only after the recovery bound.",
+    )
     DOWN_DAEMON = Row(Stage.CHECKER, Action.DOUBT, "A daemon stays down, and may not be to blame.")
 
     # Any checker:

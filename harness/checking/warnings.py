@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from splitbrain.checkers.every_run.faults import missed_faults
-from splitbrain.checkers.every_run.stats import ERROR_SHOWN, client_errors, most_frequent_error
+from splitbrain.checkers.every_run.stats import ERROR_SHOWN, most_frequent_error
 from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.controller_pause import paused_load_s
 from splitbrain.core.evidence import PLAN_WARNINGS, Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import INFO_CODE, OPEN
 from splitbrain.core.verdict import Verdict
+from splitbrain.service.model import client_errors
 
 MANY_UNKNOWN = 10
 UNKNOWN_SHARE = 0.05

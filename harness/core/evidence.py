@@ -50,6 +50,8 @@ OLD_DATA = "old_data"
 """The fact that a user's workload ran on a system that may have had data of earlier runs."""
 OWN_CLIENTS = "own_clients"
 """The name of the fact that operations may succeed without the system, as commands do."""
+OWN_READ = "own_read"
+"""The name of the fact that has a workload's `final_read`, if that is not "read"."""
 MACHINE = "machine"
 """The name of the fact that identifies the emulated machine of a run: the hashes of its image and
 of splitbrain's sources in it, and when it was made."""

@@ -63,7 +63,7 @@ from splitbrain.runs.fault_validation import naming_fault, require_faults, requi
 from splitbrain.runs.local_files import mount_files, mounts_left_out, use_home, with_release
 from splitbrain.runs.upgrade_releases import with_upgrades
 from splitbrain.runtime.episode_player import Overtime
-from splitbrain.runtime.experiment import Experiment, Probe
+from splitbrain.runtime.experiment import Experiment, Probe, UnreadKeys
 from splitbrain.runtime.testbed import left_out, make_testbed, require_allowed
 from splitbrain.workloads.derived import Names, NewKeys, Replayed
 from splitbrain.workloads.readers import WithReaders, own_timeouts, reader_count
@@ -183,6 +183,7 @@ def _prepared(plan: Plan) -> Prepared:
         overtime=_overtime(plan, system, cluster, checkers, nemeses, spare=spare),
         missing_keys=partial(_missing_keys, checkers),
         probe=_probe,
+        unread_keys=None if own_clients else _unread_keys,
     )
     recipes = tuple(_recipe(checker) for checker in checkers)
     with plugin_code(f"{plan.system}: goals"):
@@ -196,6 +197,12 @@ def _probe(evidence: Evidence, bound_s: float) -> Probe | None:
     from splitbrain.checking.failing_nodes import probe_of  # noqa: PLC0415 - slow
 
     return probe_of(evidence, bound_s)
+
+
+def _unread_keys(evidence: Evidence, bound_s: float) -> UnreadKeys | None:
+    from splitbrain.checking.failing_nodes import unread_keys  # noqa: PLC0415 - slow
+
+    return unread_keys(evidence, bound_s)
 
 
 def _missing_keys(
@@ -609,6 +616,7 @@ def _checkers(
     """
     checkers: dict[str, Checker] = {}
     known = {"faults": required_faults, "logs": _log_lines(system)}
+    known["stats"] = {"floor_during": workload.floor.during, "floor_after": workload.floor.after}
     with plugin_code(f"{plan.workload}: checkers"):
         for checker in workload.checkers(load):
             require_checker(checker, plan.workload)

@@ -152,7 +152,8 @@ class EpisodePlayer:
         return self._during + max(0, since)
 
     def _has_too_few(self) -> bool:
-        return bool(self._held) and self._succeeded_during() < self._overtime.floor
+        could_serve = bool(self._held) and self._pacer.service.could_serve_under_fault
+        return could_serve and self._succeeded_during() < self._overtime.floor
 
     def _never_held(self) -> Sequence[str]:
         return sorted(self._planned.keys() - self._held.keys() - {*self._overtime.optional})

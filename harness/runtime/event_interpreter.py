@@ -146,6 +146,8 @@ class EventInterpreter(ABC):
         self._absent_at: dict[str, set[str]] = {}
         self.has_lost_key = False
         """Whether every node has said in this phase that a written key does not exist."""
+        self.has_failed = False
+        """Whether an operation of this phase did not succeed."""
         self.goes_on: Callable[[], bool] | None = None
         """Asked when the time of a phase is up, and again and again while it returns True."""
 
@@ -181,7 +183,7 @@ class EventInterpreter(ABC):
     def _begin(self, generator: Generator, limit_s: float | None) -> None:
         """Start a phase, which ends after `limit_s` at the latest."""
         self._phase += 1
-        self._absent_at, self.has_lost_key = {}, False
+        self._absent_at, self.has_lost_key, self.has_failed = {}, False, False
         self._generator, self._is_cut = generator, False
         self._began_ns = self._now()
         self._working = len(self._workers)
@@ -301,6 +303,7 @@ class EventInterpreter(ABC):
                 self._written.add(canonical(held.key))
         else:
             worker.failures += 1
+            self.has_failed = True
             if (record.error or "").startswith(ABSENT) and canonical(held.key) in self._written:
                 nodes = self._absent_at.setdefault(canonical(held.key), set())
                 nodes.add(worker.node)

@@ -28,6 +28,18 @@ class Probe:
     """By node, when its recovery bound ends."""
 
 
+@dataclass(frozen=True, slots=True)
+class UnreadKeys:
+    """The keys whose final reads have only failed so far."""
+
+    keys: Sequence[Value]
+    """Empty if they are those of transactions."""
+    deadline_s: float
+    """When the recovery bound of the last one ends."""
+    is_decided: bool
+    """Whether one has failed for so long that asking again is of no use."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Experiment:
     """Everything that a run consists of, built and validated."""
@@ -66,6 +78,8 @@ class Experiment:
     """Returns those of the keys whose data the checkers would call lost."""
     probe: Callable[[Evidence, float], Probe | None] | None = None
     """Gets the evidence so far, and the recovery bound."""
+    unread_keys: Callable[[Evidence, float], UnreadKeys | None] | None = None
+    """Gets the same."""
     patience_s: float | None = None
     """Limits the wait for a system that does not settle, though not below its recovery bound. Its
     final phase is shorter then."""

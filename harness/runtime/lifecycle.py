@@ -80,12 +80,13 @@ from splitbrain.runtime.progress import ProgressReporter
 from splitbrain.runtime.replica_reader import ReplicaReader
 from splitbrain.runtime.run_journal import RunJournal
 from splitbrain.runtime.scenario_player import ScenarioPlayer
-from splitbrain.runtime.service_watch import ServiceWatch
 from splitbrain.runtime.settler import Settler
 from splitbrain.runtime.start_up import StartUp
 from splitbrain.runtime.testbed import left_out, make_testbed
 from splitbrain.runtime.thread_watch import ThreadWatch
 from splitbrain.runtime.timing import Workers, timing_of
+from splitbrain.service.blocking import needed_groups
+from splitbrain.service.watch import ServiceWatch
 from splitbrain.store.run_directory import MemoryRun, RunDirectory
 from splitbrain.workloads.workload import Workload
 
@@ -391,6 +392,7 @@ class Lifecycle:
         self._is_sound &= settler.finish(
             self._interpreter, load, limit_s, healed_s=self._healed_s, is_sound=self._is_sound
         )
+        self._is_sound &= settler.read_failed_keys_again(self._interpreter, load, limit_s)
         settler.ask_failing_nodes(self._interpreter, limit_s, healed_s=self._healed_s)
         settler.read_missing_again(self._interpreter, load, limit_s, healed_s=self._healed_s)
 
@@ -488,8 +490,10 @@ class Lifecycle:
     def _pacer(self, load: Load, played: Played) -> Pacer | None:
         """Return the pacer with its player; None if the faults and the load have fixed times."""
         overtime = self._experiment.overtime
+        groups = needed_groups(self._cluster.topology.client_nodes, self._experiment.roles)
+        sole_nodes = [group for group in groups if len(group) == 1]
         pacer = Pacer(
-            service=ServiceWatch(self._run.follow_journal()),
+            service=ServiceWatch(self._run.follow_journal(), sole_nodes=sole_nodes),
             time_limit_s=load.time_limit_s,
             pace=self._cluster.topology.pace,
             recovery_bound_s=self._recovery_bound_s(),

@@ -11,7 +11,8 @@ journal and resumes the player.
 After the time limit, the interpreter asks `goes_on`, from its own thread. The load goes on while
 the player has something left to test, and while the system has not recovered: final reads cannot
 show whether writes come back. That wait ends when they do, or when they have failed without any
-fault for so long that the checker `recovery` can say that they do not.
+fault for so long that the checker `recovery` can say that they do not. It also goes on,
+without faults, for a kind of operation to which the faults have left no time to succeed.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from typing import Protocol, TypeAlias, TypeVar
 from splitbrain.core.fault import Fault
 from splitbrain.core.journal import FaultState
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
-from splitbrain.runtime.service_watch import ServiceWatch
+from splitbrain.service.watch import ServiceWatch
 
 T = TypeVar("T")
 Waiting: TypeAlias = Generator[None, None, T]
@@ -70,7 +71,8 @@ class Pacer:
     """Set by the player to end the load early, since more of it would test nothing."""
     _awaits_recovery: bool = False
     _is_last_wait: bool = False
-    _stalled_kind: str | None = None
+    _lack: str | None = None
+    """The kind of operation that the end of the load would wait for, as a reason."""
     _last_fault_s: float = 0.0
 
     def follow(self, player: Player, *, awaits_stalled_kind: bool = False) -> None:
@@ -92,7 +94,7 @@ class Pacer:
         self.service.look()
         if self.service.has_faults:
             self._last_fault_s = self.now_s()
-        self._stalled_kind = self.service.stalled_kind()
+        self._lack = self._lacking()
         next(self._steps, None)
 
     def goes_on(self, now_s: float) -> bool:
@@ -137,17 +139,24 @@ class Pacer:
 
     def _not_recovered(self, now_s: float) -> str | None:
         """Return what a load that would end now waits for. That wait replaces the player."""
-        kind = self._stalled_kind
+        lack = self._lack
         is_proved = now_s > self._last_fault_s + self.outage_proof_s
-        if not self._awaits_stalled_kind or kind is None or is_proved:
+        if not self._awaits_stalled_kind or lack is None or is_proved:
             return None
         if not self._is_last_wait:
             self._is_last_wait = self._awaits_recovery = True
             self._steps, self._latest_end_s = self._last_wait(), now_s
-        return f"no {kind} had succeeded again" if self._may_go_on(now_s) else None
+        return lack if self._may_go_on(now_s) else None
+
+    def _lacking(self) -> str | None:
+        if kind := self.service.stalled_kind():
+            return f"no {kind} had succeeded again"
+        if kind := self.service.untested_kind():
+            return f"no {kind} had succeeded yet"
+        return None
 
     def _last_wait(self) -> Waiting[None]:
-        yield from self._heal_and_wait(lambda: self._stalled_kind is None, self.has_down_daemon)
+        yield from self._heal_and_wait(lambda: self._lack is None, self.has_down_daemon)
         self._awaits_recovery = False
 
     def _heal_and_wait(self, serves: Condition, is_futile: Condition) -> Waiting[None]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
 
@@ -18,6 +18,7 @@ from splitbrain.generators import DONE, Invocation, limit, once, repeat, reserve
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.experiment import Experiment
 from splitbrain.runtime.timing import Timing, Workers
+from splitbrain.service.kinds import ATTEMPTS
 
 SETTLE_POLL_S = 0.1
 FINAL_LIMIT_S = 60.0
@@ -104,7 +105,7 @@ class Settler:
     def finish(
         self, workers: Workers, load: Load, limit_s: float, *, healed_s: float, is_sound: bool
     ) -> bool:
-        """Perform the final operations; if all fail, repeat them after the recovery bound.
+        """Perform the final operations; if all fail, repeat them until the recovery bound.
 
         A system that refuses requests at once is only queried for a moment, and may be about to
         recover. They end once every node says that a key does not exist, and then are repeated
@@ -120,13 +121,58 @@ class Settler:
             answered = is_sound and self.abilities.unsettled is not None
         if answered or not has_final or left_s < 0 or self.experiment.plan.operations is not None:
             return not has_lost_key
-        until_s = self.now_s() + left_s + SETTLE_POLL_S
-        while (left_s := until_s - self.now_s()) > 0.001 and not self.control.stopped:
-            if self.has_down_daemon():
-                return not has_lost_key
-            self.timing.wait(self.control, min(left_s, 1.0))
-        self._perform_final(workers, load, limit_s)
+        is_sparse = has_lost_key or not self.experiment.plan.awaits_recovery
+        for _ in self._rounds(healed_s + self.bound_s, only_last=is_sparse):
+            self._perform_final(workers, load, limit_s)
+            if workers.counts().get("ok", 0) > before:
+                break
         return not has_lost_key
+
+    def read_failed_keys_again(self, workers: Workers, load: Load, limit_s: float) -> bool:
+        """Repeat the final reads that only failed, until they succeed or their bound has passed.
+
+        Each round has new clients, since a broken connection is no failure of the key.
+        Returns: False if keys stay unreadable; no other run can use these daemons then.
+        """
+        find = self.experiment.unread_keys
+        if find is None or self._is_fixed or not workers.has_failed or workers.has_lost_key:
+            return True
+        unread = find(self.evidence(), self.bound_s)
+        if unread is None or unread.is_decided:
+            return unread is None
+        self.wait_for(f"keys to be readable again, up to {self.bound_s:g} s")
+        # A workload may try each key only once in a round.
+        for _ in self._rounds(unread.deadline_s, late=ATTEMPTS):
+            workers.renew_clients()
+            self._perform_final(workers, load, limit_s, unread.keys)
+            unread = find(self.evidence(), self.bound_s)
+            if unread is None or unread.is_decided:
+                break
+        return unread is None
+
+    def _rounds(
+        self, deadline_s: float, *, late: int = 1, only_last: bool = False
+    ) -> Iterator[None]:
+        """Yield whenever it is time to ask again: up to a deadline, and `late` times after it.
+
+        The pauses shorten towards the deadline, so that a system that is just in time is seen to
+        be. There are no more rounds once the run is stopped, or a daemon stays down.
+        """
+        pause_s = FIRST_REREAD_S
+        while late:
+            left_s = deadline_s - self.now_s()
+            until_s = self.now_s() + min(pause_s, left_s / 2)
+            if only_last or left_s < 2 * SETTLE_POLL_S:
+                until_s, late = max(self.now_s(), deadline_s) + SETTLE_POLL_S, late - 1
+            while (left_s := until_s - self.now_s()) > 0.001:
+                if self.control.stopped or self.has_down_daemon():
+                    return
+                self.timing.wait(self.control, min(left_s, 1.0))
+            yield
+            pause_s = self._longer(pause_s)
+
+    def _longer(self, pause_s: float) -> float:
+        return max(FIRST_REREAD_S, min(2 * pause_s, self.bound_s / 8))
 
     def ask_failing_nodes(self, workers: Workers, limit_s: float, *, healed_s: float) -> None:
         """Read at each node that has not served again, until it does or the bound has passed.
@@ -149,7 +195,7 @@ class Settler:
             self.wait_for(f"{', '.join(due)} to serve again, up to {self.bound_s:g} s")
             left_s = max(deadlines_s[node] for node in due) + SETTLE_POLL_S - self.now_s()
             self.timing.wait(self.control, max(0.0, min(pause_s, left_s)))
-            asked_s, pause_s = self.now_s(), max(FIRST_REREAD_S, min(2 * pause_s, self.bound_s / 8))
+            asked_s, pause_s = self.now_s(), self._longer(pause_s)
             self._read_at(due, probe.read, workers, limit_s)
 
     def _read_at(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checkers.every_run.down_daemons import with_down_daemons
+from splitbrain.checkers.every_run.down_daemons import judge_daemons
 from splitbrain.checkers.every_run.log_messages import normalised
 from splitbrain.checkers.every_run.logs import ANOMALY_LIMIT, Logs
 from splitbrain.checkers.every_run.stack_frames import logged_stack
@@ -18,7 +18,6 @@ from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.verdict import figures
 from splitbrain.findings.crash_signatures import with_logged_signatures
 
 GO = "main.(*disk).load < main.start"
@@ -70,7 +69,7 @@ def run_with(text):
 
 
 def recovery(evidence):
-    return with_down_daemons(figures(), evidence.history, evidence)
+    return judge_daemons(evidence.history, evidence)
 
 
 def signatures(verdict):

@@ -11,12 +11,14 @@ import pytest
 from scaling import scaled
 from timed_runs import NODES, fault, ns, op, timed_run
 
-from splitbrain.checkers.every_run.node_outages import UNLIKELY, Service, with_node_outages
-from splitbrain.checkers.every_run.outages import CHANCE, chance_of_series
+from splitbrain.checkers.every_run.outages import CHANCE, UNLIKELY, judge_nodes, node_outages
+from splitbrain.checkers.every_run.recovery import _together
+from splitbrain.checking.failing_nodes import not_asked_again
 from splitbrain.core.evidence import CLIENTS, Log
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.verdict import valid
+from splitbrain.service.model import Service, chance_of_series
 
 BOUND, END = 10, 90
 PARTITION = fault("partition", 40, 45)
@@ -36,7 +38,8 @@ def run_of(outcome_at, faults=(PARTITION,), kinds=("write",), error="no leader",
 
 
 def judged(evidence):
-    return with_node_outages(valid(recovery_s=0.0), evidence.history, evidence, float(BOUND))
+    service = Service(evidence.history, evidence, BOUND)
+    return _together([valid(recovery_s=0.0), *judge_nodes(service)])
 
 
 def down(begin=40, until=END, node="n1"):
@@ -94,7 +97,7 @@ def test_outages_of_a_node_equal_those_of_the_definition():
         status, warns, series = by_definition(outcomes[:END], faulty)
         verdict = judged(evidence)
         assert (verdict.status, bool(verdict.warnings)) == (status, warns), seed
-        outages = Service(evidence.history, evidence, BOUND).outages()
+        outages = node_outages(Service(evidence.history, evidence, BOUND)).values()
         found = [(it.node, [*evidence.history.start_ns[it.rows] // ns(1)]) for it in outages]
         assert found == ([("n2", series)] if series else []), seed
         seen.add(status)
@@ -191,7 +194,7 @@ def test_one_kind_is_blamed_only_if_the_node_served_others_in_the_second_half(la
         return down()(node, at, f)
 
     evidence = run_of(outcome_at, kinds=("read", "write"))
-    outages = Service(evidence.history, evidence, 20).outages()
+    outages = node_outages(Service(evidence.history, evidence, 20)).values()
     assert [outage.kind for outage in outages if outage.from_ns == ns(45)] == kinds
 
 
@@ -214,7 +217,7 @@ def test_nodes_that_got_no_operation_since_the_last_healing_are_named():
     last_asked = {"n1": 44, "n2": 45, "n3": END}
     faults = (fault("pause", 20, 21), PARTITION)
     evidence = run_of(lambda node, at, _: "ok" if at <= last_asked[node] else None, faults)
-    assert Service(evidence.history, evidence, BOUND).not_asked_again() == ["n1"]
+    assert not_asked_again(Service(evidence.history, evidence, BOUND)) == ["n1"]
 
 
 @pytest.mark.parametrize("clients", [None, {"concurrency": 0, "nodes": [*NODES]}])
@@ -235,7 +238,7 @@ def test_the_chance_of_an_outage_is_judged_by_the_earlier_operations_of_its_own_
         return down()(node, at, f)
 
     evidence = run_of(outcome_at)
-    (outage,) = Service(evidence.history, evidence, BOUND).outages()
+    (outage,) = node_outages(Service(evidence.history, evidence, BOUND)).values()
     assert outage.chance == pytest.approx(chance_of_series(45, answers=10, failures=30))
 
 
@@ -257,7 +260,7 @@ def test_others_have_taken_over_if_their_shares_grew_by_half_of_what_the_node_ha
             return tenths((before if at < 40 else after)[node], at) if not 40 <= at < 50 else "fail"
 
         evidence = run_of(outcome_at, [fault("partition", 40, 50)], kinds=("read", "write"))
-        outages = Service(evidence.history, evidence, BOUND).outages()
+        outages = node_outages(Service(evidence.history, evidence, BOUND)).values()
         gained = sum(max(0, after[node] - before[node]) for node in ("n2", "n3"))
         is_replaced = 2 * gained > before["n1"]
         assert ("n1" not in {outage.node for outage in outages}) == is_replaced, seed
@@ -280,7 +283,7 @@ def test_who_served_at_first_is_judged_by_the_time_before_any_fault(n2_serves, s
         return down()(node, at, f)
 
     evidence = run_of(outcome_at, (fault("kill", 6, 8), PARTITION))
-    outages = Service(evidence.history, evidence, BOUND).outages()
+    outages = node_outages(Service(evidence.history, evidence, BOUND)).values()
     assert ("n1" in {outage.node for outage in outages}) == (status == "invalid")
 
 
@@ -300,3 +303,17 @@ def test_a_kind_that_began_after_the_first_fault_is_compared_with_other_kinds(n2
 
     faults = (fault("kill", 6, 8), PARTITION)
     assert judged(run_of(outcome_at, faults, kinds=("read", "write"))).status == status
+
+
+@pytest.mark.parametrize(
+    ("changes", "rule"),
+    [
+        ({"error": "not the leader"}, "replaced-node"),
+        ({"faults": [fault("corruption", 40, 45)]}, "removed-node"),
+        ({"faults": [fault("disk", 40, 45)]}, "outage-after-disk-error"),
+    ],
+)
+def test_the_rule_that_excuses_a_node_is_recorded(changes, rule):
+    (record,) = judged(run_of(down(), **changes)).rules
+    assert (record.rule, record.excused) == (rule, "no-recovery")
+    assert "at n1" in record.text

@@ -1,13 +1,11 @@
 from __future__ import annotations
 
 import itertools
-import random
 from dataclasses import replace
 
 import pytest
 
 from splitbrain.checkers.every_run.recovery import Recovery
-from splitbrain.checkers.every_run.unavailable_keys import unavailable_keys
 from splitbrain.core.crash import client_error_text
 from splitbrain.core.evidence import Evidence, Trace
 from splitbrain.core.gaps import Gap, GapKind
@@ -298,54 +296,3 @@ def of(node, records):
 def test_no_leader_needs_complete_traces_of_all_members(traces):
     assert check(tries(31, 32, 33), traces=SILENT).anomalies[0].name == "no-leader"
     assert check(tries(31, 32, 33), traces=traces).anomalies[0].name == "no-recovery"
-
-
-def on_keys(*rows):
-    """Return operations from rows of time, key, node, outcome and error."""
-    return [
-        replace(op(n, at, at + 0.1, outcome), key=key, node=node, error=error)
-        for n, (at, key, node, outcome, error) in enumerate(rows)
-    ]
-
-
-WORKING = [(40, "good", node, "ok", None) for node in ("n1", "n2")]
-REFUSED = [(41, "bad", node, "fail", "noproc") for node in ("n1", "n2", "n1")]
-
-
-def test_key_that_every_node_refuses_is_unavailable():
-    (anomaly,) = check(on_keys(*WORKING, *REFUSED), settled=False).anomalies
-    assert anomaly.name == "unavailable-key"
-    assert anomaly.explanation == (
-        'the key "bad" still failed at every node 21 s after every fault was healed, while other '
-        "keys worked; the system reports: nobody leads"
-    )
-    assert [one.node for one in anomaly.operations] == ["n1", "n2"]
-
-
-def test_refused_key_of_a_settled_system_is_no_anomaly():
-    assert not check(on_keys(*WORKING, *REFUSED)).anomalies
-
-
-def test_unavailable_keys_agree_with_their_definition():
-    rng, seen = random.Random(1), set()
-    endings = [("ok", None), ("info", "noproc"), ("fail", "TimeoutError"), *[("fail", "gone")] * 9]
-    choices = (25, 40, 40, 41), ("a", 1, None), ("n1", "n2")
-    for _ in range(400):
-        rows = sorted(
-            ((*map(rng.choice, choices), *rng.choice(endings)) for _ in range(rng.randrange(20))),
-            key=lambda row: row[0],
-        )
-        late = [row for row in rows if row[0] >= 30]
-        working = {node for _, _, node, outcome, _ in late if outcome == "ok"}
-        expected, reported = set(), rng.choice(("n1 lags", 'the queue "a" has no leader'))
-        for key in ("a", 1):
-            own = [row[2:] for row in late if row[1] == key]
-            is_named = key == "a" and "queue" in reported
-            nodes = [node for node, *ending in own if ending == ["fail", "gone"] or is_named]
-            is_served = any(outcome == "ok" for _, outcome, _ in own)
-            if working and not is_served and len(nodes) >= 3 and working <= {*nodes}:
-                expected.add(key)
-        found = unavailable_keys(History.of(on_keys(*rows)), 30 * S, reported)
-        assert {refused[0].key for refused in found} == expected, rows
-        seen.add(bool(expected))
-    assert seen == {True, False}

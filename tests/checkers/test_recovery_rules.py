@@ -10,14 +10,13 @@ import pytest
 from scaling import scaled
 from timed_runs import fault, ns, op, timed_run
 
-from splitbrain.checkers.every_run.down_daemons import with_down_daemons
-from splitbrain.checkers.every_run.outages import NEVER, quiet_periods
+from splitbrain.checkers.every_run.down_daemons import judge_daemons
 from splitbrain.checkers.every_run.recovery import Recovery
-from splitbrain.checkers.every_run.refusals import PROMPT_REFUSALS, with_refusals
+from splitbrain.checkers.every_run.refusals import prompt_refusals
 from splitbrain.core.evidence import OWN_CLIENTS, ExpectedEvidence, Log
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import LATE_REPLY, Note
-from splitbrain.core.verdict import valid
+from splitbrain.service.model import NEVER, Service
 
 HEALED, BOUND = 20, 9
 PARTITION = fault("partition", 10, HEALED)
@@ -86,7 +85,8 @@ def test_quiet_periods_are_the_times_between_faults():
             for at in sorted(faulty)
             if at + 1 not in faulty
         ]
-        periods = quiet_periods(timed_run(faults=[fault("kill", *span) for span in spans]))
+        run = timed_run(faults=[fault("kill", *span) for span in spans])
+        periods = Service(run.history, run, BOUND).periods[1:]
         assert [(period.from_ns, period.until_ns) for period in periods] == expected, spans
 
 
@@ -137,28 +137,28 @@ def test_failures_of_the_final_reads_do_not_prolong_the_outage_of_a_kind(final_s
 
 
 def test_only_an_outage_that_did_not_end_by_itself_has_its_refusals_counted():
-    assert PROMPT_REFUSALS not in judged(writes_fail(19, 30, 31), SHORT).stats
+    assert judged(writes_fail(19, 30, 31), SHORT).anomalies[0].prompt_refusals == 0
     cured = judged(writes_fail(19, 30.5, 31), (*SHORT, fault("kill", 30, 30.5)))
-    assert cured.stats[PROMPT_REFUSALS] == 100
-    assert judged(writes_fail(19, 99, 31), SHORT).stats[PROMPT_REFUSALS] == 110
+    assert cured.anomalies[0].prompt_refusals == 100
+    assert judged(writes_fail(19, 99, 31), SHORT).anomalies[0].prompt_refusals == 110
 
 
 @pytest.mark.parametrize(
-    ("prompt", "slow", "counted"), [(49, 0, None), (50, 0, 50), (80, 20, 80), (79, 21, None)]
+    ("prompt", "slow", "counted"), [(49, 0, 0), (50, 0, 50), (80, 20, 80), (79, 21, 0)]
 )
 def test_refusals_count_if_they_are_many_and_nearly_all_took_half_a_second(prompt, slow, counted):
     durations_s = [0.5] * prompt + [0.501] * slow
     run = timed_run(op(at, "fail", took_s=took_s) for at, took_s in enumerate(durations_s, 1))
-    verdict = with_refusals(valid(), run.history, run, np.arange(len(durations_s)))
-    assert verdict.stats.get(PROMPT_REFUSALS) == counted
+    count = prompt_refusals(Service(run.history, run, BOUND), np.arange(len(durations_s)))
+    assert count == counted
 
 
-@pytest.mark.parametrize(("kind", "counted"), [("partition", 50), ("kill", None)])
+@pytest.mark.parametrize(("kind", "counted"), [("partition", 50), ("kill", 0)])
 def test_a_refused_connection_is_no_answer_if_a_daemon_may_still_be_starting(kind, counted):
     refused = [op(at, "fail", error="Connection refused") for at in range(50)]
     run = timed_run(refused, [fault(kind, 0, 1)])
-    verdict = with_refusals(valid(), run.history, run, np.arange(50))
-    assert verdict.stats.get(PROMPT_REFUSALS) == counted
+    count = prompt_refusals(Service(run.history, run, BOUND), np.arange(50))
+    assert count == counted
 
 
 DOWN = Gap(GapKind.DOWN_DAEMON, "db on n1 stays down: [INFO] bad term 7", "n1", "db").to_note(0)
@@ -181,7 +181,7 @@ def test_a_daemon_that_stays_down_is_accused_only_without_an_excuse(
     faults, expected, outcome, status
 ):
     run = timed_run([op(0, outcome)], faults, notes=[DOWN], expected=expected)
-    assert with_down_daemons(valid(), run.history, run).status == status
+    assert judge_daemons(run.history, run).status == status
 
 
 @pytest.mark.parametrize(("recovery_s", "name"), [(0.0, "daemon-down"), (None, "no-recovery")])
@@ -192,7 +192,7 @@ def test_a_down_daemon_is_an_outage_if_the_others_do_not_serve(recovery_s, name)
         Log(node="n1", daemon="db", text="panic: long before the end", truncated=True),
     )
     run = timed_run([op(0)], notes=[DOWN], expected=WATCHED, logs=others)
-    (anomaly,) = with_down_daemons(valid(recovery_s=recovery_s), run.history, run).anomalies
+    (anomaly,) = judge_daemons(run.history, run, others_serve=recovery_s is not None).anomalies
     assert (anomaly.name, anomaly.signature) == (name, "bad term N")
 
 
@@ -204,7 +204,7 @@ def test_a_crash_loop_is_dated_by_the_first_exit_that_is_like_the_last():
     )
     logs = (Log(node="n1", daemon="db", text=text),)
     run = timed_run([op(0)], notes=[DOWN], expected=WATCHED, logs=logs, epoch_ns=0)
-    (anomaly,) = with_down_daemons(valid(), run.history, run).anomalies
+    (anomaly,) = judge_daemons(run.history, run).anomalies
     assert (anomaly.signature, anomaly.evidence[0]["time_ns"]) == ("bad term", ns(2))
 
 
@@ -212,7 +212,7 @@ def test_a_crash_loop_is_dated_by_the_first_exit_that_is_like_the_last():
 def test_restarts_by_the_keeper_are_a_warning(count, times):
     text = "splitbrain: it ended by itself, and was started again\n" * count
     run = timed_run([op(0)], logs=(Log(node="n1", daemon="db", text=text),))
-    verdict = with_down_daemons(valid(), run.history, run)
+    verdict = judge_daemons(run.history, run)
     assert verdict.valid
     assert [times in warning for warning in verdict.warnings] == [True] * bool(count)
 
@@ -238,3 +238,20 @@ def test_failures_during_earlier_faults_do_not_make_an_outage_likely(faulty_unti
     ]
     faults = (fault("kill", 10.1, faulty_until_s), *SHORT)
     assert bool(judged(operations, faults).anomalies) == is_outage
+
+
+@pytest.mark.parametrize(("last_s", "status"), [(28.9, "unknown"), (29.05, "invalid")])
+def test_a_system_may_have_recovered_between_two_rounds_of_final_reads(last_s, status):
+    operations = [op(1), *(op(at, "fail") for at in (*range(20, 29), last_s)), op(29.1)]
+    assert judged(operations, phases={"main": 0, "final": HEALED}).status == status
+
+
+@pytest.mark.parametrize(
+    ("kinds", "has_hint"), [("kill disk", True), ("disk kill", False), ("pause partition", False)]
+)
+def test_an_outage_after_a_disk_error_points_to_the_restart_of_daemons(kinds, has_hint):
+    first, last = kinds.split()
+    faults = (fault(first, 2, 3), fault(last, 19, HEALED))
+    for operations in (writes_fail(19, 99, 31), [op(1), *(op(at, "fail") for at in (30, 31, 32))]):
+        (anomaly,) = judged(operations, faults).anomalies
+        assert ("`to_restart`" in anomaly.explanation) == has_hint

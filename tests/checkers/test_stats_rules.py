@@ -19,6 +19,7 @@ from splitbrain.core.evidence import OWN_CLIENTS, Message, Trace
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.gaps import GapKind
 from splitbrain.core.journal import FaultEvent
+from splitbrain.core.roles import ROLES
 
 PHASES = {"setup": 0, "main": 10, "heal": 30, "final": 31, "done": 40}
 
@@ -255,3 +256,22 @@ def test_only_successes_in_their_own_phase_count_for_a_minimum(successes, status
         )
         assert verdict.status == status
         assert all(reason.startswith("1 operations") for reason in verdict.reasons)
+
+
+@pytest.mark.parametrize(
+    ("kind", "nodes", "is_excused"),
+    [
+        ("kill", ["n1"], True),
+        ("disk", ["n1"], True),
+        ("disk", ["n2", "n3"], True),
+        ("kill", ["n2"], False),
+        ("clock", ["n1"], False),
+    ],
+)
+def test_no_minimum_applies_while_a_whole_role_is_out(kind, nodes, is_excused):
+    roles = {"db": {"nodes": ["n1"]}, "api": {"nodes": ["n2", "n3"]}}
+    operations = [op(11, node="n2"), op(20, "fail", node="n2"), op(32, node="n3")]
+    run = timed_run(operations, [fault(kind, 15, 25, nodes)], PHASES, facts={ROLES: roles})
+    verdict = Stats().check(run)
+    assert verdict.valid == is_excused
+    assert [record.rule for record in verdict.rules] == ["nothing-could-serve"] * is_excused

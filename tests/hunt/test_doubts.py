@@ -15,7 +15,7 @@ from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.findings import Symptom
 from splitbrain.core.history import History
-from splitbrain.core.journal import Complete, FaultEvent, FaultState, Phase
+from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, Phase
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status, unknown
 from splitbrain.executors.job import ExecutorLostError, executed, packed
@@ -155,6 +155,13 @@ def test_a_run_that_is_stopped_during_an_outage_leaves_it_open(for_s, is_open):
     assert undecided_outage(run) is None  # it has a verdict
 
 
+def test_a_run_that_is_stopped_while_only_reads_work_leaves_that_open():
+    run = simulate(sickly_plan("read-only", time_limit_s=3.0))
+    assert run.verdicts["recovery"].valid
+    assert "succeeded in its last" in undecided_outage(replace(run, interrupted=True)).reason
+    assert undecided_outage(replace(simulate(sickly_plan()), interrupted=True)) is None
+
+
 def test_waiting_for_a_dead_system_to_settle_counts_as_its_outage():
     kill = Fault(id="last", kind="kill", start=At(1.0), target=["n1", "n2"])
     run = simulate(sickly_plan("down", schedule=Schedule((kill,))))
@@ -185,16 +192,20 @@ def test_a_late_run_goes_on_until_it_serves_again_or_its_outage_is_long(recovers
     def fault(state):
         return FaultEvent(fault="cut", kind="power", state=state, time_ns=0)
 
+    def request(f="write"):
+        return Invoke(process=0, session=0, f=f, time_ns=0)
+
     def success(invoke):
         return Complete(invoke=invoke, outcome="ok", time_ns=0)
 
-    assert is_due_after(None, success(0), fault(FaultState.PLANNED))
-    assert not is_due_after(None, fault(FaultState.ACTIVE), success(3))  # it began before
+    assert is_due_after(request(), success(0), fault(FaultState.PLANNED))
+    assert not is_due_after(request(), fault(FaultState.ACTIVE), success(3))  # it began before
     assert not is_due_after(waited_s=100.0)
     assert not is_due_after(fault(FaultState.HEALED))
     assert not is_due_after(waited_s=10.0)
+    assert not is_due_after(request("read"), success(len(records)), *[request()] * 3)
     if recovers:
-        assert is_due_after(None, success(len(records)))
+        assert is_due_after(request(), success(len(records)))
     else:
         assert is_due_after(waited_s=2.0)
 

@@ -41,7 +41,7 @@ from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare
 from splitbrain.runtime.outage_probe import OutageProbe
 from splitbrain.runtime.pacer import Pacer
-from splitbrain.runtime.service_watch import ServiceWatch
+from splitbrain.service.watch import ServiceWatch
 
 NODES = ("n1", "n2", "n3")
 ELECTED, SHARDS = Design(Leadership.ELECTED), Design(Leadership.SHARDS)

@@ -16,7 +16,7 @@ from splitbrain.generators.base import DONE
 from splitbrain.runs.simulate import simulate
 from splitbrain.runtime.episode_player import EpisodePlayer, Overtime, without_time_limit
 from splitbrain.runtime.pacer import Pacer
-from splitbrain.runtime.service_watch import ServiceWatch
+from splitbrain.service.watch import ServiceWatch
 
 SHORT = Plan(
     system="raft",
@@ -57,7 +57,17 @@ def test_a_system_that_survives_no_fault_stays_unknown():
 
 
 def test_a_single_node_that_is_killed_needs_no_overtime():
-    assert OVERTIME not in simulate(replace(SHORT, node_count=1, overtime=True)).evidence.facts
+    result = simulate(replace(SHORT, node_count=1, time_limit_s=6.0, overtime=True))
+    assert result.valid
+    assert OVERTIME not in result.evidence.facts
+
+
+def test_the_load_goes_on_without_faults_until_each_operation_has_succeeded():
+    plan = replace(SHORT, node_count=1)
+    before, after = simulate(plan), simulate(replace(plan, overtime=True))
+    assert "no cas ever succeeded" in before.verdicts["stats"].reasons[0]
+    assert after.valid
+    assert [fault.id for fault in after.schedule] == [fault.id for fault in before.schedule]
 
 
 class TwoKinds:

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
+from timed_runs import fault, op, timed_run
 
 from splitbrain.core.journal import Complete, Invoke
-from splitbrain.runtime.service_watch import ServiceWatch
+from splitbrain.service.model import Service
+from splitbrain.service.watch import ServiceWatch
 
 
 class Journal:
-    def __init__(self):
+    def __init__(self, **options):
         self.records = []
-        self.service = ServiceWatch(lambda offset: (self.records[offset:], len(self.records)))
+        self.service = ServiceWatch(
+            lambda offset: (self.records[offset:], len(self.records)), **options
+        )
 
     def add(self, f, node, outcome="ok", served_by=None):
         index = len(self.records)
@@ -43,3 +49,46 @@ def test_a_node_has_rejoined_once_it_takes_a_write_itself():
 
 def test_a_node_that_never_took_writes_is_not_awaited():
     assert Journal().service.writes_again_on(["n1"])
+
+
+def test_the_watch_and_the_model_agree_on_whether_the_system_serves_again():
+    rng, seen = random.Random(1), set()
+    kinds, kill = ("read", "write", "cas", "acquire"), fault("kill", 1, 2)
+    for _ in range(200):
+        before = [(f, "ok") for f in rng.sample(kinds, 3)]
+        outcomes = {f: rng.choice(("ok", "fail", "info")) for f in kinds}
+        after = [(f, outcomes[f]) for f in rng.choices(kinds, k=rng.randint(1, 12))]
+        journal = Journal(restarts_at_faults=True)
+        for f, outcome in before:
+            journal.add(f, "n1", outcome)
+        journal.records += kill
+        for f, outcome in after:
+            journal.add(f, "n1", outcome)
+        later = [op(3, outcome, f=f) for f, outcome in after]
+        run = timed_run([*(op(0, f=f) for f, _ in before), *later], [kill])
+        failing = Service(run.history, run, 10).failing_at_end()
+        serves = failing[None] <= 0 and len(failing) == 1
+        assert journal.service.serves_all_kinds() == serves, (before, after)
+        seen.add(serves)
+    assert seen == {True, False}
+
+
+def test_a_kind_is_untested_until_it_succeeds_or_has_failed_often_on_a_working_system():
+    journal = Journal()
+    journal.add("write", "n1")
+    journal.records += fault("kill", 1, 2)
+    for _ in range(20):
+        journal.add("cas", "n1", "info")
+    journal.add("write", "n1")
+    for _ in range(10):
+        assert journal.service.untested_kind() == "cas"
+        journal.add("cas", "n1", "info")
+    assert journal.service.untested_kind() is None
+
+
+def test_nothing_is_expected_under_faults_that_take_out_the_only_database():
+    journal = Journal(sole_nodes=[frozenset({"n1"})])
+    for kind, node, could in (("kill", "n1", False), ("disk", "n1", False), ("kill", "n2", True)):
+        journal.records += fault(kind, len(journal.records), 9, [node])
+        journal.service.look()
+        assert journal.service.could_serve_under_fault == could

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from sickly_store import BOUND_S, sickly_plan
 
-from splitbrain.core.fault import Schedule
+from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.scenario import AwaitFault, AwaitRecovery, Heal, Inject, Scenario, Sleep
 from splitbrain.core.verdict import found_anomalies
 from splitbrain.runs.simulate import simulate
@@ -106,3 +106,29 @@ def test_a_valid_run_is_the_same_without_these_waits(workload):
     run = simulate(plan)
     assert run.valid, run.verdicts
     assert run.trace_hash == simulate(replace(plan, awaits_recovery=False)).trace_hash
+
+
+def test_keys_that_fail_are_read_again_until_the_bound():
+    plan = sickly_plan("bad-pages", parameters={"ops_per_key": 10})
+    (anomaly,) = simulate(plan).verdicts["recovery"].anomalies
+    assert anomaly.name == "unavailable-key"
+    assert "ended with: bad page" in anomaly.explanation
+
+    slow = simulate(replace(plan, options={"illness": "bad-pages", "for_s": BOUND_S - 0.5}))
+    assert (slow.status, slow.warnings) == ("valid", ())
+
+    not_asked = simulate(replace(plan, awaits_recovery=False))
+    assert not names(not_asked)
+    assert any("could not be read" in warning for warning in not_asked.warnings)
+
+
+@pytest.mark.parametrize("for_s", [1.5, BOUND_S - 0.3, BOUND_S + 2])
+def test_a_system_that_warms_up_after_the_load_is_asked_until_it_answers(for_s):
+    kill = Fault(id="last", kind="kill", start=At(2.0), target="all")
+    run = simulate(sickly_plan("down", for_s, schedule=Schedule((kill,)), node_count=1))
+    recovery = run.verdicts["recovery"]
+    if for_s < BOUND_S:
+        assert recovery.valid, recovery
+        assert recovery.stats["recovery_s"] == pytest.approx(for_s, abs=0.6)
+    else:
+        assert names(run) == {"no-recovery"}

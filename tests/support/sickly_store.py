@@ -73,6 +73,8 @@ class SicklyStore(OnlySimulated):
             return {"value": {"0": 10, "1": 10} if f == "read" else None}
         if illness == "down" or (illness == "read-only" and f != "read"):
             return {"error": "database is locked"}
+        if illness == "bad-pages" and key in self.hidden:
+            return {"error": "bad page"}
         if f == "read":
             is_hidden = illness == "amnesia" and key in self.hidden
             return {"value": None if is_hidden else self.data.get(key)}

@@ -1,6 +1,12 @@
 """Kinds of operation, and which of their failures show that a system does not serve them.
 
-The checker `recovery` and the parts of a run that wait for recovery share these rules.
+A failure is an unknown outcome, or a `Fail` of an operation that has no condition. Where a
+condition may not hold, as for a compare-and-set, `Fail` counts only if the client has shown by
+`Ok(applied=False)` that it tells the two apart. Without that, even the unknown outcomes of
+operations that may block, and of users' own ones, do not count. Those of locks never do.
+
+A system serves when something succeeds, and each kind that once worked is answered. One success is
+not enough: a node that is cut off, or whose disk has failed, may go on answering reads.
 """
 
 from __future__ import annotations
@@ -10,7 +16,10 @@ from splitbrain.core.value import Value
 
 READ_ONLY_TXN, WRITING_TXN = "read-only txn", "writing txn"
 MICRO_READS = ("r", "read")
+READS = frozenset({"read", "poll", READ_ONLY_TXN, "watch", "receive", "leased"})
 
+ATTEMPTS = 3
+"""What was tried less often has not been seen to fail."""
 LEAST_FAILURES = 10
 """Fewer failures in a row say nothing about a kind of operation."""
 
@@ -25,6 +34,8 @@ _NEVER_BLOCKING = frozenset({"cas", "transfer", "delete", "remove", "decrement"}
 """A healthy system may refuse these, but it answers."""
 _OF_LOCKS = frozenset({"acquire", "release"})
 """A client that died may hold a lock forever, so these may fail or block forever."""
+CONDITIONAL = _NEVER_BLOCKING | _OF_LOCKS | {"dequeue"}
+"""The built-in kinds that a healthy system may refuse."""
 
 
 def kind_of(f: str, argument: Value) -> str:
@@ -45,3 +56,8 @@ def outage_outcomes(kind: str, *, marks_refusals: bool) -> tuple[str, ...]:
     if kind in _UNCONDITIONAL or (marks_refusals and kind not in _OF_LOCKS):
         return ("fail", "info")
     return ("info",) if kind in _NEVER_BLOCKING else ()
+
+
+def is_awaited(kind: str, unanswered: int, *, marks_refusals: bool) -> bool:
+    """Return whether so many attempts without an answer mean that a kind is not served now."""
+    return unanswered >= ATTEMPTS and bool(outage_outcomes(kind, marks_refusals=marks_refusals))

@@ -1,19 +1,21 @@
-"""Follows the journal of a run, to tell whether the system serves its clients."""
+"""Follows the journal of a run, to tell whether the system serves its clients.
+
+It is `model` for a run that is still going on: it keeps counts in place of the history, so that
+the pacer can ask it many times a second. Both take from `kinds` what counts as served.
+"""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
+from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource
-from splitbrain.core.operation import POLL, READ
-from splitbrain.core.operation_kinds import LEAST_FAILURES, READ_ONLY_TXN, kind_of, outage_outcomes
+from splitbrain.service.blocking import blocks_service
+from splitbrain.service.kinds import LEAST_FAILURES, READS, is_awaited, kind_of, outage_outcomes
 
-_READS = (READ.name, POLL.name, READ_ONLY_TXN, "watch", "receive", "leased")
 _UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
-LEAST_UNANSWERED = 3
-"""A kind of operation that was tried less often is too rare to wait for."""
 
 
 @dataclass(slots=True)
@@ -30,6 +32,10 @@ class _KindState:
     """Since its last answer."""
     replies_before: int = 0
     """The successes of all kinds before the first of these failures."""
+    has_missed: bool = False
+    """Whether one has ended without success."""
+    chances: int = 0
+    """How many did so although no fault was under way, and others had succeeded since the last."""
 
 
 @dataclass(slots=True)
@@ -68,6 +74,12 @@ class ServiceWatch:
     """Counts successes. Reads say little: a node that is cut off may go on answering them."""
 
     source: JournalSource
+    restarts_at_faults: bool = False
+    """Whether each step of a fault acts like `restart`."""
+    sole_nodes: Sequence[frozenset[str]] = ()
+    """The needed groups of nodes that have only one member."""
+    fault_steps: int = 0
+    """How often a fault has begun, taken hold or been healed."""
     replies: int = 0
     """The operations that began after `restart`, and succeeded."""
     writes: int = 0
@@ -91,10 +103,17 @@ class ServiceWatch:
     _under_way: set[str] = field(default_factory=set)
     _active: set[str] = field(default_factory=set)
     _active_since: int = 0
+    _has_spared_sole_nodes: bool = False
+    _serving_since: int | None = None
+    """The index of the first success since all faults were healed."""
+    _events: dict[str, list[tuple[int, FaultEvent]]] = field(default_factory=dict)
 
     def restart(self) -> None:
         """Count `replies` and `writes` from now on."""
         self.look()
+        self._restart()
+
+    def _restart(self) -> None:
         self.replies, self.writes, self._since = 0, 0, self._index
         for state in self._kinds.values():
             state.tried, state.is_answered = 0, False
@@ -110,13 +129,21 @@ class ServiceWatch:
         """Whether a fault has begun and is not healed yet."""
         return bool(self._under_way)
 
+    @property
+    def has_worked(self) -> bool:
+        return self._all_replies > 0
+
+    @property
+    def could_serve_under_fault(self) -> bool:
+        """False while every fault so far has taken out one of `sole_nodes`."""
+        return self._has_spared_sole_nodes or not self.sole_nodes
+
     def serves_all_kinds(self) -> bool:
         """Return whether each kind of operation that once worked has worked since `restart`."""
         return self.replies > 0 and not any(
             state.has_worked
-            and state.tried >= LEAST_UNANSWERED
             and not state.is_answered
-            and outage_outcomes(kind, marks_refusals=state.marks_refusals)
+            and is_awaited(kind, state.tried, marks_refusals=state.marks_refusals)
             for kind, state in self._kinds.items()
         )
 
@@ -130,6 +157,17 @@ class ServiceWatch:
         for kind, state in self._kinds.items():
             other_replies = self._all_replies - state.replies_before
             if state.has_worked and min(state.failures, other_replies) >= LEAST_FAILURES:
+                return kind
+        return None
+
+    def untested_kind(self) -> str | None:
+        """Return a kind that never succeeded, but to which faults left few chances.
+
+        Reads get theirs in the final phase.
+        """
+        for kind, state in self._kinds.items() if self.has_worked and self.fault_steps else ():
+            is_untested = state.has_missed and not state.has_worked and kind not in READS
+            if is_untested and state.chances < LEAST_FAILURES:
                 return kind
         return None
 
@@ -159,6 +197,9 @@ class ServiceWatch:
         if self.all_writes and not self.calm.is_over:
             self.calm.failures += has_failed
             self.calm.replies += not has_failed
+        if reply.outcome != "ok":
+            state.has_missed = True
+            state.chances += self._serving_since is not None and reply.invoke > self._serving_since
         if reply.outcome == "ok":
             state.has_worked = True
             state.marks_refusals |= not reply.applied
@@ -173,9 +214,11 @@ class ServiceWatch:
 
     def _succeeded(self, reply: Complete, kind: str, node: str | None) -> None:
         self._all_replies += 1
+        if self._serving_since is None and not self._under_way:
+            self._serving_since = self._index
         self.replies += reply.invoke >= self._since
         self.during_faults += bool(self._active) and reply.invoke > self._active_since
-        if kind not in _READS:
+        if kind not in READS:
             self.all_writes += 1
             self._last_write_by_node[node] = self._index
             self.writes += reply.invoke >= self._since
@@ -186,6 +229,13 @@ class ServiceWatch:
                 self.calm.writing_s += gap_s
 
     def _changed(self, event: FaultEvent) -> None:
+        events = self._events.setdefault(event.fault, [])
+        events.append((self._index, event))
+        if event.state in _UNDER_WAY or event.fault in self._under_way:
+            self.fault_steps += 1
+            self._serving_since = None
+            if self.restarts_at_faults:
+                self._restart()
         if event.state in _UNDER_WAY:
             self._under_way.add(event.fault)
         else:
@@ -195,5 +245,7 @@ class ServiceWatch:
         elif event.state == FaultState.ACTIVE:
             self._active_since = self._active_since if self._active else self._index
             self._active.add(event.fault)
+            (life,) = fault_lives(events)
+            self._has_spared_sole_nodes |= not blocks_service(life, self.sole_nodes)
         else:
             self._active.discard(event.fault)

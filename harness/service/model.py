@@ -1,0 +1,333 @@
+"""Who served what, and when, according to the evidence of a run.
+
+A system may be down as a whole, refuse one kind of operation, fail at one node, or have lost one
+key. All four are the same question about different operations, so `Service` classifies each
+operation once: its kind, the node of its client, whether it was served (see `kinds`), and whether
+it met a fault. An `Outage` is a series of failures among some of them, with no answer between
+them, while no fault is active.
+
+The model only describes. The checker `recovery` decides which outages count, the end of a run asks
+it what to try again, and hunts ask it whether a run ended during an outage. `watch` gives the same
+answers from the journal of a run that is still going on.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+
+from splitbrain.core.columns import Booleans, Integers, TransactionColumn
+from splitbrain.core.crash import is_programming_error
+from splitbrain.core.effects import MILD
+from splitbrain.core.evidence import CLIENTS, Evidence
+from splitbrain.core.fault_history import by_beginning, fault_lives
+from splitbrain.core.gaps import GapKind, recorded_gaps
+from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
+from splitbrain.core.operation import TXN
+from splitbrain.core.value import Value, from_canonical
+from splitbrain.service.kinds import (
+    ATTEMPTS,
+    LEAST_FAILURES,
+    MICRO_READS,
+    READ_ONLY_TXN,
+    WRITING_TXN,
+    is_awaited,
+    kind_of,
+    outage_outcomes,
+)
+
+NS = 1_000_000_000
+NEVER = int(np.iinfo(np.int64).max)
+_CODES = {"fail": FAIL_CODE, "info": INFO_CODE}
+
+
+@dataclass(frozen=True, slots=True)
+class QuietPeriod:
+    """A time without faults."""
+
+    after: str
+    """The fault whose healing began it; "" before the first."""
+    from_ns: int
+    until_ns: int = NEVER
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outage:
+    """Failures in one quiet period, with no answer between them, of something that had worked."""
+
+    kind: str | None
+    """None for operations of all kinds."""
+    node: str | None
+    """None for the clients of all nodes."""
+    rows: Integers
+    period: QuietPeriod
+    from_ns: int
+    """The healing, or the first failure if there was an answer since."""
+    length_s: float
+    """From then until the last failure began."""
+    outlasts_bound: bool
+    served_ns: int | None
+    """When there was an answer again, if there was."""
+    chance: float
+    """How likely so many failures in a row are, given how often there were failures before."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether it follows the last fault, and has not ended."""
+        return self.served_ns is None and self.period.until_ns == NEVER
+
+
+class Service:
+    """How the clients of a run were served. Its arrays have an item for each operation."""
+
+    def __init__(self, history: History, evidence: Evidence, bound_s: float) -> None:
+        self.history, self.evidence = history, evidence
+        self.bound_s, self.bound_ns = bound_s, round(bound_s * NS)
+        self.started, self.ended = history.start_ns, history.end_ns.items
+        self.ok: Booleans = history.outcome == OK_CODE
+        self.faults = fault_lives(evidence.faults)
+        self.final_ns = evidence.phase_start_ns("final") or NEVER
+
+    # When.
+
+    @cached_property
+    def periods(self) -> Sequence[QuietPeriod]:
+        """The times without faults, beginning with that before the first."""
+        periods = [QuietPeriod("", self.evidence.phase_start_ns("main") or 0)]
+        for life in by_beginning(self.faults):
+            if life.begun_ns is None or life.healed_ns is None:
+                continue
+            following = QuietPeriod(life.id, life.healed_ns)
+            if len(periods) == 1 or life.begun_ns > periods[-1].from_ns:
+                periods[-1:] = [replace(periods[-1], until_ns=life.begun_ns), following]
+            elif life.healed_ns > periods[-1].from_ns:
+                periods[-1] = following
+        if any(recorded_gaps(self.evidence.notes, GapKind.RESTARTED_DAEMON)):  # a part of healing
+            from_ns = self.evidence.phase_start_ns("settle") or periods[-1].from_ns
+            periods[1:] = [replace(periods[-1], from_ns=from_ns)]
+        return periods
+
+    @property
+    def had_faults(self) -> bool:
+        return len(self.periods) > 1
+
+    @property
+    def healed_ns(self) -> int:
+        """When the last fault was healed; without faults, when the load began."""
+        return self.periods[-1].from_ns
+
+    @cached_property
+    def unsettled(self) -> str | None:
+        """The system's own message, if it reported that it had not settled."""
+        for _, phase in self.evidence.phases or ():
+            if phase.name == "final" and phase.settled is False:
+                return phase.reason or "no reason given"
+        return None
+
+    def _period_of(self, started: Integers) -> Integers:
+        return np.searchsorted([period.from_ns for period in self.periods], started, "right") - 1
+
+    @cached_property
+    def _is_quiet(self) -> Booleans:
+        until_ns = np.array([*(period.until_ns for period in self.periods), -1])
+        is_quiet: Booleans = self.ended <= until_ns[self._period_of(self.started)]
+        return is_quiet
+
+    # Who, and what.
+
+    @cached_property
+    def nodes(self) -> Mapping[str, Booleans]:
+        """The operations of each node's clients, also if a leader answered them.
+
+        It is empty for runs that did not record their clients.
+        """
+        match self.evidence.facts.get(CLIENTS):
+            case {"concurrency": int(concurrency), "nodes": [_, *_] as nodes} if concurrency > 0:
+                numbers = self.history.process % concurrency % len(nodes)
+                return {str(node): numbers == at for at, node in enumerate(nodes[:concurrency])}
+            case _:
+                return {}
+
+    @cached_property
+    def kinds(self) -> Mapping[str, Booleans]:
+        """The operations of each kind."""
+        kinds = {f: self.history.is_f(f) for f in sorted(self.history.functions)}
+        if (transactions := kinds.pop(TXN.name, None)) is not None:
+            writes = _writing_transactions(self.history)
+            kinds |= {READ_ONLY_TXN: transactions & ~writes, WRITING_TXN: transactions & writes}
+        return kinds
+
+    @cached_property
+    def keys(self) -> Integers:
+        """A number for the key of each operation."""
+        return self.history.key.codes().items.astype(np.int64)
+
+    # Served or not.
+
+    @cached_property
+    def late_successes(self) -> Sequence[tuple[int, Value]]:
+        """When operations succeeded that had been given up, each with its `invoke_index`."""
+        return [
+            (note.time_ns, note.data.get("invoke", -1))
+            for _, note in self.evidence.notes
+            if isinstance(note.data, dict) and note.data.get("outcome") == "ok"
+        ]
+
+    @cached_property
+    def completed(self) -> Booleans:
+        """The operations that ended, and not by a programming error in the client."""
+        return self.history.end_ns.present & ~client_errors(self.history)
+
+    @cached_property
+    def unserved(self) -> Booleans:
+        """The operations whose failure shows that the system did not serve them."""
+        failed = np.zeros(len(self.history), np.bool_)
+        for kind, rows in self.kinds.items():
+            for outcome in outage_outcomes(kind, marks_refusals=self.marks_refusals(kind)):
+                failed |= rows & (self.history.outcome == _CODES[outcome])
+        slow = np.array([invoke for _, invoke in self.late_successes])
+        return failed & self.completed & ~np.isin(self.history.invoke_index, slow)
+
+    def marks_refusals(self, kind: str) -> bool:
+        """Return whether the client has returned `Ok(applied=False)` for a kind."""
+        return bool((self.kinds[kind] & self.ok & ~self.history.applied).any())
+
+    def has_error(self, pattern: re.Pattern[str]) -> Booleans:
+        """Return the operations whose error matches."""
+        errors = self.history.error
+        found = [pattern.search(str(from_canonical(it))) is not None for it in errors.dictionary]
+        return np.array([*found, False])[errors.items]
+
+    def outlasts_bound(self, rows: Integers, from_ns: int) -> bool:
+        """Return whether enough of these failures began after the bound to say that it passed."""
+        return int((self.started[rows] >= from_ns + self.bound_ns).sum()) >= ATTEMPTS
+
+    def failing_at_end(self) -> Mapping[str | None, float]:
+        """Return for how many seconds nothing succeeded at the end (None), and kinds only failed.
+
+        Time under a fault does not count, unless the fault only slowed the system down. The
+        result is empty if nothing ever succeeded.
+        """
+        if not self.ok.any():
+            return {}
+        grave = [life for life in self.faults if not {*life.effects} <= MILD]
+        since_ns = max((life.healed_ns or 0 for life in grave), default=0)
+        until_ns, served_ns = int(self.started.max()), int(self.started[self.ok].max())
+        if any(life.took_hold and life.at_ns > served_ns for life in grave):
+            # The run may have awaited its system without operations.
+            phase = "heal" if self.evidence.phase_start_ns("settle") is None else "collect"
+            until_ns = max(until_ns, self.evidence.phase_start_ns(phase) or 0)
+        worked_ns = int(self.ended[self.ok].max(initial=since_ns))
+        found: dict[str | None, float] = {None: (until_ns - worked_ns) / NS}
+        for kind, rows in self.kinds.items():
+            answered = rows & self.completed & ~self.unserved
+            from_ns = int(self.ended[answered].max(initial=since_ns))
+            tried = self.started[rows & ~answered & (self.started >= from_ns)]
+            marks_refusals = self.marks_refusals(kind)
+            if self.ok[rows].any() and is_awaited(kind, len(tried), marks_refusals=marks_refusals):
+                found[kind] = int(tried.max() - tried.min()) / NS
+        return found
+
+    def outages(
+        self, *, kind: str | None = None, node: str | None = None, until_ns: int = NEVER
+    ) -> Iterator[Outage]:
+        """Yield the outages of a kind, a node or both that have many failures, or are long or open.
+
+        until_ns: failures that began later do not count.
+        """
+        own = self.completed if node is None else self.completed & self.nodes[node]
+        own = own if kind is None else own & self.kinds[kind]
+        failed = own & self.unserved & (self.started < until_ns)
+        if not failed.any() or not self.ok[own].any():
+            return
+        # A `Fail` that may be an answer speaks for its own kind, but not for the others.
+        answered = own & (self.ok if kind is None else ~self.unserved)
+        always, quietly = (
+            _Past(np.sort(self.ended[answered & rows]), np.sort(self.ended[failed & rows]))
+            for rows in (own, self._is_quiet)
+        )
+        answers_ns = always.answers_ns
+        for rows, answers, period, from_ns in self._series(failed & self._is_quiet, answers_ns):
+            worked_ns = int(answers_ns[answers - 1])
+            yield Outage(
+                kind=kind,
+                node=node,
+                rows=rows,
+                period=period,
+                from_ns=from_ns,
+                length_s=(int(self.started[rows[-1]]) - from_ns) / NS,
+                outlasts_bound=self.outlasts_bound(rows, from_ns),
+                served_ns=int(answers_ns[answers]) if answers < len(answers_ns) else None,
+                chance=min(past.chance(len(rows), worked_ns) for past in (always, quietly)),
+            )
+
+    def _series(
+        self, failed: Booleans, answers_ns: Integers
+    ) -> Iterator[tuple[Integers, int, QuietPeriod, int]]:
+        """Yield the rows of each outage, the number of answers before it, its period and start."""
+        rows = np.flatnonzero(failed)
+        before = np.searchsorted(answers_ns, self.ended[rows])
+        follows_answer = self.started[rows] >= np.append(answers_ns, NEVER)[before - 1]
+        rows, before = rows[follows_answer], before[follows_answer]
+        if not len(rows):
+            return
+        # The failures of one series have the same period, and the same answers before them.
+        started = self.started[rows]
+        periods = self._period_of(started)
+        begins = np.append(0, np.flatnonzero(np.diff(before) | np.diff(periods)) + 1)
+        ends, before, periods = np.append(begins[1:], len(rows)), before[begins], periods[begins]
+        healed_ns = np.array([period.from_ns for period in self.periods])[periods]
+        from_ns = np.where(answers_ns[before - 1] < healed_ns, healed_ns, started[begins])
+        is_long = started[ends - 1] - from_ns >= self.bound_ns
+        is_open = (before == len(answers_ns)) & (periods == len(self.periods) - 1)
+        for at in np.flatnonzero((ends - begins >= LEAST_FAILURES) | is_long | is_open).tolist():
+            period = self.periods[int(periods[at])]
+            yield rows[begins[at] : ends[at]], int(before[at]), period, int(from_ns[at])
+
+
+@dataclass(frozen=True, slots=True)
+class _Past:
+    """When some operations were answered, and when they failed; both sorted."""
+
+    answers_ns: Integers
+    failures_ns: Integers
+
+    def chance(self, length: int, at_ns: int) -> float:
+        answers = int(np.searchsorted(self.answers_ns, at_ns, "right"))
+        failures = int(np.searchsorted(self.failures_ns, at_ns, "right"))
+        return chance_of_series(length, answers, failures)
+
+
+def chance_of_series(length: int, answers: int, failures: int) -> float:
+    """Return how likely so many failures in a row are, after these answers and failures.
+
+    It is Laplace's rule of succession, applied to one failure after another.
+    """
+    failed, tried = failures + 1, failures + answers + 2
+    numerator = math.lgamma(failed + length) - math.lgamma(failed)
+    return math.exp(numerator - math.lgamma(tried + length) + math.lgamma(tried))
+
+
+def client_errors(history: History) -> Booleans:
+    """Return the operations that ended with a programming error in the client."""
+    errors = history.error
+    found = [is_programming_error(str(from_canonical(text))) for text in errors.dictionary]
+    return np.array([*found, False])[errors.items]
+
+
+def _writing_transactions(history: History) -> Booleans:
+    column, writes = history.argument, np.zeros(len(history), np.bool_)
+    if isinstance(column, TransactionColumn):
+        names = [from_canonical(name) for name in column.f.dictionary]
+        is_write = np.array([name not in MICRO_READS for name in names], np.bool_)
+        row_of_step = np.repeat(np.arange(len(column)), column.count)
+        writes[row_of_step[is_write[column.f.items[column.indexes()]]]] = True
+    else:
+        for row in np.flatnonzero(history.is_f(TXN.name)).tolist():
+            writes[row] = kind_of(TXN.name, column.value(row)) == WRITING_TXN
+    return writes
