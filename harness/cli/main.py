@@ -28,6 +28,7 @@ from splitbrain.cli.output import (
 from splitbrain.cluster.embedded.network_namespace import enter_program_network
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, UNKNOWN, VALID
+from splitbrain.heartbeat import HEARTBEAT
 from splitbrain.signals import end_despite_threads, is_interruption, note_interruptions
 from splitbrain.version import __version__
 
@@ -36,6 +37,7 @@ def entry() -> NoReturn:
     """Run the command line and exit with its exit code."""
     fill_closed_streams()
     note_interruptions()
+    HEARTBEAT.enable()
     enter_program_network(for_good=False)
     code = run_command(sys.argv[1:], context=OWN_PROCESS)
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # a late Ctrl-C may end the process at once

@@ -18,6 +18,7 @@ from splitbrain.cluster.agent.program import python_arguments
 from splitbrain.cluster.clock_libraries import crash_library
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.host import Host
+from splitbrain.core.plugin_calls import supervision
 from splitbrain.core.value import Value
 
 FOLDER = "/usr/local/lib/splitbrain"
@@ -102,7 +103,8 @@ def ask(
     line = json.dumps({"command": command, "request": request}).encode()
     try:
         argv = (getattr(host, "python", PYTHON), *python_arguments(getattr(host, "agent", FOLDER)))
-        text = host.converse(argv, line, timeout_s=timeout_s)
+        with supervision().agent_command(host.node, command):
+            text = host.converse(argv, line, timeout_s=timeout_s)
     except RemoteError as error:
         raise RemoteError(host.node, (command,), reason=reason_of(error)) from error
     try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import signal
 import subprocess
 import threading
 import time
@@ -39,7 +40,7 @@ class LocalAgent:
             self._program = self._start(argv)
         program = self._program
         assert program.stdin is not None
-        late = threading.Timer(timeout_s, program.kill)
+        late = threading.Timer(timeout_s, _kill, (program,))
         deadline_s = time.monotonic() + timeout_s
         late.start()
         answer = b""
@@ -66,7 +67,7 @@ class LocalAgent:
     def interrupt(self) -> None:
         """Make a pending call fail."""
         if self._program is not None:
-            self._program.kill()
+            _kill(self._program)
 
     def end(self) -> None:
         program, self._program = self._program, None
@@ -101,5 +102,12 @@ def read_line(program: subprocess.Popen[bytes]) -> bytes:
 
 def end_program(program: subprocess.Popen[bytes]) -> None:
     """Kill a program, and wait for its end."""
-    program.kill()
+    _kill(program)
     program.communicate()
+
+
+def _kill(program: subprocess.Popen[bytes]) -> None:
+    """Kill a program with its process group: a command runs in a child, which has its output."""
+    if program.returncode is None:
+        with contextlib.suppress(OSError):
+            os.killpg(program.pid, signal.SIGKILL)

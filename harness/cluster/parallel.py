@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -22,7 +23,7 @@ def on_nodes(nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
     if len(names) <= 1:
         return {name: act(name) for name in names}
     with ThreadPoolExecutor(min(WIDTH, len(names)), thread_name_prefix="nodes") as pool:
-        futures = {name: pool.submit(act, name) for name in names}
+        futures = {name: pool.submit(copy_context().run, act, name) for name in names}
     errors = [error for item in futures.values() if (error := item.exception()) is not None]
     for error in errors[1:]:
         logger.warning("also failed: %s", error)

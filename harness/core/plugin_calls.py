@@ -18,7 +18,7 @@ import reprlib
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar, cast
@@ -73,6 +73,8 @@ class Supervision:
     report: Callable[[PluginError], None] = lambda _: None
     say: Callable[[str], None] = lambda _: None
     """Shows that a call is taking long; it must return at once."""
+    agent_command: Callable[[str, str], AbstractContextManager[None]] = lambda *_: nullcontext()
+    """Given a node and a command, it surrounds the wait for the answer of that node's agent."""
     has_hung: bool = False
     in_progress: list[tuple[str, object, float]] = field(default_factory=list)
     """The name, function and start of each call that has not returned."""

@@ -9,6 +9,8 @@ and the simulator stays deterministic.
 One thread watches all calls. It counts its own ticks, so a suspended machine uses up no time limit.
 A call that is visibly at work is not idle: it waits for one long command or, where that is
 expected, it computes. Such time counts only towards a second, much longer limit.
+
+That thread needs the interpreter lock. `heartbeat.py` deals with code that never releases it.
 """
 
 from __future__ import annotations
@@ -21,12 +23,14 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from types import FrameType
 from typing import Any, TypeVar
 
 from splitbrain.core.crash import is_harness_module, stack_location, user_frames
+from splitbrain.heartbeat import HEARTBEAT
 
 T = TypeVar("T")
 
@@ -181,6 +185,7 @@ class _Watchdog:
     def add(self, call: _Call) -> None:
         with self._lock:
             self.calls.append(call)
+            self._beat()
             if not self._is_running:
                 threading.Thread(target=self._run, name="watchdog", daemon=True).start()
                 self._is_running = True
@@ -188,6 +193,14 @@ class _Watchdog:
     def remove(self, call: _Call) -> None:
         with self._lock:
             self.calls.remove(call)
+            self._beat()
+
+    def _beat(self) -> None:
+        """Send a heartbeat with the longest limit, since any of the calls may take the lock."""
+        limits = (call.limits for call in self.calls)
+        HEARTBEAT.beat(
+            max((it.total_s if it.may_compute else it.idle_s for it in limits), default=0)
+        )
 
     def _run(self) -> None:
         now_s, used_s = time.monotonic(), _processor_s()
@@ -202,6 +215,7 @@ class _Watchdog:
 
     def _is_needed(self) -> bool:
         with self._lock:
+            self._beat()
             self._is_running = bool(self.calls)
             return self._is_running
 
@@ -232,6 +246,17 @@ def watched(
         return _in_place(call, act) if is_main else _in_thread(call, act)
     finally:
         call.frame = None
+        _WATCHDOG.remove(call)
+
+
+@contextmanager
+def with_heartbeat(limits: TimeLimits) -> Iterator[None]:
+    """Limit only how long the interpreter lock is kept, for code outside of watched calls."""
+    call = _Call(limits, None, None)
+    _WATCHDOG.add(call)
+    try:
+        yield
+    finally:
         _WATCHDOG.remove(call)
 
 

@@ -13,6 +13,7 @@ from multiprocessing.process import BaseProcess
 from typing import Any
 
 from splitbrain.executors.job import Executor, Job, WorkerDiedError, executed, failed
+from splitbrain.heartbeat import HEARTBEAT
 from splitbrain.signals import end_despite_threads, end_with_parent, interrupts_blocked
 
 CALLS_PER_WORKER = 500
@@ -150,6 +151,7 @@ def _work(calls: Connection, around: Callable[[], AbstractContextManager[object]
     """Execute calls until the parent closes the connection."""
     with around(), suppress(EOFError):
         end_with_parent()
+        HEARTBEAT.enable()
         while True:
             calls.send_bytes(executed(calls.recv_bytes()))
     end_despite_threads(0)

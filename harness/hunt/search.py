@@ -22,7 +22,7 @@ from splitbrain.executors.job import ExecutorLostError
 from splitbrain.findings.failures import UnknownReason
 from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.runs.deadline import stopping_runs_when
+from splitbrain.runs.deadline import interrupting_runs_when, stopping_runs_when
 from splitbrain.runs.kept_hosts import keeping_hosts
 from splitbrain.store.run_directory import require_store
 from splitbrain.store.summary_file import Summary, SummaryFile
@@ -140,7 +140,10 @@ def search(
     with keeping_hosts(), ExitStack() as workers:
         try:
             workers.enter_context(runner)
-            with stopping_runs_when(lambda: bool(pressed) or series.stops_runs()):
+            with (
+                stopping_runs_when(lambda: bool(pressed) or series.stops_runs()),
+                interrupting_runs_when(lambda: bool(pressed)),
+            ):
                 series.begin(runner)
                 lost = None
                 for ended in keep_busy(runner, runner.start, series.plans(), pressed, series.say):

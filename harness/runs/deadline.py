@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 
 _IS_LATE: ContextVar[Callable[[], bool]] = ContextVar("is_late", default=lambda: False)
+_IS_INTERRUPTED: ContextVar[Callable[[], bool]] = ContextVar("is_interrupted", default=bool)
 
 
 @contextmanager
@@ -17,6 +18,21 @@ def stopping_runs_when(is_late: Callable[[], bool]) -> Iterator[None]:
         yield
     finally:
         _IS_LATE.reset(token)
+
+
+@contextmanager
+def interrupting_runs_when(is_pressed: Callable[[], bool]) -> Iterator[None]:
+    """Pass a Ctrl-C on to the runs of this thread. Unlike late ones, they await no recovery."""
+    token = _IS_INTERRUPTED.set(is_pressed)
+    try:
+        yield
+    finally:
+        _IS_INTERRUPTED.reset(token)
+
+
+def is_interrupted() -> bool:
+    """Return whether a caller has got a Ctrl-C."""
+    return _IS_INTERRUPTED.get()()
 
 
 def time_is_up() -> bool:

@@ -29,7 +29,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import goals_in, reached
 from splitbrain.report.page import PAGE
-from splitbrain.runs.deadline import time_is_up
+from splitbrain.runs.deadline import is_interrupted, time_is_up
 from splitbrain.runs.early_stop import early_stop, require_streamed
 from splitbrain.runs.kept_hosts import on_kept_hosts
 from splitbrain.runs.late_stop import LateStop
@@ -203,6 +203,8 @@ def _wait(
     answered = 0
     while not wait([run], WAIT_S).done:
         control.look()
+        if is_interrupted():
+            control.stop(SIGNALLED)
         if time_is_up() and not control.stopped and may_stop_late():
             control.stop("time is up")
         while answered < len(pressed):

@@ -2,7 +2,8 @@
 
 Just after a fault, a system that is about to recover looks like one that never will. A run that
 stopped there would let a hunt end green with a dead cluster. So it goes on until the system
-serves, or until the outage is long enough for `checking.undecided` to report it.
+serves, or until the outage is long enough for `checking.undecided` to report it. A fault may never
+be healed, so the whole wait has a limit too.
 """
 
 from __future__ import annotations
@@ -14,6 +15,8 @@ from splitbrain.checking.undecided import SUSPICIOUS_SHARE
 from splitbrain.core.journal import JournalSource
 from splitbrain.service.watch import ServiceWatch
 
+_LONGEST_S, _LONGEST_BOUNDS = 60.0, 2
+"""The longest wait is the sum of these seconds and recovery bounds."""
 _MARGIN_S = 1.0
 """Operations are not tried all the time, so the history shows less of an outage than has passed."""
 
@@ -30,12 +33,17 @@ class LateStop:
         self._service = ServiceWatch(source, restarts_at_faults=True)
         self._recovery_bound_s, self._clock = recovery_bound_s, clock
         self._fault_steps, self._deadline_s = 0, 0.0
+        self._latest_s: float | None = None
 
     def is_due(self) -> bool:
         """Return whether the run may stop now. The wait begins with the first call."""
         service = self._service
         service.look()
         if not (service.fault_steps and service.has_worked) or service.serves_all_kinds():
+            return True
+        if self._latest_s is None:
+            self._latest_s = self._clock() + _LONGEST_S + _LONGEST_BOUNDS * self._recovery_bound_s()
+        if self._clock() >= self._latest_s:
             return True
         if service.has_faults:
             return False

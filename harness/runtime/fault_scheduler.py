@@ -45,6 +45,7 @@ from splitbrain.core.errors import (
     NotInjectedYetError,
     NotReadyYetError,
     PluginError,
+    PluginTimeoutError,
     StillInjectingError,
     StoreError,
 )
@@ -64,7 +65,8 @@ from splitbrain.core.fault import (
     resolved_by,
 )
 from splitbrain.core.journal import FaultEvent, FaultState, Note
-from splitbrain.core.plugin_calls import as_plugin_error, supervision
+from splitbrain.core.plugin_calls import as_plugin_error, is_users, supervision
+from splitbrain.core.plugin_methods import Method
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.runtime.completion import one_line
@@ -270,10 +272,15 @@ class ActiveSchedule:
         """Heal every fault that is not healed; return a line for each that could not be."""
         errors: dict[str, str | None] = {}
         left = [entry for entry in reversed(self._entries) if entry.state in _UNHEALED]
-        attempts = 0
+        attempts, since_s = 0, time.monotonic()
         while left and attempts <= LAST_ATTEMPTS:
+            if getattr(self.testbed.daemons, "starting", lambda _: None)(self.testbed.nodes):
+                since_s = time.monotonic()
             for entry in left:
-                errors[f"{entry.fault.kind} {entry.fault.id}"] = self._heal(entry)
+                error = self._heal(entry)
+                if error is not None and entry.heal_at_s is not None:
+                    error = self._overdue(entry, error, time.monotonic() - since_s) or error
+                errors[f"{entry.fault.kind} {entry.fault.id}"] = error
             left = [
                 entry
                 for entry in left
@@ -285,6 +292,17 @@ class ActiveSchedule:
             if left:
                 self._rest()
         return [f"{fault}: {error}" for fault, error in errors.items() if error is not None]
+
+    def _overdue(self, entry: ScheduledFault, why: str, waited_s: float) -> str | None:
+        """Give up a user's `heal` that says "not yet" for longer than a call may take."""
+        limit_s = supervision().limits(Method()).idle_s
+        if waited_s <= limit_s or not is_users(self.nemeses[entry.fault.kind]):
+            return None
+        message = f"{entry.fault.kind} was not healed within {limit_s:g} s: {why}"
+        advice = f"if it needs longer, raise {supervision().option}"
+        supervision().report(failure := PluginTimeoutError(message, advice=advice, role="nemesis"))
+        entry.is_broken = True
+        return self._not_healed(entry, failure)
 
     def _rest(self) -> None:
         """Wait between two attempts to heal; virtual time does not pass here."""

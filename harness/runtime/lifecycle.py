@@ -51,11 +51,13 @@ from splitbrain.core.plugin_calls import (
     supervised,
     supervision,
 )
+from splitbrain.core.plugin_methods import Method
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.scenario import PLAYED, Played
 from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import Value
+from splitbrain.core.watchdog import with_heartbeat
 from splitbrain.core.workload import Load, known_facts
 from splitbrain.coverage.traced_messages import traced_messages
 from splitbrain.runtime.cancellations import Cancellations
@@ -82,6 +84,7 @@ from splitbrain.runtime.run_journal import RunJournal
 from splitbrain.runtime.scenario_player import ScenarioPlayer
 from splitbrain.runtime.settler import Settler
 from splitbrain.runtime.start_up import StartUp
+from splitbrain.runtime.stuck_agents import StuckAgents
 from splitbrain.runtime.testbed import left_out, make_testbed
 from splitbrain.runtime.thread_watch import ThreadWatch
 from splitbrain.runtime.timing import Workers, timing_of
@@ -130,6 +133,12 @@ class Lifecycle:
         self._records = RunJournal(self._journal, self._timing, control)
         self._plugins = PluginFailures(
             records=self._records, say=monitor.message, has_load=lambda: self._scheduler is not None
+        )
+        self._agents = StuckAgents(
+            is_loading=lambda: self._is_loading,
+            is_stopped=lambda: control.stopped,
+            say=monitor.message,
+            fail=self._fail,
         )
         self._schedule: Schedule | None = None
         self._scheduler: ActiveSchedule | None = None
@@ -190,8 +199,11 @@ class Lifecycle:
             is_interrupted=lambda: self._control.is_interrupted,
             report=self._plugins.add,
             say=self._monitor.message,
+            agent_command=self._agents.watching,
         )
-        with supervised(own):
+        has_users_clients = is_users(self._system) or is_users(self._workload)
+        heartbeat = with_heartbeat(own.limits(Method())) if has_users_clients else nullcontext()
+        with supervised(own), heartbeat:
             return self._supervised()
 
     def _supervised(self) -> RunOutcome:
@@ -376,7 +388,7 @@ class Lifecycle:
         )
         load = replace(load, time_limit_s=load.time_limit_s + self._main(load))
         self._plugins.check()
-        if self._control.stopped:
+        if self._control.stopped or self._failure is not None:
             return
         self._require_no_leftover()
         assert self._scheduler is not None
@@ -675,6 +687,7 @@ class Lifecycle:
 
     def _tear_down(self) -> None:
         self._phase("down")
+        self._agents.close()
         self._plugins.warn_of_unfinished_calls()
         with self._surviving(), self._of_clients:
             if self._interpreter is not None:

@@ -15,7 +15,7 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.run import Plan, Progress, RunResult
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.runs.deadline import stopping_runs_when
+from splitbrain.runs.deadline import interrupting_runs_when, stopping_runs_when
 from splitbrain.runs.kept_hosts import KeptHosts
 from splitbrain.store.run_copy import RunCopy, keep_summary
 from splitbrain.workers.process import LINE_BYTES, OWN
@@ -79,7 +79,11 @@ class Call(NullMonitor):
             OWN.kept.close()
         OWN.kept.callback(_HOSTS.close)
         kept = {"hosts": _HOSTS} if self.keeps_hosts else {}
-        with stopping_runs_when(lambda: OWN.shared.stops), _HOSTS.in_use():
+        with (
+            stopping_runs_when(lambda: OWN.shared.stops),
+            interrupting_runs_when(lambda: OWN.shared.is_interrupted),
+            _HOSTS.in_use(),
+        ):
             result = self.act(self.plan, store=store, monitor=self, **kept)
         OWN.shared.had_load = True  # or as much as it will get
         return result

@@ -11,7 +11,7 @@ import asyncio
 import shutil
 import threading
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from multiprocessing import current_process
 from pathlib import Path
@@ -79,13 +79,13 @@ class RemoteMachine:
         self._client, self._name = client, name
         self._lock = threading.Lock()
         self._calls: dict[int, bytes] = {}
-        self._stopped: Collection[int] = ()
+        self._stopped: Mapping[int, bool] = {}
         self._report = Report()
         self._error: str | None = None
         self.thread = threading.Thread(target=self._talk, args=(opening,), daemon=True)
         self.thread.start()
 
-    def exchange(self, calls: Mapping[int, bytes], stopped: Collection[int]) -> Report:
+    def exchange(self, calls: Mapping[int, bytes], stopped: Mapping[int, bool]) -> Report:
         """As for `Machine`. Raises: ExecutorLostError if the worker cannot be used."""
         with self._lock:
             self._calls, self._stopped = {**self._calls, **calls}, stopped
@@ -146,7 +146,7 @@ def _hold(key: str) -> None:
         time.sleep(POLL_S)
 
 
-async def _exchange(key: str, calls: Mapping[int, bytes], stopped: Collection[int]) -> Report:
+async def _exchange(key: str, calls: Mapping[int, bytes], stopped: Mapping[int, bool]) -> Report:
     if key not in _leased:
         raise HarnessError(f"it heard nothing of this command for {LEASE_S:g} s")
     _leased[key] = _leased[key][0], time.monotonic() + LEASE_S

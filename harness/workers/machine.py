@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from multiprocessing.sharedctypes import RawValue
@@ -44,17 +44,21 @@ class Machine:
         self._idle: list[tuple[LocalExecutor, Shared]] = []
         self._busy: dict[int, tuple[LocalExecutor, Shared]] = {}
 
-    def exchange(self, calls: Mapping[int, bytes], stopped: Collection[int]) -> Report:
-        """Start packed calls, ask the runs of others to stop, and report without waiting."""
+    def exchange(self, calls: Mapping[int, bytes], stopped: Mapping[int, bool]) -> Report:
+        """Start packed calls, ask the runs of others to stop, and report without waiting.
+
+        stopped: for each of those runs, whether a Ctrl-C is the reason.
+        """
         ended = {}
         with machine_network():  # new processes return there to install packages
             for number, call in calls.items():
                 process, shared = self._busy[number] = (self._idle or [self._new()]).pop()
-                shared.stops, shared.line = False, b"starting"
+                shared.stops, shared.is_interrupted, shared.line = False, False, b"starting"
                 process.take(Job((), call))
             self._measure()
             for number, (process, shared) in [*self._busy.items()]:
                 shared.stops = number in stopped
+                shared.is_interrupted = shared.stops and stopped[number]
                 for job in process.done(0):
                     ended[number] = job.outcome
                     self._idle.append(self._busy.pop(number))

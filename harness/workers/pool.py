@@ -18,7 +18,7 @@ from splitbrain.executors.executor import needing_dask
 from splitbrain.executors.job import ExecutorLostError, Job, WorkerDiedError, packed
 from splitbrain.executors.local_executor import TRIES
 from splitbrain.runs.batch import Pending, starting_with
-from splitbrain.runs.deadline import time_is_up
+from splitbrain.runs.deadline import is_interrupted, time_is_up
 from splitbrain.runs.kept_hosts import release_hosts
 from splitbrain.signals import collected_interrupts
 from splitbrain.store.run_directory import load_run
@@ -156,7 +156,7 @@ class Pool:
         while self._waiting and member.has_room_for(self._waiting[0]):
             run = member.runs[number := next(self._numbers)] = self._waiting.pop(0)
             calls[number] = packed(run.call.perform, ())
-        stopped = [number for number, run in member.runs.items() if run.is_stopped]
+        stopped = {n: is_interrupted() for n, run in member.runs.items() if run.is_stopped}
         member.report = member.machine.exchange(calls, stopped)
         for number, outcome in member.report.ended.items():
             run = member.runs[number]

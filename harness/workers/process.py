@@ -25,6 +25,7 @@ class Shared(ctypes.Structure):
 
     _fields_ = (
         ("stops", ctypes.c_bool),
+        ("is_interrupted", ctypes.c_bool),
         ("had_load", ctypes.c_bool),
         ("line", ctypes.c_char * LINE_BYTES),
     )

@@ -210,6 +210,19 @@ def test_a_late_run_goes_on_until_it_serves_again_or_its_outage_is_long(recovers
         assert is_due_after(waited_s=2.0)
 
 
+def test_a_late_run_stops_even_if_a_fault_is_never_healed():
+    records = [
+        Invoke(process=0, session=0, f="write", time_ns=0),
+        Complete(invoke=0, outcome="ok", time_ns=0),
+        FaultEvent(fault="it", kind="kill", state=FaultState.HEALING, time_ns=0),
+    ]
+    time = SimpleNamespace(now_s=0.0)
+    stop = LateStop(lambda at: (records[at:], len(records)), lambda: 10.0, lambda: time.now_s)
+    assert not stop.is_due()
+    time.now_s = 80.0
+    assert stop.is_due()
+
+
 def test_a_hunt_that_wants_faults_is_unknown_if_its_runs_planned_none(tmp_path):
     found = Hunt(chooser=Branches(lambda _: PLAN), first_seed=1, store=tmp_path, wants_faults=True)
     found.take(TrialResult(plan=PLAN, status=Status.VALID))

@@ -43,7 +43,7 @@ def test_a_worker_is_not_idle_while_it_is_in_use(tmp_path):
             wait_for(lambda: workers_wanted() == 1)
             cluster.begin_worker("--no-nanny")
             ((name, machine),) = machines.joined()
-            wait_for(lambda: machine.exchange({}, ()).width)
+            wait_for(lambda: machine.exchange({}, {}).width)
             wait_for(lambda: "splitbrain" in str(client.processing()[name]))
             assert client.submit(abs, -1).result(60) == 1, "its only thread is free"
             assert (

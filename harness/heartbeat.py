@@ -1,0 +1,154 @@
+"""Ends a process in which users' code keeps Python's interpreter lock.
+
+A backtracking regular expression, or a C extension that blocks, stops all other threads. Then
+neither the watchdog nor the handler of Ctrl-C runs, and only another process can help. So the
+watchdog's thread writes a heartbeat into shared memory, and a monitor reads it: this file, run as a
+program. When the beats stop, it prints where users' code is, and kills the process. The nodes are
+then healed as after any death of the controller.
+
+Two things work without the lock: `faulthandler` writes all stacks at a signal, and Python writes
+the number of each signal to its wakeup descriptor, from which the monitor learns of Ctrl-C.
+`faulthandler.dump_traceback_later` would need no monitor. But it exits with 1, which means
+"invalid", and it counts the time in which the process was suspended.
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import mmap
+import os
+import re
+import select
+import signal
+import struct
+import sys
+import time
+from contextlib import suppress
+from pathlib import Path
+
+GRACE_S = 10.0
+"""For how long the beats may stop beyond a time limit, or after Ctrl-C."""
+_TICK_S = 0.5
+_BEAT = struct.Struct("dd")
+"""The time of the beat, and the time limit or 0. The stacks follow it in the same file."""
+_DUMP_STACKS = getattr(signal, "SIGRTMAX", signal.SIGUSR2)
+_INTERRUPTS = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
+_SIGNALS, _SHARED_FILE = 0, 1
+"""The monitor's descriptors."""
+_MOST_LOCATIONS = 3
+
+
+class Heartbeat:
+    """The side of the watched process. The first beat starts the monitor."""
+
+    def __init__(self) -> None:
+        self._pid: int | None = None
+        self._signals = -1
+        self._memory: mmap.mmap | None = None
+
+    def enable(self) -> None:
+        """Allow this process to be killed. Call it in the main thread of our own programs only."""
+        if self._pid is None and "pydevd" not in sys.modules:  # that debugger stops all threads
+            self._signals, write_end = os.pipe()
+            os.set_blocking(write_end, False)
+            signal.set_wakeup_fd(write_end, warn_on_full_buffer=False)
+            self._pid = os.getpid()
+
+    def beat(self, limit_s: float) -> None:
+        """Promise the next beat within a time limit; 0 promises none. One thread at a time."""
+        if self._pid != os.getpid():
+            return
+        if self._memory is None:
+            try:
+                self._memory = self._start_monitor()
+            except OSError:  # such as a full disk; the watchdog still ends all other hangs
+                self._pid = None
+                return
+        self._memory[:] = _BEAT.pack(time.monotonic(), limit_s)
+
+    def _start_monitor(self) -> mmap.mmap:
+        import tempfile  # noqa: PLC0415 - slow to import
+
+        file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115 - faulthandler keeps it
+        file.write(bytes(_BEAT.size))
+        faulthandler.register(_DUMP_STACKS, file)
+        given = ((self._signals, _SIGNALS), (file.fileno(), _SHARED_FILE))
+        os.posix_spawn(
+            sys.executable,
+            [sys.executable, "-IS", __file__, str(self._pid), str(GRACE_S), *_library_folders()],
+            os.environ,
+            file_actions=[(os.POSIX_SPAWN_DUP2, *pair) for pair in given],
+            setsigmask=_INTERRUPTS,
+        )
+        return mmap.mmap(file.fileno(), _BEAT.size)
+
+
+HEARTBEAT = Heartbeat()
+
+
+def _library_folders() -> list[str]:
+    """Return the folders whose code is not the user's: ours, Python's, and installed packages."""
+    installed = [path for path in sys.path if path.endswith("-packages")]
+    return [f"{path}/" for path in (Path(__file__).parent, Path(os.__file__).parent, *installed)]
+
+
+def _monitor(pid: int, grace_s: float, libraries: tuple[str, ...]) -> None:
+    silent_s = _await_silence(pid, grace_s)
+    if silent_s is None:
+        return
+    os.kill(pid, _DUMP_STACKS)
+    time.sleep(2 * _TICK_S)
+    stacks = os.pread(_SHARED_FILE, 1 << 20, _BEAT.size).decode(errors="replace")
+    locations = _locations(stacks, libraries)[:_MOST_LOCATIONS]
+    with suppress(OSError):
+        sys.stderr.write(
+            f"\nsplitbrain: {' or '.join(locations) or 'a library'} has kept Python's interpreter "
+            f"lock for {silent_s:g} s, so the process is killed; if it needs longer, raise "
+            f"--plugin-timeout\n{'' if locations else stacks}"
+        )
+    if os.getppid() == pid:
+        os.kill(pid, signal.SIGKILL)
+
+
+def _await_silence(pid: int, grace_s: float) -> float | None:
+    """Return for how long the beats have stopped, once that is too long; None if the process ends.
+
+    It counts its own ticks, as the watchdog does.
+    """
+    memory = mmap.mmap(_SHARED_FILE, _BEAT.size)
+    last, silent_s, is_interrupted = b"", 0.0, False
+    while os.getppid() == pid:
+        if select.select([_SIGNALS], [], [], _TICK_S)[0]:
+            if not (numbers := os.read(_SIGNALS, 4096)):
+                break
+            is_interrupted |= not _INTERRUPTS.isdisjoint(numbers)
+            continue
+        before, last = last, memory[:]
+        _, limit_s = _BEAT.unpack(last)
+        is_silent = limit_s and last == before and not _is_suspended(pid)
+        silent_s = silent_s + _TICK_S if is_silent else 0.0
+        if silent_s >= grace_s + (0.0 if is_interrupted else limit_s):
+            return silent_s
+    return None
+
+
+def _is_suspended(pid: int) -> bool:
+    try:
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] in b"Tt"
+    except OSError:  # without /proc; Ctrl-Z suspends the monitor as well
+        return False
+
+
+def _locations(stacks: str, libraries: tuple[str, ...]) -> list[str]:
+    """Return the innermost line of users' code in each thread; any of them may have the lock."""
+    found = []
+    for stack in stacks.split("\n\n"):
+        for file, line, function in re.findall(r'File "(.*)", line (\d+) in (.*)', stack):
+            if not file.startswith(("<", *libraries)) and Path(file).name != "splitbrain":
+                found.append(f"{function} ({Path(file).name}, line {line})")
+                break
+    return sorted(dict.fromkeys(found), key=found.count)  # where many threads are, they wait
+
+
+if __name__ == "__main__":
+    _monitor(int(sys.argv[1]), float(sys.argv[2]), tuple(sys.argv[3:]))
