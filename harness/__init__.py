@@ -15,11 +15,14 @@ from splitbrain.version import __version__
 _PUBLIC = {
     name: module
     for module, names in {
-        "splitbrain.core.client": "AsyncClient Client Fail Info Ok",
-        "splitbrain.core.errors": "HarnessError",
-        "splitbrain.core.evidence": "Evidence",
-        "splitbrain.core.facets": "Testbed",
-        "splitbrain.core.fault": "At Fault Injection Nemesis Schedule",
+        "splitbrain.core.client": "AsyncClient Client ClientFactory Fail Info Ok Reply",
+        "splitbrain.core.errors": "HarnessError NotHealedYetError NotInjectedYetError "
+        "NotReadyYetError UsageError",
+        "splitbrain.core.evidence": "Evidence Log Need Trace",
+        "splitbrain.core.facets": "DiskFault DnsFault FileCorruption PacketFault Skew "
+        "StressLoad Testbed",
+        "splitbrain.core.fault": "After At ClusterView Condition DrawContext Fault Injection "
+        "ResolvedFault Schedule When",
         "splitbrain.core.guarantee": "Guarantee",
         "splitbrain.core.history": "History",
         "splitbrain.core.operation": "Operation Outcome Vocabulary",
@@ -36,6 +39,17 @@ _PUBLIC = {
         "splitbrain.system_under_test.client.every_node": "ask_every_node no_common_leader",
         "splitbrain.system_under_test.client.http_connection": "HTTPConnection",
         "splitbrain.system_under_test.client.program": "Program",
+        "splitbrain.core.nemesis": "Nemesis Proof",
+        "splitbrain.core.plugin": "override",
+        "splitbrain.core.host": "Host Topology",
+        "splitbrain.core.effects": "Effect",
+        "splitbrain.core.fault_history": "FaultLife fault_lives",
+        "splitbrain.core.journal": "FaultEvent FaultState",
+        "splitbrain.core.randomness": "Keyed",
+        "splitbrain.core.value": "Value",
+        "splitbrain.releases.conda": "CondaPackage",
+        "splitbrain.system_under_test.client.home": "program",
+        "splitbrain.nemeses.node_fault": "require_ready",
     }.items()
     for name in names.split()
 }
@@ -46,68 +60,139 @@ _PUBLIC |= {  # not in `__all__`, since `import *` must work without the librari
 }
 
 __all__ = [
+    "After",
     "Anomaly",
     "AsyncClient",
     "At",
     "Checker",
     "Client",
+    "ClientFactory",
+    "ClusterView",
     "Completion",
+    "CondaPackage",
+    "Condition",
     "ConnectedClient",
     "DaemonSpec",
+    "DiskFault",
+    "DnsFault",
+    "DrawContext",
+    "Effect",
     "Evidence",
     "Fail",
     "Fault",
+    "FaultEvent",
+    "FaultLife",
+    "FaultState",
+    "FileCorruption",
     "Floor",
     "Guarantee",
     "HTTPConnection",
     "HarnessError",
     "History",
+    "Host",
     "Info",
     "Injection",
+    "Keyed",
     "Load",
+    "Log",
     "LogLines",
     "Meaning",
+    "Need",
     "Nemesis",
+    "NotHealedYetError",
+    "NotInjectedYetError",
+    "NotReadyYetError",
     "Ok",
     "Operation",
     "Outcome",
+    "PacketFault",
     "Process",
     "Program",
+    "Proof",
     "Recorder",
     "Replica",
+    "Reply",
+    "ResolvedFault",
     "Role",
     "Schedule",
+    "Skew",
     "Status",
+    "StressLoad",
     "System",
     "Testbed",
+    "Topology",
+    "Trace",
+    "UsageError",
+    "Value",
     "Verdict",
     "Vocabulary",
+    "When",
     "Workload",
     "__version__",
     "ask_every_node",
+    "fault_lives",
     "judge",
     "no_common_leader",
+    "override",
+    "program",
+    "require_ready",
 ]
 
 if TYPE_CHECKING:
     from splitbrain.checking.check import judge
-    from splitbrain.core.client import AsyncClient, Client, Fail, Info, Ok
-    from splitbrain.core.errors import HarnessError
-    from splitbrain.core.evidence import Evidence
-    from splitbrain.core.facets import Testbed
-    from splitbrain.core.fault import At, Fault, Injection, Nemesis, Schedule
+    from splitbrain.core.client import AsyncClient, Client, ClientFactory, Fail, Info, Ok, Reply
+    from splitbrain.core.effects import Effect
+    from splitbrain.core.errors import (
+        HarnessError,
+        NotHealedYetError,
+        NotInjectedYetError,
+        NotReadyYetError,
+        UsageError,
+    )
+    from splitbrain.core.evidence import Evidence, Log, Need, Trace
+    from splitbrain.core.facets import (
+        DiskFault,
+        DnsFault,
+        FileCorruption,
+        PacketFault,
+        Skew,
+        StressLoad,
+        Testbed,
+    )
+    from splitbrain.core.fault import (
+        After,
+        At,
+        ClusterView,
+        Condition,
+        DrawContext,
+        Fault,
+        Injection,
+        ResolvedFault,
+        Schedule,
+        When,
+    )
+    from splitbrain.core.fault_history import FaultLife, fault_lives
     from splitbrain.core.guarantee import Guarantee
     from splitbrain.core.history import History
+    from splitbrain.core.host import Host, Topology
+    from splitbrain.core.journal import FaultEvent, FaultState
+    from splitbrain.core.nemesis import Nemesis, Proof
     from splitbrain.core.operation import Operation, Outcome, Vocabulary
+    from splitbrain.core.plugin import override
+    from splitbrain.core.randomness import Keyed
     from splitbrain.core.replica import Replica
     from splitbrain.core.roles import Role
     from splitbrain.core.system import DaemonSpec, LogLines, System
+    from splitbrain.core.value import Value
     from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict
     from splitbrain.core.workload import Floor, Load
     from splitbrain.generators.processes import Completion, Process
+    from splitbrain.nemeses.node_fault import require_ready
     from splitbrain.recorder import Recorder
+    from splitbrain.releases.conda import CondaPackage
     from splitbrain.system_under_test.client.connected_client import ConnectedClient, Meaning
     from splitbrain.system_under_test.client.every_node import ask_every_node, no_common_leader
+    from splitbrain.system_under_test.client.home import program
     from splitbrain.system_under_test.client.http_connection import HTTPConnection
     from splitbrain.system_under_test.client.program import Program
     from splitbrain.system_under_test.protocols.etcd import EtcdProtocol as EtcdProtocol

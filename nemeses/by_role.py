@@ -13,8 +13,8 @@ from msgspec import structs
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import DrawContext, Fault, in_role
+from splitbrain.core.fault_slots import alternating
 from splitbrain.core.randomness import Keyed
-from splitbrain.nemeses.slots import alternating
 
 _OF_MEMBERS = ("membership", "admin", "wipe")
 """The kinds that are for the role which has the system's leader, if one has."""

@@ -10,7 +10,8 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
-from splitbrain.core.fault import After, At, DrawContext, Nemesis, Schedule, in_role, split_role
+from splitbrain.core.fault import After, At, DrawContext, Schedule, in_role, split_role
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.by_role import contexts_for

@@ -23,10 +23,11 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.errors import NotInjectedYetError
 from splitbrain.core.facets import Skew, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.fault_slots import in_turn
+from splitbrain.core.fault_targets import nodes_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import NodeFault, detail_of, nodes_of, require_nodes, required
-from splitbrain.nemeses.slots import in_turn
+from splitbrain.nemeses.node_fault import NodeFault, detail_of, require_nodes, required
 
 NS = 1_000_000_000
 Shape = Literal["jump", "strobe", "rate", "scramble"]

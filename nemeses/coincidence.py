@@ -11,7 +11,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import structs
 
 from splitbrain.core.effects import OF_OLDER_RUNS
-from splitbrain.core.fault import After, DrawContext, Fault, Nemesis, Varies
+from splitbrain.core.fault import After, DrawContext, Fault
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
 from splitbrain.nemeses.varied_faults import only_ends_daemons
 
@@ -36,7 +38,7 @@ def with_crashes(
     kinds = kinds or [kind for kind in blind if kind in nemeses]
     for fault in faults:
         rng = Keyed.of(seed, "coincidence", fault.id)
-        invites = getattr(nemeses[fault.kind], "invites_crash", False)
+        invites = nemeses[fault.kind].invites_crash
         if not (invites and kinds and rng.uniform(0, 1) < SHARE):
             yield fault
             continue
@@ -50,6 +52,6 @@ def with_crashes(
             target={"same": fault.id},
         )
         nemesis = nemeses[kind]
-        if isinstance(nemesis, Varies):
+        if implemented(nemesis.varied):
             crash = nemesis.varied(crash, rng.child("parameters"), context)
         yield crash

@@ -18,18 +18,12 @@ from msgspec import structs
 from splitbrain.core.effects import KILL, Effect
 from splitbrain.core.facets import FileCorruption, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.fault_slots import in_turn
+from splitbrain.core.fault_targets import nodes_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.disk import Disk
-from splitbrain.nemeses.node_fault import (
-    NodeFault,
-    copied,
-    detail_of,
-    nodes_of,
-    require_ready,
-    required,
-)
-from splitbrain.nemeses.slots import in_turn
+from splitbrain.nemeses.node_fault import NodeFault, copied, detail_of, require_ready, required
 
 Shape = Literal["bitflip", "truncate", "copy", "rollback"]
 SHAPES: tuple[str, ...] = get_args(Shape)

@@ -9,7 +9,8 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
-from splitbrain.core.fault import Condition, DrawContext, Nemesis, Schedule, When
+from splitbrain.core.fault import Condition, DrawContext, Schedule, When
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.nemeses.even_schedule import draw_evenly
 
 LEAST_REPLIES = 60

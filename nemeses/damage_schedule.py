@@ -11,7 +11,8 @@ from collections.abc import Sequence
 from msgspec import structs
 
 from splitbrain.core.errors import UsageError
-from splitbrain.core.fault import After, At, DrawContext, Fault, Nemesis, Schedule, Start
+from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule, Start
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.varied_faults import VariedFaults

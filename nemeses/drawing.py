@@ -16,12 +16,11 @@ from splitbrain.core.fault import (
     Condition,
     DrawContext,
     Fault,
-    Nemesis,
     Schedule,
     Start,
     When,
-    by_kind,
 )
+from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import FOR_FAILOVER
 from splitbrain.core.schedule_validation import late_faults

@@ -14,17 +14,8 @@ from dataclasses import dataclass, replace
 from msgspec import structs
 
 from splitbrain.core.errors import ContractError, HarnessError
-from splitbrain.core.fault import (
-    After,
-    At,
-    DrawContext,
-    Fault,
-    Nemesis,
-    Schedule,
-    Start,
-    When,
-    by_kind,
-)
+from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule, Start, When
+from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import require_value
 from splitbrain.nemeses.by_role import drawn_by_role

@@ -21,13 +21,12 @@ from splitbrain.core.fault import (
     At,
     DrawContext,
     Fault,
-    Nemesis,
     Schedule,
-    by_kind,
     in_role,
     reference_of,
     split_role,
 )
+from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.randomness import Keyed
 from splitbrain.nemeses.by_role import contexts_for
 from splitbrain.nemeses.coincidence import with_crashes

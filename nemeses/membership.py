@@ -22,11 +22,11 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, NotHealedYetError, NotInjectedYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.fault_slots import in_turn
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.attempts import Attempts
 from splitbrain.nemeses.node_fault import NodeFault, detail_of, pinned, required
-from splitbrain.nemeses.slots import in_turn
 
 STEP_S = 0.1
 _LACK = "this system cannot change its members"

@@ -12,11 +12,13 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, NotReadyYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.fault_slots import in_turn
+from splitbrain.core.fault_targets import nodes_of
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.options import options_of
+from splitbrain.core.plugin import derived
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses import targets
-from splitbrain.nemeses.slots import in_turn
 
 P = TypeVar("P", bound=msgspec.Struct)
 S = TypeVar("S", bound=msgspec.Struct)
@@ -27,14 +29,13 @@ class NoParameters(msgspec.Struct, frozen=True):
     """No parameters."""
 
 
-class NodeFault(Generic[P]):
+class NodeFault(Nemesis, Generic[P]):
     """Base class for nemeses: draws targets in turn, resolves them to nodes, heals its layer.
 
     Subclasses define `kind`, `effects`, the struct `parameters`, and `inject`.
     """
 
-    kind: ClassVar[str]
-    effects: ClassVar[tuple[Effect, ...]]
+    effects: tuple[Effect, ...]
     parameters: ClassVar[type[msgspec.Struct]] = NoParameters
     facet: ClassVar[str] = "daemons"
     """The facet of the testbed that it acts on."""
@@ -42,10 +43,7 @@ class NodeFault(Generic[P]):
     """Why it is unavailable on clusters without this facet."""
     changes_programs: ClassVar[bool] = False
     """Whether it writes to the code of running programs. Attached ones then get it only by name."""
-
-    @property
-    def params(self) -> frozenset[str]:
-        return frozenset(self.parameters.__struct_fields__)
+    params = derived(lambda nemesis: frozenset(nemesis.parameters.__struct_fields__))
 
     def read_parameters(self, fault: Fault) -> P:
         """Return the parameters of a fault. Raises: UsageError naming an invalid one."""
@@ -154,14 +152,6 @@ def gentle_targets(shape: DrawContext) -> list[str]:
     """Return the targets that hit less than a majority."""
     found = ["one"] + ["minority"] * (len(shape.nodes) >= 3)
     return [*found, "leader"] if "primaries" in shape.powers else found
-
-
-def nodes_of(fault: Fault, view: ClusterView) -> tuple[str, ...]:
-    """Return the nodes that a fault hits; one random node if it has no target.
-
-    Raises: UsageError for an invalid target, HarnessError for one that matches nothing now.
-    """
-    return targets.resolve("one" if fault.target is None else fault.target, view)
 
 
 def required(facet: T | None, lack: str) -> T:

@@ -26,19 +26,19 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import structs
 
+from splitbrain.core import fault_targets as targets
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, NotInjectedYetError
 from splitbrain.core.facets import CLIENTS, DISTRIBUTIONS, PacketFault, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.fault_targets import nodes_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses import targets
 from splitbrain.nemeses.node_fault import (
     ShapedFault,
     clients_reason,
     copied,
     detail_of,
-    nodes_of,
     require_nodes,
     required,
 )

@@ -30,15 +30,16 @@ from typing import Any, Literal, get_args
 import msgspec
 from msgspec import structs
 
+from splitbrain.core import fault_targets as targets
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.facets import CLIENTS, Grudge, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.fault_slots import in_turn
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses import grudges, targets
+from splitbrain.nemeses import grudges
 from splitbrain.nemeses.node_fault import NodeFault, clients_reason, required
-from splitbrain.nemeses.slots import in_turn
 
 Shape = Literal[
     "halves",

@@ -18,12 +18,12 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, StillInjectingError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.fault_slots import slots
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.nemeses.attempts import Attempts
 from splitbrain.nemeses.node_fault import NodeFault, detail_of, pinned, require_ready, required
-from splitbrain.nemeses.slots import slots
 
 _POLL_S = 0.1
 

@@ -7,17 +7,9 @@ from collections.abc import Iterable, Sequence
 from msgspec import structs
 
 from splitbrain.core.effects import KILL, POWER_CUT, Effect, declared_effects
-from splitbrain.core.fault import (
-    Condition,
-    DrawContext,
-    Fault,
-    Nemesis,
-    Start,
-    Varies,
-    by_kind,
-    in_role,
-    split_role,
-)
+from splitbrain.core.fault import Condition, DrawContext, Fault, Start, in_role, split_role
+from splitbrain.core.nemesis import Nemesis, by_kind
+from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.by_role import contexts_for
@@ -93,7 +85,7 @@ class VariedFaults:
     ) -> Fault:
         """Let the nemesis choose parameters; one that cannot reuses those of a fault it draws."""
         nemesis = self.nemeses[draft.kind]
-        if isinstance(nemesis, Varies):
+        if implemented(nemesis.varied):
             varied = nemesis.varied
             (fault,) = checked(draft.kind, lambda: [varied(draft, rng, context)])
             return structs.replace(fault, target=in_role(role, fault.target))

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
-from typing import ClassVar
 
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import SHOWN, anomaly, final_phase
@@ -35,7 +34,7 @@ class Accounts(HistoryChecker):
     """Number of accounts in each bank."""
 
     name = "accounts"
-    needs: ClassVar = frozenset({Need.HISTORY, Need.PHASES})
+    needs = frozenset({Need.HISTORY, Need.PHASES})
     functions = frozenset({"read", "transfer"})
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:

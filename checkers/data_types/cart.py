@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import ClassVar
 
 from splitbrain.checkers.replicas.replica_evidence import quorums_overlap
 from splitbrain.checkers.shared.checker import HistoryChecker
@@ -36,7 +35,7 @@ class Cart(HistoryChecker):
     """Checker for carts. Compares the last read of each cart with what was added and removed."""
 
     name = "cart"
-    needs: ClassVar = frozenset({Need.HISTORY, Need.PHASES})
+    needs = frozenset({Need.HISTORY, Need.PHASES})
     functions = frozenset({"read", "add", "remove"})
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:

@@ -44,7 +44,7 @@ from splitbrain.core.findings import FORMER_SIGNATURE
 from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import FAIL_CODE, OK_CODE
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown
+from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict, unknown
 
 MESSAGE_LINES = 5
 """Number of lines after an alarming one that may show that it is ordinary."""
@@ -147,7 +147,7 @@ class _Match:
     """Whether it ended the daemon for the last time."""
 
 
-class Logs:
+class Logs(Checker):
     r"""Checker for crashes in the daemons' logs. Errors that a fault explains are ignored.
 
     patterns: regular expressions that replace the built-in ones.

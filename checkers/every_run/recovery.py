@@ -17,7 +17,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
-from typing import ClassVar
 
 import numpy as np
 
@@ -54,7 +53,7 @@ class Recovery(HistoryChecker):
     """Time limit; None takes the system's own, or the default."""
 
     name = "recovery"
-    needs: ClassVar = frozenset({Need.HISTORY, Need.FAULTS, Need.PHASES})
+    needs = frozenset({Need.HISTORY, Need.FAULTS, Need.PHASES})
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
         """Check recovery. The module's docstring says when an anomaly is reported."""

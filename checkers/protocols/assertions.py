@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
-from typing import Any, ClassVar
+from typing import Any
 
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.core.evidence import Evidence, Need
@@ -28,7 +28,7 @@ class Assertions(HistoryChecker):
     """Checker for the exit statuses of commands, and the assertions of commands and daemons."""
 
     name = "assertions"
-    needs: ClassVar = frozenset({Need.HISTORY, Need.OBSERVATIONS, Need.FAULTS})
+    needs = frozenset({Need.HISTORY, Need.OBSERVATIONS, Need.FAULTS})
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
         operations = [*history]

@@ -55,7 +55,7 @@ from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, canonical
-from splitbrain.core.verdict import Status, Verdict, unknown
+from splitbrain.core.verdict import Checker, Status, Verdict, unknown
 
 _REASONS_SHOWN = 10
 
@@ -66,7 +66,7 @@ _REASONS = {
 }
 
 
-class Linearizable:
+class Linearizable(Checker):
     """Checker for linearizability. Checks each key of a history against a sequential model.
 
     model: the name of a model or a `Specification`; None takes the smallest of register,

@@ -19,10 +19,10 @@ from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.guarantee import ANY_VERSION
 from splitbrain.core.history import OK_CODE
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Verdict, figures, unknown, worst
+from splitbrain.core.verdict import Checker, Verdict, figures, unknown, worst
 
 
-class LinearizableWrites:
+class LinearizableWrites(Checker):
     """Checker for the writes and compare-and-sets of registers.
 
     time_limit_s, memory_mb: as for `Linearizable`.

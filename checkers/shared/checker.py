@@ -9,10 +9,10 @@ from typing import ClassVar
 from splitbrain.checkers.shared.phrases import listed
 from splitbrain.checkers.shared.shapes import Shapes
 from splitbrain.core.errors import UsageError
-from splitbrain.core.evidence import Evidence, Need
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Verdict, unknown
+from splitbrain.core.verdict import Checker, Verdict, unknown
 
 
 class UnsupportedHistoryError(ValueError):
@@ -20,12 +20,11 @@ class UnsupportedHistoryError(ValueError):
 
 
 @dataclass(frozen=True)
-class DataclassChecker:
+class DataclassChecker(Checker):
     """A checker whose parameters are its fields."""
 
     choices: ClassVar[Mapping[str, Sequence[str | None]]] = {}
     """The valid values of parameters, by name."""
-    name: ClassVar[str]
 
     def __post_init__(self) -> None:
         """Raise UsageError for an invalid parameter."""
@@ -44,7 +43,6 @@ class DataclassChecker:
 class HistoryChecker(DataclassChecker):
     """A checker that needs only a history."""
 
-    needs: ClassVar[frozenset[Need]] = frozenset({Need.HISTORY})
     functions: ClassVar[frozenset[str]] = frozenset()
     """The supported operations; empty for any. A history with others is unknown."""
     shapes: ClassVar[Shapes] = {}

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
+from splitbrain.checkers.shared.adapter import adapted
 from splitbrain.checking.rules import Rule
 from splitbrain.core.crash import definition_location, located_error, own_frames
 from splitbrain.core.errors import CheckerError, PluginError
-from splitbrain.core.evidence import Evidence, Need
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.plugin_calls import (
     USUAL_S,
     Supervision,
     call_plugin,
-    guarded,
     is_users,
     supervised,
 )
@@ -40,7 +40,8 @@ def judging(
 def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
     """Run one checker. Missing evidence and a crash make its verdict unknown."""
     try:
-        missing = evidence.missing(getattr(checker, "needs", frozenset()))
+        checker = adapted(checker)
+        missing = evidence.missing(checker.needs)
         if missing:
             reasons = (f"there is no evidence of the kind {need.value!r}" for need in missing)
             return Rule.NOT_CHECKED.apply(valid(), *reasons)
@@ -65,12 +66,11 @@ def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
 
 def _checked(checker: Checker, evidence: Evidence) -> Verdict:
     """Call a checker; with a time limit if it is a user's, or has a user's model."""
-    check: Callable[[Evidence], Verdict] = guarded("checker", checker, "check")
     model = None if is_users(checker) else getattr(checker, "model", None)
     if hasattr(model, "step") and is_users(model):
         what = f"{type(model).__name__}.step"
-        return call_plugin(what, partial(check, evidence), may_compute=True)
-    return check(evidence)
+        return call_plugin(what, partial(checker.check, evidence), may_compute=True)
+    return checker.check(evidence)
 
 
 def _failed(checker: Checker, reason: str, *details: str) -> Verdict:
@@ -122,32 +122,18 @@ def _text(text: object) -> str:
     return str(text).encode("utf-8", "backslashreplace").decode()
 
 
-@dataclass(frozen=True, slots=True)
-class Limited:
+class Limited(Checker):
     """Runs a checker, and raises LimitError if it exceeds the limits."""
 
-    checker: Checker
-    limits: Limits
-
-    @property
-    def name(self) -> str:
-        return self.checker.name
-
-    @property
-    def needs(self) -> frozenset[Need]:
-        """The evidence that the checker requires."""
-        return getattr(self.checker, "needs", frozenset())
+    def __init__(self, checker: Checker, limits: Limits) -> None:
+        self.checker, self.limits = adapted(checker), limits
+        self.name, self.needs = self.checker.name, self.checker.needs
 
     def parameters(self) -> Mapping[str, Value]:
-        return parameters_of(self.checker)
+        return self.checker.parameters()
 
     def check(self, evidence: Evidence) -> Verdict:
         timeout_s = max(USUAL_S, self.limits.time_s or 0.0)
         limited = Supervision(timeout_s=timeout_s, option="--time-limit")
         with within(self.limits), supervised(limited):
             return _checked(self.checker, evidence)
-
-
-def parameters_of(checker: Checker) -> Mapping[str, Value]:
-    """Return the parameters from which a checker can be rebuilt. Some checkers have none."""
-    return guarded("checker", checker, "parameters")() if hasattr(checker, "parameters") else {}

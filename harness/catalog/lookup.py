@@ -37,13 +37,15 @@ from splitbrain.catalog.plugins import (
     missing_extra,
     references_into,
 )
-from splitbrain.core.abilities import abilities_of
+from splitbrain.catalog.system_adapter import SystemAdapter
+from splitbrain.checkers.shared.adapter import CheckerAdapter
 from splitbrain.core.cluster_kind import ClusterKind
 from splitbrain.core.crash import located_error
 from splitbrain.core.errors import ContractError, HarnessError, UsageError
-from splitbrain.core.fault import FORMER_KINDS, Nemesis
+from splitbrain.core.fault import FORMER_KINDS
 from splitbrain.core.names import did_you_mean
-from splitbrain.core.plugin_calls import Guarded, call_plugin
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.plugin_calls import call_plugin
 from splitbrain.core.role_systems import WithRoleSystems
 from splitbrain.core.roles import split_aim
 from splitbrain.core.value import Value
@@ -117,18 +119,13 @@ def system(name: str, options: Mapping[str, Value], *, seed: int) -> System:
 
     Raises: UsageError if the name is unknown, ContractError if it is not a system.
     """
-    built = _build("system", name, {"seed": seed, **options})
-    if contracts.is_for_containers(built):
-        for attribute, usual in (("name", type(built).__name__.lower()), ("facts", {})):
-            if not hasattr(built, attribute):
-                setattr(built, attribute, usual)
-    contracts.require_system(built, name)
-    roles = abilities_of(built).roles.items()
+    built = SystemAdapter.of(_build("system", name, {"seed": seed, **options}), name)
+    roles = built.roles.items()
     if parts := {
         at: system(role.system, role.options, seed=seed) for at, role in roles if role.system
     }:
-        built = WithRoleSystems(built, parts)
-    return cast("System", built)
+        return cast("System", WithRoleSystems(built, parts))
+    return built
 
 
 @_loading("system")
@@ -166,7 +163,7 @@ def workload(name: str) -> Workload:
 
 @_loading("nemesis")
 def nemesis(name: str) -> Nemesis:
-    """Create a nemesis; missing methods other than inject and heal are added.
+    """Create a nemesis.
 
     Raises: UsageError if the name is unknown or that of a package, ContractError if it is not a
     nemesis.
@@ -176,15 +173,9 @@ def nemesis(name: str) -> Nemesis:
     if name in PACKAGES:
         message = f"{name!r} is a package of nemeses, not a single one: {', '.join(PACKAGES[name])}"
         raise UsageError(message)
-    from splitbrain.nemeses.adapter import complete  # noqa: PLC0415
+    from splitbrain.nemeses.adapter import NemesisAdapter  # noqa: PLC0415
 
-    built = _build("nemesis", name, {})
-    if is_builtin("nemesis", name):
-        return complete(built, name)
-    made = complete(Guarded("nemesis", built), name)
-    from splitbrain.deprecated.testbed import with_former_testbed  # noqa: PLC0415
-
-    return with_former_testbed(made)
+    return NemesisAdapter.of(_build("nemesis", name, {}), name)
 
 
 @former_argument("asked", "requested")
@@ -211,8 +202,7 @@ def checker(name: str, parameters: Mapping[str, Value]) -> Checker:
     if is_builtin("checker", name):
         _require_types(name, parameters)
     built = _build("checker", name, parameters)
-    contracts.require_checker(built, name)
-    return cast("Checker", built)
+    return CheckerAdapter.of(built, name)
 
 
 @_loading("model")

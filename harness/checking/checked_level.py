@@ -11,7 +11,6 @@ from dataclasses import replace
 
 from splitbrain.catalog.contracts import plugin_code
 from splitbrain.checking.options import Recipe
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.guarantee import ANY_VERSION, CheckedLevel, Guarantee, Source
 from splitbrain.core.host import Topology
@@ -72,15 +71,10 @@ def with_level(
 
 def _promise(system: System, workload: Workload, topology: Topology) -> Guarantee | None:
     """Return the system's guarantee, from its method or from a fact named after the workload."""
-    guarantee = abilities_of(system).guarantee
-    if guarantee is not None:
-        with plugin_code(f"{system.name}: guarantee"):
-            promised = guarantee(workload.name, topology)
-        if isinstance(promised, Guarantee):
-            return promised
-        if promised is not None:
-            message = f"{system.name}: guarantee returned {promised!r}, not a Guarantee or None"
-            raise ContractError(message)
+    with plugin_code(f"{system.name}: guarantee"):
+        promised = system.guarantee(workload.name, topology)
+    if promised is not None:
+        return promised
     level = system.facts.get(workload.name)
     has_levels = workload.level_parameter is not None
     return Guarantee(level) if has_levels and isinstance(level, str) else None

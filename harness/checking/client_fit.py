@@ -21,6 +21,7 @@ from splitbrain.core.columns import IntegerColumn, present_in
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import OK_CODE, History
+from splitbrain.core.plugin import unwrapped
 from splitbrain.core.verdict import Checker, Verdict
 from splitbrain.service.model import client_errors
 
@@ -53,7 +54,7 @@ def with_client_fit(
     of_client = [
         name
         for name, checker in zip(verdicts, checkers, strict=True)
-        if {Need.HISTORY, Need.OBSERVATIONS}.intersection(getattr(checker, "needs", ()))
+        if {Need.HISTORY, Need.OBSERVATIONS}.intersection(checker.needs)
     ]
     changed = dict(verdicts)
     for name in of_client:
@@ -72,7 +73,7 @@ def unfit_reason(verdicts: Mapping[str, Verdict]) -> str | None:
 
 def is_standard(checker: Checker) -> bool:
     """Return whether a checker's name says what operations mean: it is ours, with our model."""
-    if not type(unlimited(checker)).__module__.startswith("splitbrain.checkers."):
+    if not type(unwrapped(unlimited(checker))).__module__.startswith("splitbrain.checkers."):
         return False
     return checker.name != "linearizable" or checker.parameters()["model"] is None
 

@@ -106,7 +106,7 @@ def with_earlier_findings(
 
 
 def _declared(checker: Checker) -> frozenset[Need]:
-    return frozenset(getattr(checker, "needs", ()))
+    return frozenset(checker.needs)
 
 
 def _needs_of(name: str) -> frozenset[Need]:

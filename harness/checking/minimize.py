@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain import catalog
-from splitbrain.checkers.shared.compose import parameters_of
 from splitbrain.checkers.shared.minimize import Minimum, minimize
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence, Need
@@ -51,7 +50,7 @@ def with_minimal_histories(result: RunResult, checkers: Sequence[Checker]) -> Ru
 
 
 def _reason_not_minimized(checker: Checker) -> str | None:
-    more = sorted(need.value for need in checker.needs - {Need.HISTORY})
+    more = sorted(need.value for need in set(checker.needs) - {Need.HISTORY})
     if not more:
         return None
     return f"{checker.name}: not minimized: it needs more than the history: {', '.join(more)}"
@@ -69,7 +68,7 @@ def _clearest(anomalies: Sequence[Anomaly]) -> Anomaly:
 
 
 def _with_shorter_limit(checker: Checker) -> Checker:
-    parameters = parameters_of(checker)
+    parameters = checker.parameters()
     limit = parameters.get("time_limit_s")
     if not isinstance(limit, (int, float)) or not catalog.is_builtin("checker", checker.name):
         return checker
@@ -79,7 +78,7 @@ def _with_shorter_limit(checker: Checker) -> Checker:
 
 def _stored(checker: Checker, minimum: Minimum, result: RunResult) -> MinimalHistory:
     path = _minimal_path(result.path, checker.name)
-    header = Header(facts=minimum.facts, checkers=((checker.name, parameters_of(checker)),))
+    header = Header(facts=minimum.facts, checkers=((checker.name, checker.parameters()),))
     write_judged(path, minimum.history, header)
     assert result.evidence.history is not None
     return MinimalHistory(

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain import catalog
-from splitbrain.checkers.shared.compose import Limited, parameters_of
+from splitbrain.checkers.shared.compose import Limited
 from splitbrain.checking.chosen_model import is_own, model_of
 from splitbrain.checking.rules import Rule
 from splitbrain.core.errors import UsageError
@@ -151,7 +151,7 @@ def _require_known(parameters: Mapping[str, Value], checkers: Sequence[Checker])
 
     Raises: UsageError listing the known ones.
     """
-    known = {name for checker in checkers for name in parameters_of(checker)}
+    known = {name for checker in checkers for name in checker.parameters()}
     for name in parameters:
         if name not in known:
             names = ", ".join(str(checker.name) for checker in checkers)
@@ -167,7 +167,7 @@ def build_checker(name: str, parameters: Mapping[str, Value], options: CheckOpti
     if options.consistency is not None and name in WITH_CONSISTENCY:
         requested["consistency"] = options.consistency
     built = catalog.checker(name, requested)
-    known = parameters_of(built)
+    known = built.parameters()
     given = {**options.parameters, **options.limits.parameters()}
     own = {key: value for key, value in given.items() if key in known}
     return Limited(catalog.checker(name, {**requested, **own}) if own else built, options.limits)

@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 
 from splitbrain import catalog
 from splitbrain.catalog.plugins import looks_like_file
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.passwords import passwords_in
@@ -48,7 +47,7 @@ class Claim:
     def documentation(self) -> str | None:
         """A link to the guarantees of the system, if it declares one."""
         system = catalog.system(self.plan.system, self.plan.options, seed=self.plan.seed)
-        return abilities_of(system).documentation
+        return system.documentation
 
     @property
     def own_files(self) -> Sequence[str]:

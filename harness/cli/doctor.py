@@ -23,7 +23,6 @@ from splitbrain.cluster.embedded.network_namespace import leave_program_network
 from splitbrain.cluster.embedded.preflight import other_users_lack
 from splitbrain.cluster.embedded.user_namespace import ensure_root
 from splitbrain.cluster.packages import install_here, missing_here, run_script
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster_kind import ClusterKind
 from splitbrain.core.errors import HarnessError, SetupError, UsageError
 from splitbrain.core.exit_code import INVALID, VALID
@@ -57,7 +56,7 @@ def packages_of(systems: Sequence[str]) -> Mapping[str, Sequence[str]]:
 
     Raises: UsageError for an unknown system.
     """
-    return {name: abilities_of(catalog.system(name, {}, seed=0)).packages for name in systems}
+    return {name: catalog.system(name, {}, seed=0).packages for name in systems}
 
 
 def examine(needed: Mapping[str, Sequence[str]]) -> Sequence[Diagnosis]:
@@ -74,7 +73,7 @@ def examine(needed: Mapping[str, Sequence[str]]) -> Sequence[Diagnosis]:
     for name, packages in needed.items():
         advice = f"splitbrain doctor --fix --system {name}"
         missing = [(f"the package {package}", advice) for package in missing_here(packages)]
-        if abilities_of(catalog.system(name, {}, seed=0)).refuses_root:
+        if catalog.system(name, {}, seed=0).refuses_root:
             missing += other_users_lack()
         found.append(_diagnosis(name, missing))
     return [_with_sudo(diagnosis) for diagnosis in found]

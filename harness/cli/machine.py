@@ -16,6 +16,7 @@ from splitbrain.cluster.embedded.network_namespace import (
     require_namespaces,
 )
 from splitbrain.core.errors import ContractError
+from splitbrain.core.system import needed_packages
 from splitbrain.linux import IS_LINUX, thread_count
 
 if TYPE_CHECKING:
@@ -55,7 +56,6 @@ def prepare_machine(kind: ClusterKind, options: PlanOptions, base: Plan | None =
         return
     from splitbrain import catalog  # noqa: PLC0415
     from splitbrain.cluster.packages import install_here, missing_here  # noqa: PLC0415
-    from splitbrain.core.abilities import abilities_of  # noqa: PLC0415
     from splitbrain.core.run import Plan  # noqa: PLC0415
     from splitbrain.runs.local_files import with_release  # noqa: PLC0415
     from splitbrain.runs.plan import with_faults, with_programs  # noqa: PLC0415
@@ -72,7 +72,7 @@ def prepare_machine(kind: ClusterKind, options: PlanOptions, base: Plan | None =
     limit_s = options.time_limit_s or plan.time_limit_s
     plan = replace(plan, nemeses=options.nemeses or (), time_limit_s=limit_s)
     fetch_upgrades(with_faults(plan, options), system, _say)
-    missing = missing_here(abilities_of(system).needed_packages(has_home=plan.home is not None))
+    missing = missing_here(needed_packages(system, has_home=plan.home is not None))
     if missing:
         install_here(missing, _say)
 

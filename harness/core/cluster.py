@@ -12,7 +12,6 @@ from splitbrain.core.cluster_kind import ClusterKind
 from splitbrain.core.facets import Clocks, Daemons
 from splitbrain.core.former_names import former_names
 from splitbrain.core.host import Container, Host, Topology
-from splitbrain.core.plugin_calls import guarded
 from splitbrain.core.roles import Roles
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
@@ -147,8 +146,7 @@ def daemons_of(system: System, cluster: Cluster) -> Mapping[str, Sequence[Daemon
     """Return the daemons of each node."""
     topology = cluster.topology
     return {
-        node: cluster.daemons_of(node) or guarded("system", system, "daemons")(node, topology)
-        for node in topology.nodes
+        node: cluster.daemons_of(node) or system.daemons(node, topology) for node in topology.nodes
     }
 
 

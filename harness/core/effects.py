@@ -227,4 +227,5 @@ def gravest(effects: Container[Effect]) -> Effect:
 
 def declared_effects(nemesis: object) -> frozenset[Effect]:
     """Return what the faults of a nemesis may do; only `UNKNOWN` if it has no `effects`."""
-    return frozenset(map(Effect, getattr(nemesis, "effects", (Effect.UNKNOWN,))))
+    effects = getattr(nemesis, "effects", None)
+    return frozenset(map(Effect, (Effect.UNKNOWN,) if effects is None else effects))

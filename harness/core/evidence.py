@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 import msgspec
 
@@ -29,10 +29,15 @@ from splitbrain.core.value import Value, require_value
 if TYPE_CHECKING:
     from splitbrain.core.history import History
 
+    UnlessNeeded: TypeAlias = Any
+    """None, for which type checkers demand no test: a checker always gets what it `needs`."""
+else:
+    UnlessNeeded = None
+
 R = TypeVar("R", bound=Record)
 
 VERSION = "system_version"
-"""The name of the fact that records what `ReportsVersion` returned."""
+"""The name of the fact that records what `System.version` returned."""
 LEFTOVER = "leftover"
 """The fact that names data from before the run which its daemons have used."""
 DISTURBED = "disturbed"
@@ -118,18 +123,18 @@ class Evidence:
     faults, phases, clocks, notes: the journal's records, each with its index in the journal.
     """
 
-    history: History | None = None
-    observations: tuple[tuple[int, Observe], ...] | None = None
+    history: History | UnlessNeeded = None
+    observations: tuple[tuple[int, Observe], ...] | UnlessNeeded = None
     """Messages pushed to subscribers, each with its index in the journal."""
-    faults: tuple[tuple[int, FaultEvent], ...] | None = None
-    phases: tuple[tuple[int, Phase], ...] | None = None
-    clocks: tuple[tuple[int, ClockSample], ...] | None = None
+    faults: tuple[tuple[int, FaultEvent], ...] | UnlessNeeded = None
+    phases: tuple[tuple[int, Phase], ...] | UnlessNeeded = None
+    clocks: tuple[tuple[int, ClockSample], ...] | UnlessNeeded = None
     notes: tuple[tuple[int, Note], ...] = ()
-    traces: Mapping[str, Trace] | None = None
+    traces: Mapping[str, Trace] | UnlessNeeded = None
     """By node."""
-    dumps: Mapping[str, Value] | None = None
-    """By node, what the system's `Dump` interface returned."""
-    logs: tuple[Log, ...] | None = None
+    dumps: Mapping[str, Value] | UnlessNeeded = None
+    """By node, what the system's `dump` returned."""
+    logs: tuple[Log, ...] | UnlessNeeded = None
     """Of all daemons."""
     messages: tuple[Message, ...] | None = None
     """All messages that were sent, if a simulator kept them."""

@@ -1,10 +1,10 @@
-"""Faults as data, schedules of faults, and the interface of nemeses, which inject them."""
+"""Faults as data, and schedules of faults."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Annotated, Any, Literal, Protocol, runtime_checkable
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import msgspec
 
@@ -13,11 +13,8 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.former_names import former_names
 from splitbrain.core.options import options_of
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.roles import Roles, named
+from splitbrain.core.roles import Roles
 from splitbrain.core.value import Value, same
-
-if TYPE_CHECKING:
-    from splitbrain.core.facets import Testbed
 
 SCHEDULE_VERSION = 1
 FAULT_LIMIT = 10_000
@@ -25,21 +22,6 @@ FORMER_KINDS: Mapping[str, str] = {"damage": "corruption"}
 """Former names of fault kinds, which stored runs and schedules may have, to the current names."""
 BRANCH = "branch"
 """The kind of a fault that saves an emulated machine, and changes nothing in it."""
-OPTIONAL_MEMBERS = (
-    "effects",
-    "params",
-    "varied",
-    "aimed",
-    "refused",
-    "runs_alone",
-    "invites_crash",
-    "own_times",
-    "mild",
-    "partial",
-    "stops_cleanly",
-    "at_file_operations",
-)
-"""What a nemesis may have, and its wrappers pass on."""
 
 Name = Annotated[str, msgspec.Meta(min_length=1)]
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
@@ -385,127 +367,6 @@ def is_bypassed(proof: Value) -> bool:
     if not isinstance(proof, dict):
         return False
     return proof.get("bypassed") is True or any(map(is_bypassed, proof.values()))
-
-
-@runtime_checkable
-class SimpleNemesis(Protocol):
-    """The methods that a minimal nemesis must have; `nemeses.adapter` adds the others."""
-
-    def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
-        """Inject the fault; return the proof once it is active.
-
-        Raises: NotInjectedYetError without delay if it has to wait for something: it is called
-        again later, with the same nodes. HarnessError if the injection failed; `heal` undoes what
-        was done.
-        """
-
-    def heal(self, testbed: Testbed, injection: Injection) -> None:
-        """Heal the fault; may be called again, and for an injection that failed halfway.
-
-        Raises: NotHealedYetError without delay if other faults are in the way: it is called again
-        later.
-        """
-
-
-class Nemesis(SimpleNemesis, Protocol):
-    """Injects and heals the faults of one kind."""
-
-    @property
-    def kind(self) -> str:
-        """The kind of fault that it injects."""
-
-    def unavailable(self, testbed: Testbed) -> str | None:
-        """Return why this test bed does not support the fault, or None if it does."""
-
-    def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
-        """Draw random faults for a run; the first of them starts in the first two thirds."""
-
-    def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
-        """Choose the nodes that the fault hits. Pure.
-
-        Raises: HarnessError if the target matches nothing now; the fault is then missed.
-        """
-
-
-@runtime_checkable
-class Prepares(Protocol):
-    """A nemesis that must prepare the cluster before the daemons start."""
-
-    def prepare(self, testbed: Testbed) -> None:
-        """Prepare the cluster; called once, if the nemesis is available."""
-
-
-@runtime_checkable
-class DeclaresParams(Protocol):
-    """A nemesis that declares its parameters, so that misspelt ones are reported."""
-
-    @property
-    def params(self) -> frozenset[str]:
-        """The names of the parameters."""
-
-
-@runtime_checkable
-class RefusesFaults(Protocol):
-    """A nemesis with faults that not every test bed supports on which it is available."""
-
-    def refused(self, fault: Fault, testbed: Testbed) -> str | None:
-        """Return why this test bed does not support the fault, or None if it does.
-
-        Called before the run, and before there are hosts.
-        """
-
-
-@runtime_checkable
-class Varies(Protocol):
-    """A nemesis that can randomise the parameters of a single fault."""
-
-    def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
-        """Return the fault with random parameters; its start, duration and target are given.
-
-        A target that is not valid with these parameters is replaced, by None if they determine the
-        nodes.
-        """
-
-
-@runtime_checkable
-class Aims(Protocol):
-    """A nemesis that chooses parameters for a hunt, which has chosen the target."""
-
-    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value] | None:
-        """Return parameters with which the target notices the fault; None if it must not be hit."""
-
-
-def resolved_by(nemesis: Nemesis, fault: Fault, view: ClusterView) -> ResolvedFault:
-    """Let a nemesis choose among the nodes of the fault's role, or else all that are not spared.
-
-    A fault of one daemon is for the nodes that have it. Raises: as `Nemesis.resolve`.
-    """
-    role, target = split_role(fault.target)
-    spared = {node for item in view.roles.values() if item.spared for node in item.nodes}
-    nodes = [node for node in view.nodes if node not in spared]
-    if role is not None:
-        nodes = [*named(role, view.roles).nodes]
-    if isinstance(daemon := fault.params.get("daemon"), str):
-        having = [node for node in view.nodes if daemon in view.daemons.get(node, ())]
-        if having and role is not None and not {*having} & {*nodes}:
-            raise UsageError(f"the role {role!r} has no daemon {daemon!r}")
-        nodes = [node for node in nodes if node in having] or having or nodes
-    within = replace(view, nodes=tuple(nodes or view.nodes), cluster=view.nodes)
-    resolved = nemesis.resolve(msgspec.structs.replace(fault, target=target), within)
-    return resolved if role is None else msgspec.structs.replace(resolved, fault=fault)
-
-
-def by_kind(nemeses: Iterable[Nemesis]) -> Mapping[str, Nemesis]:
-    """Return nemeses by their kind.
-
-    Raises: UsageError when two have the same.
-    """
-    table: dict[str, Nemesis] = {}
-    for nemesis in nemeses:
-        if nemesis.kind in table:
-            raise UsageError(f"two nemeses are named {nemesis.kind!r}")
-        table[nemesis.kind] = nemesis
-    return table
 
 
 for _struct in (At, After, Condition, When, Fault, ResolvedFault):

@@ -36,7 +36,8 @@ def misspelt_members(plugin: object, members: Mapping[str, Member]) -> Iterator[
         for name, value in names.items():
             meant = _resembled(name, known)
             if names is stored:  # an option `threshold=5` is no attempt at `thresholds`
-                meant = meant if meant in members and not misfit(members[meant], value) else None
+                member = members.get(meant or "")
+                meant = meant if member and not misfit(member, value) else None
             elif inspect.isfunction(value) and name not in known:
                 meant = None if name in called else meant or synonyms.get(name)
             if meant is not None and meant not in defined:

@@ -14,7 +14,7 @@ import re
 import sys
 import typing
 from collections import ChainMap, defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cache
@@ -81,6 +81,8 @@ class Rules:
 
 
 method = Rules
+REASON = Collection | Exception | None  # type: ignore[type-arg]
+"""What is accepted from a method that returns why something does not hold, or None."""
 STRICT = Rules(strict=True)
 PROMISE = Rules(strict=True, only_inherited=True, is_promise=True)
 
@@ -145,7 +147,7 @@ def _evaluated(annotation: str, base: type) -> Any:  # noqa: ANN401
 
 def implemented(bound: F) -> F | None:
     """Return a method of a plug-in, or None if it is only the default of the base class."""
-    function = getattr(bound, "__func__", None)
+    function = getattr(bound, "__func__", bound)
     return None if inspect.isfunction(function) and function in _DEFAULTS else bound
 
 

@@ -77,7 +77,9 @@ class Adapter:
         return own
 
     def _given(self, member: Member) -> Any:  # noqa: ANN401
-        """Return a member as the plug-in has it; None if it has none, or only a default method."""
+        """Return a member as the plug-in has it; None if it has none, or only the default."""
+        if self._inherits and self._has_default(member.name):
+            return None
         if member.rules.only_inherited and not self._inherits:
             if hasattr(type(self.__wrapped__), member.name):
                 base = f"splitbrain.{self._base.__name__}"
@@ -90,6 +92,10 @@ class Adapter:
         except Exception as error:
             raise ContractError(f"{self._source}: {member.name}: {located_error(error)}") from error
         return implemented(value)
+
+    def _has_default(self, name: str) -> bool:
+        owners = (self.__wrapped__, *type(self.__wrapped__).__mro__)
+        return next((owner for owner in owners if name in vars(owner)), None) is self._base
 
     def _fits(self, member: Member, value: object) -> bool:
         """Return whether a value can be used, and warn if not. Raises: ContractError if strict."""

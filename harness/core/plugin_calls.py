@@ -1,8 +1,8 @@
 """Calls users' code, so that it can neither hang a run nor end it silently.
 
-`guarded` returns a method of a system, nemesis, workload or checker. If the object is built in,
+`guard` returns a method of a system, nemesis, workload or checker. If the object is built in,
 that is the method itself. If it is a user's, each call has a time limit (`watchdog.py`) and its
-result is checked (`plugin_methods.py`). A call that hangs, exits, raises or returns the wrong type
+result is checked (`plugin_types.py`). A call that hangs, exits, raises or returns the wrong type
 becomes a `PluginError`, which names the file and line.
 
 Many callers go on after an error, as the fault scheduler must. So each `PluginError` is also
@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar, cast, get_origin
 
 from splitbrain.core.crash import (
     definition_location,
@@ -37,9 +37,8 @@ from splitbrain.core.errors import (
     PluginTimeoutError,
     RemoteError,
 )
-from splitbrain.core.plugin import Duration, Member
-from splitbrain.core.plugin_methods import METHODS, Method
-from splitbrain.core.plugin_types import expected, is_list
+from splitbrain.core.plugin import Duration, Member, Rules
+from splitbrain.core.plugin_types import ANYTHING, expected, is_list
 from splitbrain.core.watchdog import Abandoned, OverdueError, Step, TimeLimits, watched
 from splitbrain.signals import is_interruption
 
@@ -79,7 +78,7 @@ class Supervision:
     in_progress: list[tuple[str, object, float]] = field(default_factory=list)
     """The name, function and start of each call that has not returned."""
 
-    def limits(self, method: Method, least_s: float = 0.0) -> TimeLimits:
+    def limits(self, method: Rules, least_s: float = 0.0) -> TimeLimits:
         """Return the limits of a call. A timeout below the usual one shortens the long one too."""
         pace, timeout_s = max(1.0, self.pace()), self.timeout_s or USUAL_S
         is_lowered = timeout_s < USUAL_S
@@ -144,64 +143,30 @@ def is_users(plugin: object) -> bool:
     return inner is not None and is_users(inner)
 
 
-def guarded(role: str, plugin: object, name: str) -> Callable[..., Any]:
-    """Return a method of a plug-in; that of a user's is called as the module describes."""
-    function: Callable[..., Any] = getattr(plugin, name)
-    if is_harness_module(type(plugin).__module__):
-        is_forwarded = is_users(plugin) and inspect.getattr_static(plugin, name, None) is None
-        return guarded(role, vars(plugin)["__wrapped__"], name) if is_forwarded else function
-    return _guarded(role, plugin, name, function, METHODS[role][name])
-
-
 def guard(
     role: str, plugin: object, member: Member, function: Callable[..., T]
 ) -> Callable[..., T]:
     """Return a method of a plug-in; that of a user's is called as the module describes."""
     if not is_users(plugin):
         return function
-    rules = member.rules
-    method = Method(
-        *expected(member),
-        duration=rules.duration,
-        may_raise=rules.may_raise,
-        is_list=is_list(member.type),
-        undoes_faults=rules.undoes_faults,
-    )
-    return _guarded(role, plugin, member.name, function, method)
-
-
-def _guarded(
-    role: str, plugin: object, name: str, function: Callable[..., Any], method: Method
-) -> Callable[..., Any]:
-    what = f"{type(plugin).__name__}.{name}"
+    call = _Call(f"{type(plugin).__name__}.{member.name}", function, member, role)
+    kind = get_origin(member.type)
 
     @functools.wraps(function)
-    def call(*arguments: object, **named: object) -> object:
-        result = _Call(what, function, method, role).make(lambda: function(*arguments, **named))
-        if name == "read_trace_pieces":
-            return _in_batches(_Call(what, function, method, role), iter(result))
-        if name == "clients":
-            return _GuardedContext(_Call(what, function, Method(), role), result)
+    def guarded(*arguments: object, **named: object) -> Any:  # noqa: ANN401
+        result = call.make(lambda: function(*arguments, **named))
+        if kind is Iterator:
+            return _in_batches(call, iter(result))
+        if kind is AbstractContextManager:
+            return _GuardedContext(replace(call, method=_returning(object)), result)
         return result
 
-    return call
+    return guarded
 
 
-class Guarded:
-    """A user's workload or nemesis whose methods are all guarded."""
-
-    def __init__(self, role: str, plugin: object) -> None:
-        self.__wrapped__ = plugin
-        for name in METHODS[role]:
-            if callable(getattr(plugin, name, None)):
-                setattr(self, name, guarded(role, plugin, name))
-        # From Python 3.12 on, `isinstance` with a protocol does not use `__getattr__`.
-        for name in ("optional", "level_parameter", "drawable_parameters", "params"):
-            if hasattr(plugin, name):
-                setattr(self, name, getattr(plugin, name))
-
-    def __getattr__(self, name: str) -> Any:  # noqa: ANN401
-        return getattr(self.__dict__.get("__wrapped__"), name)
+def _returning(result: object, rules: Rules | None = None) -> Member:
+    """Return the declaration of code that is no member of a base class."""
+    return Member("", result, rules or Rules(), ())
 
 
 def call_plugin(
@@ -220,7 +185,7 @@ def call_plugin(
     Raises: PluginError if the code hangs, exits or raises.
     """
     duration = Duration.WHILE_COMPUTING if may_compute else Duration.USUAL
-    method = Method(duration=duration, may_raise=may_compute or step is not None)
+    method = _returning(object, Rules(duration=duration, may_raise=may_compute or step is not None))
     result: T = _Call(what, None, method, "", step, give_up).make(act)
     return result
 
@@ -237,7 +202,7 @@ def as_plugin_error(error: BaseException) -> PluginError | None:
 class _Call:
     what: str
     function: object
-    method: Method
+    method: Member
     role: str
     step: Callable[[], Step | None] | None = None
     give_up: Callable[[], object] = bool
@@ -247,7 +212,7 @@ class _Call:
         current.in_progress.append(entry)
         try:
             limits = replace(
-                current.limits(self.method, _LEAST_S.get()),
+                current.limits(self.method.rules, _LEAST_S.get()),
                 notice=lambda at: current.say(f"still waiting for {self.what}{_in_brackets(at)}"),
             )
             result = watched(lambda: self._whole(act()), limits, self.step)
@@ -257,7 +222,7 @@ class _Call:
         except BaseException as error:
             if not self._is_mistake(error):
                 raise
-            if isinstance(error, Exception) and self.method.may_raise:
+            if isinstance(error, Exception) and self.method.rules.may_raise:
                 if self.function is not None or error_location(error) is not None:
                     vars(error).setdefault(_CULPRIT, self)
                 raise
@@ -271,7 +236,9 @@ class _Call:
         raise failure
 
     def _whole(self, result: object) -> object:
-        return list(result) if self.method.is_list and isinstance(result, Iterator) else result
+        return (
+            list(result) if isinstance(result, Iterator) and is_list(self.method.type) else result
+        )
 
     def _is_mistake(self, error: BaseException) -> bool:
         """Return whether users' code is to blame, and did not raise it to tell the harness."""
@@ -305,14 +272,15 @@ class _Call:
         return PluginTimeoutError(message, advice=advice, role=self.role)
 
     def _wrong(self, result: object) -> PluginError | None:
+        words, fits = expected(self.method)
         if inspect.iscoroutine(result):
             result.close()
             problem = "is `async`, so its code was never run"
-        elif inspect.isgenerator(result) and self.method.returns == Method().returns:
+        elif inspect.isgenerator(result) and words == ANYTHING:
             problem = "contains `yield`, so its code was never run"
-        elif not self.method.fits(result):
+        elif not fits(result):
             shown = " ".join(reprlib.repr(result).split())
-            problem = f"returned {shown}, but must return {self.method.returns}"
+            problem = f"returned {shown}, but must return {words}"
         else:
             return None
         at = _in_brackets(definition_location(self.function))
@@ -349,7 +317,7 @@ class _GuardedContext:
     context: AbstractContextManager[object]
 
     def __enter__(self) -> object:
-        factory = Method("a function that creates a client", callable)
+        factory = _returning(Callable)
         return replace(self.call, method=factory).make(self.context.__enter__)
 
     def __exit__(self, *error: object) -> bool:

@@ -59,7 +59,7 @@ def misfit(member: Member, value: Any) -> str | None:  # noqa: ANN401
 
 def is_list(hint: object) -> bool:
     """Return whether a type allows a collection of items, which a method may also yield."""
-    kinds = [kind for kind in map(get_origin, _options(hint)) if isinstance(kind, type)]
+    kinds: list[Any] = [kind for kind in map(get_origin, _options(hint)) if isinstance(kind, type)]
     return any(
         kind is Iterable or (issubclass(kind, Collection) and not issubclass(kind, Mapping))
         for kind in kinds

@@ -6,11 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.host import Host, Topology
-from splitbrain.core.plugin_calls import guarded
+from splitbrain.core.plugin import implemented
 from splitbrain.core.roles import Roles
-from splitbrain.core.system import DaemonSpec, LogLines, System, recovery_bound_s
+from splitbrain.core.system import DaemonSpec, LogLines, System, needed_packages, recovery_bound_s
 
 
 class WithRoleSystems:
@@ -19,28 +18,25 @@ class WithRoleSystems:
     parts: the systems by role. Each sees a topology of its own nodes.
     """
 
-    def __init__(self, own: Any, parts: Mapping[str, System]) -> None:  # noqa: ANN401
+    def __init__(self, own: System, parts: Mapping[str, System]) -> None:
         self.__wrapped__, self.parts = own, parts
-        self._own = own_can = abilities_of(own)
-        self._can = {role: abilities_of(part) for role, part in parts.items()}
         bound_s = max(recovery_bound_s(system.facts) for system in (own, *parts.values()))
         self.facts = {"recovery_bound_s": bound_s, **own.facts}
         needed = [
             package
-            for can in self._can.values()
-            for package in can.needed_packages(has_home=can.default_release is not None)
+            for part in self.parts.values()
+            for package in needed_packages(part, has_home=part.default_release is not None)
         ]
-        self.packages = (*own_can.packages, *needed)
-        self.packages_with_home = (*own_can.packages_with_home, *needed)
-        everyone = (own_can, *self._can.values())
-        self.mounts = [path for can in everyone for path in can.mounts]
-        self.refuses_root = any(can.refuses_root for can in everyone)
-        lines = [can.log_lines or LogLines() for can in everyone]
+        self.packages = (*own.packages, *needed)
+        self.packages_with_home = (*own.packages_with_home, *needed)
+        everyone = (own, *self.parts.values())
+        self.mounts = [path for part in everyone for path in part.mounts]
+        self.refuses_root = any(part.refuses_root for part in everyone)
+        lines = [part.log_lines or LogLines() for part in everyone]
         self.log_lines = LogLines(
             alarming=tuple(pattern for item in lines for pattern in item.alarming),
             ordinary=tuple(pattern for item in lines for pattern in item.ordinary),
         )
-        self.roles = own_can.roles
 
     def __getattr__(self, name: str) -> Any:  # noqa: ANN401
         return getattr(self.__wrapped__, name)
@@ -53,7 +49,7 @@ class WithRoleSystems:
     def home(self, path: str) -> None:
         self.__wrapped__.home = path
 
-    def _at(self, node: str, topology: Topology) -> tuple[Any, Topology]:
+    def _at(self, node: str, topology: Topology) -> tuple[System, Topology]:
         """Return the system of a node, and the topology that it sees."""
         role = topology.role_of(node)
         is_part = role in self.parts
@@ -61,12 +57,12 @@ class WithRoleSystems:
 
     def install(self, host: Host, topology: Topology) -> None:
         system, seen = self._at(host.node, topology)
-        guarded("system", system, "install")(host, seen)
+        system.install(host, seen)
 
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         """Return the daemons of a node; the user's own start after those of the other systems."""
         system, seen = self._at(node, topology)
-        specs: Sequence[DaemonSpec] = guarded("system", system, "daemons")(node, seen)
+        specs = system.daemons(node, seen)
         if system is not self.__wrapped__:
             return specs
         firsts = [topology.of(role).nodes[0] for role in self.parts]
@@ -74,21 +70,20 @@ class WithRoleSystems:
         return [replace(spec, after=(*before, *spec.after)) for spec in specs]
 
     def primaries(self, topology: Topology) -> tuple[str, ...]:
-        found = [*self._own.primaries(topology)] if self._own.primaries else []
-        for role, can in self._can.items():
-            found += can.primaries(topology.of(role)) if can.primaries else ()
+        found = [*self.__wrapped__.primaries(topology)]
+        for role, part in self.parts.items():
+            found += part.primaries(topology.of(role))
         return tuple(found)
 
     def unsettled(self, topology: Topology) -> str | None:
-        for role, can in self._can.items():
-            if can.unsettled and (reason := can.unsettled(topology.of(role))):
+        for role, part in self.parts.items():
+            if reason := part.unsettled(topology.of(role)):
                 return f"{role}: {reason}"
-        return self._own.unsettled(topology) if self._own.unsettled else None
+        return self.__wrapped__.unsettled(topology)
 
     def to_restart(self, topology: Topology, node: str) -> Sequence[str]:
         system, seen = self._at(node, topology)
-        to_restart = abilities_of(system).to_restart
-        return to_restart(seen, node) if to_restart else ()
+        return system.to_restart(seen, node)
 
 
 def parts_of(system: object) -> Mapping[str, System]:
@@ -96,19 +91,24 @@ def parts_of(system: object) -> Mapping[str, System]:
     return system.parts if isinstance(system, WithRoleSystems) else {}
 
 
-def reports_leader(system: object) -> bool:
+def own_system(system: System) -> System:
+    """Return a system without those that are its roles."""
+    return system.__wrapped__ if isinstance(system, WithRoleSystems) else system
+
+
+def reports_leader(system: System) -> bool:
     """Return whether a system has `primaries` for its own nodes."""
-    return bool(abilities_of(getattr(system, "__wrapped__", system)).primaries)
+    return bool(implemented(own_system(system).primaries))
 
 
-def leading_roles(system: object, roles: Roles, *, guesses: bool = False) -> frozenset[str]:
+def leading_roles(system: System, roles: Roles, *, guesses: bool = False) -> frozenset[str]:
     """Return the roles whose leader can be found; the system's only own one need not say so.
 
     guesses: whether the run guesses leaders that the system does not report. If no role says that
     it has one, any with several nodes may.
     """
     parts = parts_of(system)
-    found = {role for role, part in parts.items() if abilities_of(part).primaries}
+    found = {role for role, part in parts.items() if implemented(part.primaries)}
     own = [name for name in roles if name not in parts]
     declared = {name for name in own if roles[name].leader or len(own) == 1}
     if reports_leader(system):

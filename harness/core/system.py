@@ -1,20 +1,38 @@
-"""The interface of a system under test, as the controller sees it."""
+"""The base class of systems under test, and the values that they declare."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Annotated, Protocol
 
-from splitbrain.core.client import ClientFactory
-from splitbrain.core.errors import UsageError
+from msgspec import json
+
+from splitbrain.core.client import ClientFactory, with_addresses
+from splitbrain.core.crash import is_harness_module
+from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.evidence import Trace
 from splitbrain.core.former_names import former_names
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin import (
+    PROMISE,
+    REASON,
+    STRICT,
+    Duration,
+    Plugin,
+    Rules,
+    class_name,
+    derived,
+    implemented,
+    method,
+    promises_of,
+)
 from splitbrain.core.replica import Replica
+from splitbrain.core.roles import Role
 from splitbrain.core.value import Value
 
 
@@ -85,365 +103,292 @@ class LogLines:
     ordinary: tuple[str, ...] = ()
 
 
-class System(Protocol):
-    """How to install, run and talk to a system; the protocols below are optional."""
+AdminCommand = str | Callable[[Topology, str], object]
+"""A line for the shell of a node, or a function of the topology and a node that may raise."""
 
-    @property
-    def name(self) -> str:
-        """The system's name."""
 
-    @property
-    def default_workload(self) -> str:
-        """The workload that runs by default."""
+def _operations(system: System) -> Collection[str] | None:
+    """Return the methods that a user's client has added to our class; None if they say nothing."""
+    classes = getattr(system.client_class, "__mro__", ())
+    ours = {name for cls in classes if is_harness_module(cls.__module__) for name in vars(cls)}
+    own = {name for cls in classes if not is_harness_module(cls.__module__) for name in vars(cls)}
+    if "invoke" in own or implemented(system.client):
+        return None
+    names = (name for name in own - ours if not name.startswith("_"))
+    return frozenset(name for name in names if callable(getattr(system.client_class, name))) or None
 
-    @property
-    def checkers(self) -> Sequence[str]:
-        """The names of the checkers for its traces and dumps, whatever the workload."""
 
-    @property
-    def facts(self) -> Mapping[str, Value]:
-        """Guarantees and bounds that checkers use: "initial", N/R/W, and "recovery_bound_s".
+def _is_dump(result: object) -> bool:
+    """Encode one node at a time, since a dump may be large."""
+    try:
+        return isinstance(result, Mapping) and all(
+            isinstance(node, str) and json.encode(content) for node, content in result.items()
+        )
+    except (TypeError, ValueError, RecursionError):
+        return False
 
-        The last is the time limit for recovery after all faults are healed. Default: 30 s.
-        "failover_s" is how long the system needs to work again without a failed node.
-        """
 
+def _are_packages(names: object) -> bool:
+    return isinstance(names, tuple | list) and all(
+        isinstance(name, str) and re.fullmatch(r"[a-z0-9][a-z0-9+.-]+", name) for name in names
+    )
+
+
+def _are_thresholds(found: object) -> bool:
+    return isinstance(found, Mapping) and all(
+        isinstance(name, str) and type(least) is int and least >= 0 for name, least in found.items()
+    )
+
+
+_PACKAGES = Rules(strict=True, check=("a list of names of Debian packages", _are_packages))
+_THRESHOLDS = Rules(strict=True, check=("a mapping of options to least values", _are_thresholds))
+_SHARE = replace(
+    PROMISE, check=("a share from 0 to 1", lambda it: type(it) in (int, float) and 0 <= it <= 1)
+)
+_ANY_MAPPING = Rules(accepts=Mapping)
+
+
+class System(Plugin):
+    """How to install and run a program, how clients talk to it, and what it promises.
+
+    Most systems define `daemons` and `client_class`. The constructor gets the options of the run as
+    keyword arguments. An attribute that depends on them is set there.
+    """
+
+    name: Annotated[str, STRICT] = derived(lambda system: class_name(system).lower())
+    """The name in reports. Default: that of the class, in lower case."""
+    client_class: Annotated[ClientFactory | None, Rules(strict=True, only_inherited=True)] = None
+    """The class of its clients, which are created without arguments."""
+    functions: Collection[str] | None = derived(_operations)
+    """The names of the supported operations; clients are asked for no others. Default: the methods
+    of `client_class`, or else any."""
+    default_workload: str = "register"
+    """The workload if `--workload` is not given."""
+    checkers: Sequence[str] = ()
+    """The names of further checkers, whatever the workload."""
+
+    # Promises.
+    recovery_bound_s: Annotated[float | None, PROMISE] = None
+    """The time in which it must recover after all faults are healed. Default: 30 s."""
+    failover_s: Annotated[float | None, PROMISE] = None
+    """How long it needs to work again without a failed node; random faults last longer. Default: a
+    sixth of `recovery_bound_s`."""
+    detection_bound_s: Annotated[float | None, PROMISE] = None
+    """The time in which its nodes notice that another has crashed, for the checker `membership`."""
+    availability: Annotated[float | None, _SHARE] = None
+    """The share of operations that must succeed, from 0 to 1."""
+    initial: Annotated[Value, PROMISE] = None
+    """The value of a key that was never written."""
+    consistency_levels: Annotated[Mapping[str, str], PROMISE] = {}
+    """The level that it promises under all settings, by workload: `{"queue": "fifo-queue"}`."""
+    facts: Annotated[Mapping[str, Value], STRICT] = derived(promises_of)
+    """Further values for your own checkers. They are in `evidence.facts`, with the promises."""
+    documentation: str | None = None
+    """A link to its own description of its guarantees, for reports to its maintainers."""
+
+    # Hosts and programs.
+    usual_nodes: int | None = None
+    """The number of nodes if `--nodes` is not given."""
+    roles: Mapping[str, Role] = {}
+    """Kinds of node with their counts: `{"store": Role(3, system="etcd"), "gateway": Role(2)}`."""
+    needed_memory_mb: int = 0
+    """The memory that the daemons of one node take together. Hosts with less are refused."""
+    packages: Annotated[Sequence[str], _PACKAGES] = ()
+    """The Debian packages that its hosts need. Missing ones are installed before the run."""
+    mounts: Sequence[str] = ()
+    """Files and directories of this machine that hosts need, read-only at the same paths."""
+    refuses_root: bool = False
+    """Whether the daemons must run as another user."""
+    home: Annotated[str | None, Rules(accepts=object)]
+    """Set it to None to support `--home`, which puts the path of a program or directory here."""
+    packages_with_home: Sequence[str] = ()
+    """The Debian packages that are still needed with `--home`."""
+    releases: Annotated[
+        ReleaseSource | None, Rules(check=("a source of releases", lambda it: hasattr(it, "fetch")))
+    ] = None
+    """Where `--release` fetches from, such as `CondaPackage("postgresql")`. Needs `home` too."""
+    default_release: str | None = None
+    """The version to fetch without `--release` and `--home`, if Debian does not package it."""
+    driver_may_crash: bool = False
+    """Whether its client library may abort the process, as one that is written in C can. Hunts then
+    run the clients in separate processes."""
+
+    # Faults, evidence and hunts.
+    settle_limit_s: float | None = None
+    """How long to wait for `unsettled` to return None. A longer limit does not change the promised
+    bound. Default: `recovery_bound_s`."""
+    log_lines: LogLines | None = None
+    """Patterns of log lines that are signs of a defect, and of those that only look like one."""
+    admin_commands: Annotated[Mapping[str, AdminCommand], _ANY_MAPPING] = {}
+    """Commands that the fault `admin` runs under load: `{"compact": "mydb-ctl compact"}`. None of
+    them may weaken a guarantee."""
+    failpoint_port: int | None = None
+    """The port in the variable `GOFAIL_HTTP` of its daemons, for the fault `failpoint`."""
+    kept_by_wipe: Sequence[str] = ()
+    """Patterns of the files that an operator would put on a new disk."""
+    goals: Mapping[str, Value] = {}
+    """Events that should occur in some run, by name, each as `--goal` takes it."""
+    thresholds: Annotated[Mapping[str, int], _THRESHOLDS] = {}
+    """Options that delay an event, with their lowest useful value: `{"snapshot_entries": 2}`.
+    Shrinking lowers them first."""
+
+    @method(strict=True, duration=Duration.LONG, synonyms=("setup", "set_up"))
     def install(self, host: Host, topology: Topology) -> None:
         """Install the program and its configuration on one host; may be called again."""
 
+    @method(strict=True, may_raise=True)
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
-        """Return the daemons to run on a node."""
+        """Return the daemons of a node. Without this method, it runs only in containers."""
+        return ()
 
+    @method(strict=True, may_raise=True)
     def client(self, vocabulary: Vocabulary, topology: Topology) -> ClientFactory:
-        """Return a factory of clients for a workload's vocabulary.
+        """Return a function without arguments that creates a client. Default: `client_class`.
 
         With several client processes, each creates a system of its own from the same name and
         options, which has seen no hosts: clients share state only within a process.
         Raises: UsageError if the system does not support the vocabulary.
         """
-
-
-@runtime_checkable
-class DeclaresOperations(Protocol):
-    """Optional: declare the supported operations; clients are asked for no others."""
-
-    @property
-    def functions(self) -> frozenset[str]:
-        """The names of its operations."""
-
-
-@runtime_checkable
-class DeclaresNodes(Protocol):
-    """Optional: declare the default number of nodes."""
-
-    @property
-    def usual_nodes(self) -> int:
-        """The default number of nodes; smaller than usual if each takes long to start."""
-
-
-@runtime_checkable
-class DeclaresMemory(Protocol):
-    """Optional: declare how much memory it needs, so that hosts with less are refused."""
-
-    @property
-    def needed_memory_mb(self) -> int:
-        """What the daemons of one node take together."""
-
-
-@runtime_checkable
-class DeclaresPackages(Protocol):
-    """Optional: name the Debian packages that its hosts need; missing ones are installed."""
-
-    @property
-    def packages(self) -> Sequence[str]:
-        """The names of the packages, without their dependencies."""
-
-
-@runtime_checkable
-class RunsFromHome(Protocol):
-    """Optional: run programs that the user provides with `--home`, instead of installed ones.
-
-    The attribute `home` is None, or the absolute path of a program or of a directory with `bin`. It
-    is set right after the system is created, and hosts have it read-only at the same path.
-    `system_under_test.client.home.program` finds the programs there. `packages_with_home` may name
-    the Debian packages that are still needed then.
-    """
-
-    home: str | None
-
-
-@runtime_checkable
-class DeclaresReleases(Protocol):
-    """Optional: name the place that has the releases for `--release`.
-
-    `default_release` may name the version to test without `--release` and `--home`, for a database
-    that Debian does not package.
-    """
-
-    @property
-    def releases(self) -> ReleaseSource:
-        """Where releases come from, such as `CondaPackage("postgresql")`."""
-
-
-@runtime_checkable
-class ReportsVersion(Protocol):
-    """Optional: report which version is tested; each run records it."""
-
-    def version(self, topology: Topology) -> str:
-        """Return what a node says of its program and version, such as "PostgreSQL 18.6".
-
-        Called when the system has come up. May raise anything: the version is then not known.
-        """
-
-
-@runtime_checkable
-class DeclaresMounts(Protocol):
-    """Optional: name files and directories of this machine that its hosts need."""
-
-    @property
-    def mounts(self) -> Sequence[str]:
-        """Their paths. Hosts have them read-only, at the same paths."""
-
-
-@runtime_checkable
-class ClientsShareMemory(Protocol):
-    """Optional: declare that clients share state and must run in one process."""
+        if self.client_class is None:
+            message = f"{self.name} has no `client`"
+            raise ContractError(message, advice="set `client_class`, or add --commands")
+        return with_addresses(self.client_class, topology.addresses)
 
     def clients_share(self, vocabulary: Vocabulary) -> bool:
-        """Return whether clients of these operations share state."""
+        """Return whether clients of these operations share memory, and so need one process."""
+        return False
 
-
-@runtime_checkable
-class DriverMayCrash(Protocol):
-    """Optional: keep the clients out of a hunt's own process."""
-
-    @property
-    def driver_may_crash(self) -> bool:
-        """Whether its client library may abort the process, as one that is written in C can."""
-
-
-@runtime_checkable
-class AfterStart(Protocol):
-    """Optional: act once all daemons are ready, before there are clients."""
-
+    @method(may_raise=True)
     def after_start(self, topology: Topology) -> None:
-        """Create what clients need: a schema, a stream, a queue.
+        """Create what clients need, such as a schema, once all daemons are ready.
 
         While it raises it is called again, for as long as the system may take to settle.
         """
 
-
-@runtime_checkable
-class AfterEnd(Protocol):
-    """Optional: end what the system keeps running in the controller, such as threads."""
-
+    @method(synonyms=("teardown", "tear_down", "cleanup"))
     def after_end(self, topology: Topology) -> None:
-        """Called before the hosts are removed, however the run went."""
+        """Stop any threads of its own. Called before the hosts are removed, however a run went."""
 
+    @method(may_raise=True, accepts=object)
+    def version(self, topology: Topology) -> str:
+        """Return the program and version that a node reports, such as "PostgreSQL 18.6".
 
-@runtime_checkable
-class DeclaresLogLines(Protocol):
-    """Optional: declare which lines of its daemons' logs are alarming."""
+        Called when the system has come up. May raise anything: the version is then not known.
+        """
+        return ""
 
-    @property
-    def log_lines(self) -> LogLines:
-        """What the checker `logs` looks for, and what it ignores."""
-
-
-@runtime_checkable
-class DeclaresCheckers(Protocol):
-    """Optional: choose checkers by workload and its parameters."""
-
-    def judged_by(self, workload: str, params: Mapping[str, Value]) -> Sequence[str]:
-        """Return the names of further checkers beside `checkers`. params: the workload's own."""
-
-
-@runtime_checkable
-class DeclaresGuarantees(Protocol):
-    """Optional: declare what the system guarantees to a workload under its current settings."""
+    def supports_upgrade(self, old: str, new: str) -> bool:
+        """Return whether a rolling upgrade between these versions is supported."""
+        return True
 
     def guarantee(self, workload: str, topology: Topology) -> Guarantee | None:
-        """Return the level to check a workload for, or None to keep the workload's default.
+        """Return the level that it promises to a workload with its current settings and nodes."""
+        return None
 
-        topology: the nodes, since a guarantee may depend on their number.
-        """
+    def judged_by(self, workload: str, params: Mapping[str, Value]) -> Sequence[str]:
+        """Return the names of further checkers for a workload with these parameters."""
+        return ()
 
-
-@runtime_checkable
-class DeclaresGoals(Protocol):
-    """Optional: declare what runs should reach; what never happened was not tested."""
-
-    @property
-    def goals(self) -> Mapping[str, Value]:
-        """The goals by name; each as the option `--goal` takes it."""
-
-
-@runtime_checkable
-class Thresholds(Protocol):
-    """Optional: declare options that are thresholds, such as "a snapshot every 100 entries".
-
-    Reaching such a threshold takes that many operations, so shrinking lowers these options first.
-    """
-
-    @property
-    def thresholds(self) -> Mapping[str, int]:
-        """The lowest useful value, by the option's name."""
-
-
-@runtime_checkable
-class DeclaresDrawableOptions(Protocol):
-    """Optional: declare options that may vary between runs without changing a guarantee.
-
-    A search for defects draws them: code that rarely runs under one setting runs often under
-    another.
-    """
-
+    @method(accepts=Mapping[str, Collection])  # type: ignore[type-arg]
     def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:
-        """Return values to try, by the option's name; all combinations must be valid.
+        """Return values that hunts may try, by option: `{"snapshot_entries": (10, 1000)}`.
 
-        workload: its name, since some workloads rely on fewer options than others.
+        All combinations must be valid, and keep the promises to this workload. Code that rarely
+        runs under one setting runs often under another.
         """
+        return {}
 
-
-@runtime_checkable
-class Primaries(Protocol):
-    """Optional: report which nodes lead."""
-
+    @method(may_raise=True, accepts=Sequence[str] | None, synonyms=("primary", "leader", "leaders"))
     def primaries(self, topology: Topology) -> tuple[str, ...]:
-        """Return the nodes that consider themselves leader, the most recent first; never raises."""
+        """Return the nodes that consider themselves leader, the newest first.
 
+        Faults with the target "leader" need it. It is also called during the load, for reports.
+        """
+        return ()
 
-@runtime_checkable
-class ChangesMembers(Protocol):
-    """Optional: add and remove nodes while the system runs."""
+    @method(may_raise=True, accepts=REASON)
+    def unsettled(self, topology: Topology) -> str | None:
+        """Return in one line what has not settled yet, or None if everything has.
 
+        The load and the final reads wait for it, and losses are reported only if it has settled.
+        Without this method, data counts as lost if it is still missing after `recovery_bound_s`.
+        """
+        return None
+
+    @method(may_raise=True, accepts=Sequence[str] | None)
     def members(self, topology: Topology) -> tuple[str, ...]:
-        """Return the members; empty if they are unknown; never raises."""
+        """Return the current members; none if they are unknown."""
+        return ()
 
+    @method(may_raise=True, accepts=REASON, needs="members")
     def change_members(self, topology: Topology, wish: str, node: str) -> str | None:
         """Ask to "add" or "remove" a node, or to "transfer" leadership to it.
 
         Return why the system refuses, or None.
         """
-
-
-@runtime_checkable
-class LimitsMemberChanges(Protocol):
-    """Optional, with `ChangesMembers`: members can be changed only with some options or sizes."""
+        return "its members cannot be changed"
 
     def can_change_members(self, topology: Topology) -> bool:
-        """Return whether members can be changed in this run."""
+        """Return whether `change_members` works with this run's options and nodes."""
+        return True
 
-
-@runtime_checkable
-class RestartsAfterDiskFault(Protocol):
-    """Optional: report which daemons do not recover by themselves after a disk fault."""
-
+    @method(may_raise=True, accepts=Sequence[str] | None)
     def to_restart(self, topology: Topology, node: str) -> Sequence[str]:
         """Return the names of a node's daemons that run, but work again only after a restart.
 
-        Called when a disk fault of the node is healed, which then restarts them. May raise anything
-        if the node does not answer; its daemons are then left alone.
+        Healing a disk fault restarts them. If it raises, they are left alone.
         """
+        return ()
 
-
-AdminCommand = str | Callable[[Topology, str], object]
-"""A line for the shell of a node, or a function of the topology and a node that may raise."""
-
-
-@runtime_checkable
-class DeclaresAdminCommands(Protocol):
-    """Optional: declare commands of administration, which the fault `admin` runs under load."""
-
-    @property
-    def admin_commands(self) -> Mapping[str, AdminCommand]:
-        """The commands by name; none of them may weaken a guarantee."""
-
-
-@runtime_checkable
-class DeclaresFailpoints(Protocol):
-    """Optional: allow the fault `failpoint`, for programs that were built with gofail."""
-
-    @property
-    def failpoint_port(self) -> int | None:
-        """The port in the variable `GOFAIL_HTTP` of its daemons; None without failpoints."""
-
-
-@runtime_checkable
-class SurvivesWipe(Protocol):
-    """Optional, with `Settled`: allow the fault `wipe`, which empties a node's data directories.
-
-    `kept_by_wipe` may list patterns of the files that an operator would put on a new disk.
-    """
-
+    @method(needs="unsettled")
     def survives_wipe(self, topology: Topology) -> bool:
         """Return whether a settled system loses nothing if one node comes back without data."""
-
-
-@runtime_checkable
-class SurvivesCorruption(Protocol):
-    """Optional: let hunts flip bits in the data files of one follower."""
+        return False
 
     def survives_corruption(self, topology: Topology) -> bool:
-        """Return whether clients see no wrong data and lose none while the others are intact."""
+        """Return whether clients see no wrong data if bits flip in the files of one follower."""
+        return False
 
+    @method(may_raise=True, duration=Duration.WHILE_COMPUTING)
+    def read_replica(self, topology: Topology, node: str) -> Replica | Iterable[Replica]:
+        """Return what one node holds, so that replicas are compared. Not used beside `dump`."""
+        return ()
 
-@runtime_checkable
-class Settled(Protocol):
-    """Optional: report whether the system has settled after healing."""
+    @method(duration=Duration.WHILE_COMPUTING, check=("a mapping of JSON values by node", _is_dump))
+    def dump(self, topology: Topology) -> Mapping[str, Value]:
+        """Return the content of each replica that answers at the end of the run, by node."""
+        return {}
 
-    def unsettled(self, topology: Topology) -> str | None:
-        """Return in one line what has not settled yet, or None if everything has."""
-
-
-@runtime_checkable
-class LimitsSettling(Protocol):
-    """Optional: set how long to wait for the system to settle, see `Settled`.
-
-    By default it is the recovery bound. A longer limit keeps a slow machine from ending the wait
-    too early, and leaves the bound that the checker `recovery` enforces as it is.
-    """
-
-    @property
-    def settle_limit_s(self) -> float:
-        """The time limit, which is multiplied by the cluster's pace."""
-
-
-@runtime_checkable
-class Traces(Protocol):
-    """Optional: provide the traces of nodes."""
-
+    @method(needs="read_trace")
     def trace_path(self, node: str) -> str:
-        """Return the path of a node's trace on the node."""
+        """Return the path at which a node writes its trace."""
+        raise NotImplementedError
 
+    @method(needs="trace_path", duration=Duration.WHILE_COMPUTING)
     def read_trace(self, node: str, data: bytes) -> Trace:
         """Parse a trace and report its gaps; never raises because of its content."""
+        raise NotImplementedError
 
-
-@runtime_checkable
-class TracePieces(Traces, Protocol):
-    """Optional: parse a trace piece by piece. Traces over 256 MiB are then not cut."""
-
+    @method(needs="read_trace", duration=Duration.WHILE_COMPUTING, accepts=Iterable)
     def read_trace_pieces(
         self, node: str, pieces: Iterable[bytes]
     ) -> Iterator[Mapping[str, Value] | str]:
-        """Yield the records of a trace, and a line of text for each gap; never raises."""
+        """Yield the records of a long trace, and a line of text for each gap; never raises.
+
+        Without this method, traces are cut after 256 MiB.
+        """
+        raise NotImplementedError
 
 
-@runtime_checkable
-class Dump(Protocol):
-    """Optional: provide the content of each replica."""
-
-    def dump(self, topology: Topology) -> Mapping[str, Value]:
-        """Return the content of each replica that answers, by node."""
+def compares_replicas(system: System, topology: Topology) -> bool:
+    """Return whether the dumps of a run come from `read_replica`."""
+    reads = implemented(system.read_replica) and not implemented(system.dump)
+    return bool(reads) and len(topology.nodes) > 1
 
 
-@runtime_checkable
-class ReadsReplicas(Protocol):
-    """Optional: let the checker `convergence` compare the replicas after each run."""
-
-    def read_replica(self, topology: Topology, node: str) -> Replica | Iterable[Replica]:
-        """Return what this node holds, within a time limit; after an exception it is left out."""
+def needed_packages(system: System, *, has_home: bool) -> Sequence[str]:
+    """Return the Debian packages that a system's hosts need. has_home: it was given a home."""
+    return system.packages_with_home if has_home else system.packages
 
 
 class ReleaseSource(Protocol):

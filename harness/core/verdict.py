@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import NamedTuple, Protocol
+from typing import Annotated, NamedTuple
 
 import msgspec
 
@@ -14,6 +14,7 @@ from splitbrain.core.anomalies import severity_of as severity_of  # noqa: PLC041
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.gaps import Gap
 from splitbrain.core.operation import Operation
+from splitbrain.core.plugin import STRICT, Duration, Plugin, derived, hyphenated_name, method
 from splitbrain.core.value import Value
 
 
@@ -138,6 +139,24 @@ class Verdict:
         ordered = sorted(self.anomalies, key=lambda anomaly: severity_of(anomaly.name))
         object.__setattr__(self, "anomalies", tuple(ordered))
 
+    @staticmethod
+    def of(anomalies: Iterable[Anomaly], /, **stats: Value) -> Verdict:
+        """Return a verdict with these figures: invalid if there are anomalies, or else valid."""
+        found = tuple(anomalies)
+        return Verdict(
+            status=Status.INVALID if found else Status.VALID, anomalies=found, stats=stats
+        )
+
+    @staticmethod
+    def unknown(reason: str, /, **stats: Value) -> Verdict:
+        """Return the verdict for a promise that was never put to the test."""
+        return unknown(reason, **stats)
+
+    @staticmethod
+    def figures(**stats: Value) -> Verdict:
+        """Return only figures, which make a run neither valid nor invalid."""
+        return figures(**stats)
+
     @property
     def valid(self) -> bool:
         return self.status is Status.VALID
@@ -233,26 +252,23 @@ class Failure(NamedTuple):
         return f"{self.checker}: {self.anomaly}" if self.checker else self.anomaly
 
 
-class Checker(Protocol):
-    """Judges evidence: pure, without files, plots or clock.
+class Checker(Plugin):
+    """Judges evidence: pure, without files, plots or clock. Only `check` is required."""
 
-    name: as in reports. needs: the kinds of evidence that it requires; if one is missing its
-    verdict is unknown and names it.
-    """
+    name: Annotated[str, STRICT] = derived(hyphenated_name)
+    """The name of its verdict in reports. Default: "durable-index" for the class `DurableIndex`."""
+    needs: Annotated[Collection[Need], STRICT] = frozenset({Need.HISTORY})
+    """The kinds of evidence that it reads. If one is missing, the verdict is unknown and names it.
+    Default: the history."""
 
-    @property
-    def name(self) -> str:
-        """The name under which the verdict is stored."""
-
-    @property
-    def needs(self) -> frozenset[Need]:
-        """The kinds of evidence that the checker requires."""
-
-    def parameters(self) -> Mapping[str, Value]:
-        """Return the parameters from which the catalogue can create this checker again."""
-
+    @method(required=True, duration=Duration.WHILE_COMPUTING, may_raise=True, accepts=object)
     def check(self, evidence: Evidence) -> Verdict:
         """Return a verdict. Any exception is reported as an unknown verdict."""
+        raise NotImplementedError
+
+    def parameters(self) -> Mapping[str, Value]:
+        """Return the arguments with which it can be created again; they are stored with the run."""
+        return {}
 
 
 def verdict_to_value(verdict: Verdict) -> Value:

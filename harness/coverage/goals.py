@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 import msgspec
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Trace
 from splitbrain.core.fault import Condition
 from splitbrain.core.options import options_of
 from splitbrain.core.resource_limits import no_collection
+from splitbrain.core.system import System
 from splitbrain.core.trace_events import Record, records_with
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import GOALS, Verdict
@@ -118,9 +118,9 @@ class Goal:
         return cls.from_value(value)
 
 
-def goals_of(system: object) -> tuple[Goal, ...]:
+def goals_of(system: System) -> tuple[Goal, ...]:
     """Return the goals that a system declares.
 
     Raises: UsageError for an invalid goal.
     """
-    return tuple(Goal.from_value(value, name) for name, value in abilities_of(system).goals.items())
+    return tuple(Goal.from_value(value, name) for name, value in system.goals.items())

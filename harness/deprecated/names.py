@@ -75,6 +75,8 @@ MERGED: Mapping[str, str] = {
     "core.bug": "core.finding",
     "core.client": "core.conversation",
     "core.evidence": "core.message",
+    "core.fault_slots": "nemeses.slots",
+    "core.fault_targets": "nemeses.targets",
     "core.history": "core.from_frame",
     "core.names": "core.known_names core.listed_names",
     "core.node_time": "core.dated_lines",
@@ -146,7 +148,7 @@ MODULES: Mapping[str, tuple[str, ...]] = {
     "splitbrain.nemeses.complete": ("splitbrain.nemeses.adapter",),
     "splitbrain.nemeses.draw": ("splitbrain.nemeses.even_schedule",),
     "splitbrain.nemeses.mix": ("splitbrain.nemeses.even_schedule",),
-    "splitbrain.nemeses.timing": ("splitbrain.nemeses.slots", "splitbrain.core.fault"),
+    "splitbrain.nemeses.timing": ("splitbrain.core.fault_slots", "splitbrain.core.fault"),
     "splitbrain.workloads.key_by_key": ("splitbrain.workloads.keyed",),
     f"{_TESTED}.node.actors.chain": (f"{_REFERENCE}.node.actors.kinds",),
     f"{_TESTED}.node.actors.counter": (f"{_REFERENCE}.node.actors.kinds",),
@@ -194,6 +196,57 @@ _GENERATORS = {
     name: f"splitbrain.deprecated.generators:{name}" for name in ("NEMESIS", "clients", "nemesis")
 }
 
+FORMER_PROTOCOLS: Mapping[str, Mapping[str, str]] = {
+    "splitbrain.core.system:System": {
+        "DeclaresOperations": "functions",
+        "DeclaresNodes": "usual_nodes",
+        "DeclaresMemory": "needed_memory_mb",
+        "DeclaresPackages": "packages",
+        "RunsFromHome": "home",
+        "DeclaresReleases": "releases",
+        "ReportsVersion": "version",
+        "DeclaresMounts": "mounts",
+        "ClientsShareMemory": "clients_share",
+        "DriverMayCrash": "driver_may_crash",
+        "AfterStart": "after_start",
+        "AfterEnd": "after_end",
+        "DeclaresLogLines": "log_lines",
+        "DeclaresCheckers": "judged_by",
+        "DeclaresGuarantees": "guarantee",
+        "DeclaresGoals": "goals",
+        "Thresholds": "thresholds",
+        "DeclaresDrawableOptions": "drawable_options",
+        "Primaries": "primaries",
+        "ChangesMembers": "members change_members",
+        "LimitsMemberChanges": "can_change_members",
+        "RestartsAfterDiskFault": "to_restart",
+        "DeclaresAdminCommands": "admin_commands",
+        "DeclaresFailpoints": "failpoint_port",
+        "SurvivesWipe": "survives_wipe",
+        "SurvivesCorruption": "survives_corruption",
+        "Settled": "unsettled",
+        "LimitsSettling": "settle_limit_s",
+        "Traces": "trace_path read_trace",
+        "TracePieces": "trace_path read_trace read_trace_pieces",
+        "Dump": "dump",
+        "ReadsReplicas": "read_replica",
+    },
+    "splitbrain.core.nemesis:Nemesis": {
+        "SimpleNemesis": "inject heal",
+        "Prepares": "prepare",
+        "DeclaresParams": "params",
+        "RefusesFaults": "refused",
+        "Varies": "varied",
+        "Aims": "aimed",
+    },
+}
+"""By the base class that declares them now: the members of each former protocol."""
+
+
+def _protocols(base: str) -> Mapping[str, str]:
+    return {name: f"splitbrain.deprecated.protocols:{name}" for name in FORMER_PROTOCOLS[base]}
+
+
 NAMES: Mapping[str, Mapping[str, str]] = {
     "splitbrain": {"Bed": "splitbrain.core.facets:Testbed"},
     "splitbrain.catalog": {
@@ -239,8 +292,13 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "where": "splitbrain.core.crash:located_error",
     },
     "splitbrain.core.fault": {
-        "KnowsParams": "splitbrain.core.fault:DeclaresParams",
-        "Preparing": "splitbrain.core.fault:Prepares",
+        **_protocols("splitbrain.core.nemesis:Nemesis"),
+        **{
+            name: f"splitbrain.core.nemesis:{name}"
+            for name in ("Nemesis", "by_kind", "resolved_by")
+        },
+        "KnowsParams": "splitbrain.deprecated.protocols:DeclaresParams",
+        "Preparing": "splitbrain.deprecated.protocols:Prepares",
         "Resolved": "splitbrain.core.fault:ResolvedFault",
         "Shape": "splitbrain.core.fault:DrawContext",
         "View": "splitbrain.core.fault:ClusterView",
@@ -258,8 +316,9 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "World": "splitbrain.core.simulated:SimulatedCluster",
     },
     "splitbrain.core.system": {
-        "JudgedBy": "splitbrain.core.system:DeclaresCheckers",
-        "Speaks": "splitbrain.core.system:DeclaresOperations",
+        **_protocols("splitbrain.core.system:System"),
+        "JudgedBy": "splitbrain.deprecated.protocols:DeclaresCheckers",
+        "Speaks": "splitbrain.deprecated.protocols:DeclaresOperations",
     },
     "splitbrain.findings": {
         name: f"splitbrain.gate.findings:{name}"

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import fields
-from types import SimpleNamespace
-from typing import cast
 
 from splitbrain.core.facets import HostStress, Testbed
-from splitbrain.core.fault import OPTIONAL_MEMBERS, Nemesis
 from splitbrain.core.former_names import warn_once
 
 METHODS: Mapping[str, Mapping[str, str]] = {
@@ -59,17 +56,6 @@ class FormerTestbed(Testbed):
         return self.stress
 
 
-def with_former_testbed(nemesis: Nemesis) -> Nemesis:
-    """Return a user-defined nemesis whose methods get the testbed that they were written for."""
-
-    def converted(method: Callable[..., object]) -> Callable[..., object]:
-        return lambda testbed, *rest: method(FormerTestbed.of(testbed), *rest)
-
-    found = SimpleNamespace()
-    for name in ("kind", "draw", "resolve", *OPTIONAL_MEMBERS):
-        if hasattr(nemesis, name):
-            setattr(found, name, getattr(nemesis, name))
-    for name in ("unavailable", "prepare", "inject", "heal"):
-        if hasattr(nemesis, name):
-            setattr(found, name, converted(getattr(nemesis, name)))
-    return cast("Nemesis", found)
+def with_former_testbed(method: Callable[..., object]) -> Callable[..., object]:
+    """Return a method of a user's nemesis that gets the testbed that it was written for."""
+    return lambda testbed, *rest: method(FormerTestbed.of(testbed), *rest)

@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
 from splitbrain import catalog
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.run import DRAWINGS, Plan
@@ -81,9 +80,9 @@ def _for_this_machine(plan: Plan, options: PlanOptions) -> Plan:
     """
     system = catalog.system(plan.system, plan.options, seed=plan.seed)
     workload = catalog.workload(plan.workload)
-    is_apart = abilities_of(system).driver_may_crash
+    is_apart = system.driver_may_crash
     is_apart = is_apart and not share_memory(system, workload, workload.vocabulary)
-    most_nodes = abilities_of(system).usual_nodes or HOSTS
+    most_nodes = system.usual_nodes or HOSTS
     usual_nodes = catalog.node_count_of(plan.cluster) or min(plan.node_count, most_nodes)
     return replace(
         plan,

@@ -11,8 +11,8 @@ from dataclasses import replace
 from typing import Any
 
 from splitbrain import catalog
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.fault import DrawContext
+from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS, LIMITS, Plan
 from splitbrain.core.value import Value
@@ -81,9 +81,9 @@ def _near(usual: float, factor: float, name: str) -> float:
 
 
 def _drawable_options(base: Plan) -> Mapping[str, Sequence[Value]]:
-    drawable = abilities_of(
-        catalog.system(base.system, base.options, seed=base.seed)
-    ).drawable_options
+    drawable = implemented(
+        catalog.system(base.system, base.options, seed=base.seed).drawable_options
+    )
     return {} if drawable is None else drawable(catalog.workload(base.workload).name)
 
 

@@ -6,10 +6,9 @@ from collections.abc import Mapping, Sequence
 
 from splitbrain import catalog
 from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Vocabulary
-from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin import implemented, unwrapped
 from splitbrain.core.roles import node_count
 from splitbrain.core.simulated import Simulated, require_simulated
 from splitbrain.core.value import Value
@@ -20,7 +19,7 @@ NODES = 5
 
 def is_simulated(system: str) -> bool:
     """Return whether a system can run in the simulator."""
-    return isinstance(catalog.system(system, {}, seed=0), Simulated)
+    return isinstance(unwrapped(catalog.system(system, {}, seed=0)), Simulated)
 
 
 def supports(
@@ -31,7 +30,7 @@ def supports(
     Raises: UsageError for an unknown system, or one that does not run on this cluster.
     """
     tested = catalog.system(system, options or {}, seed=0)
-    count = node_count(abilities_of(tested).roles) or catalog.node_count_of(cluster) or NODES
+    count = node_count(tested.roles) or catalog.node_count_of(cluster) or NODES
     built = cluster_for_systems(cluster, count, {}, tested)
     if built.cluster_kind.is_simulated:
         require_simulated(tested)
@@ -54,7 +53,7 @@ def supported_workloads(
     same name with other arguments is left out, as `accounts` is for a `bank`.
     """
     names = [name for name in catalog.WORKLOADS if supports(system, name, cluster, options)]
-    default = abilities_of(catalog.system(system, options or {}, seed=0)).default_workload
+    default = catalog.system(system, options or {}, seed=0).default_workload
     if default not in (*catalog.WORKLOADS, *MAELSTROM_WORKLOADS):
         return [default, *names]
     if default not in names:

@@ -7,11 +7,12 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from splitbrain import catalog
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.effects import EFFECTS, TRANSIENT, Effect, declared_effects, gravest
 from splitbrain.core.facets import Testbed
-from splitbrain.core.fault import Aims, At, DrawContext, Fault, Nemesis, Schedule, Varies, in_role
+from splitbrain.core.fault import At, DrawContext, Fault, Schedule, in_role
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Inject
@@ -102,16 +103,16 @@ class FaultKind:
     @property
     def is_trap(self) -> bool:
         """Whether it crashes at a file operation."""
-        return getattr(self.nemesis, "at_file_operations", False)
+        return self.nemesis.at_file_operations
 
     @property
     def is_clean_stop(self) -> bool:
         """After a crash most systems verify their files; after a clean stop they trust them."""
-        return getattr(self.nemesis, "stops_cleanly", False)
+        return self.nemesis.stops_cleanly
 
     @property
     def runs_alone(self) -> bool:
-        return getattr(self.nemesis, "runs_alone", False)
+        return self.nemesis.runs_alone
 
     @property
     def ends_by_itself(self) -> bool:
@@ -129,7 +130,7 @@ class FaultKind:
 
     @property
     def can_deliver_partly(self) -> bool:
-        return hasattr(self.nemesis, "partial") and len(self.testbed.nodes) > 1
+        return bool(implemented(self.nemesis.partial)) and len(self.testbed.nodes) > 1
 
     @property
     def can_cut_one_role(self) -> bool:
@@ -178,18 +179,15 @@ class FaultKind:
 
     def partial(self, who: str, rng: Keyed) -> Mapping[str, Value] | None:
         """Return parameters under which only some messages arrive, if it has such."""
-        partial = getattr(self.nemesis, "partial", None)
-        return partial(self._target_name(who), rng, self.context) if callable(partial) else None
+        return self.nemesis.partial(self._target_name(who), rng, self.context)
 
     def mild(self, rng: Keyed) -> Mapping[str, Value] | None:
         """Return parameters under which a system just works more slowly, if it has such."""
-        mild = getattr(self.nemesis, "mild", None)
-        return mild(rng) if callable(mild) else None
+        return self.nemesis.mild(rng)
 
     def repeated(self, rng: Keyed) -> Mapping[str, Value] | None:
         """Return parameters under which it pauses threads again and again, if it has such."""
-        repeated = getattr(self.nemesis, "repeated", None)
-        return repeated(rng) if self.effect == THREAD_PAUSE and callable(repeated) else None
+        return self.nemesis.repeated(rng) if self.effect == THREAD_PAUSE else None
 
     def lacks_files(self, observed: Observed) -> str | None:
         """Return what to do if it needs files of the daemons, and none are known."""
@@ -204,8 +202,7 @@ class FaultKind:
         return None
 
     def _is_refused(self, fault: Fault) -> bool:
-        nemesis = self.nemesis
-        return hasattr(nemesis, "refused") and nemesis.refused(fault, self.testbed) is not None
+        return self.nemesis.refused(fault, self.testbed) is not None
 
     def _draw(self, target: str, rng: Keyed) -> Sequence[Fault]:
         def fault(target: Value, params: Mapping[str, Value]) -> Fault:
@@ -219,10 +216,10 @@ class FaultKind:
             )
 
         nemesis, context = self.nemesis, self.context
-        if isinstance(nemesis, Aims):
+        if implemented(nemesis.aimed):
             params = nemesis.aimed(target, rng, context)
             return [] if params is None else [fault(target, params)]
-        if isinstance(nemesis, Varies):
+        if implemented(nemesis.varied):
             return checked(self.name, lambda: [nemesis.varied(fault(target, {}), rng, context)])
         # What is meant for one node may be aimed at any, but the system need not survive it on all.
         drawn = rng.shuffled(checked(self.name, lambda: nemesis.draw(rng, context)))
@@ -255,9 +252,8 @@ def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
             or Effect.CHANGES_MEMBERS not in declared_effects(nemesis)
         )
     ]
-    survives = abilities_of(system).survives_corruption
     wants_more = "all" in plan.nemeses and Corruption.kind not in requested and not context.roles
-    if wants_more and survives and survives(cluster.topology):
+    if wants_more and system.survives_corruption(cluster.topology):
         nemeses.append(Corruption())
     # Scenarios are set up with the first kind of an effect, which a user's must not displace.
     own = {kind for kind, name in requested.items() if not catalog.is_builtin("nemesis", name)}
@@ -296,7 +292,7 @@ def with_recorded(
     """Return the kinds with the effects that runs have recorded, by the name of the kind."""
     return [
         kind
-        if hasattr(kind.nemesis, "effects")
+        if kind.nemesis.effects is not None
         else replace(kind, recorded=effects.get(kind.name, frozenset()))
         for kind in kinds
     ]

@@ -15,8 +15,9 @@ from dataclasses import dataclass, field
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import ContractError
-from splitbrain.core.fault import Aims, in_role
+from splitbrain.core.fault import in_role
 from splitbrain.core.observed import FileOperation
+from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import (
     AwaitFailover,
@@ -532,4 +533,4 @@ class ScenarioWriter:
 
 def _complete(kind: FaultKind) -> Mapping[str, Value] | None:
     """Return parameters that take a node out altogether; None if the nemesis has to draw them."""
-    return {} if isinstance(kind.nemesis, Aims) else None
+    return {} if implemented(kind.nemesis.aimed) else None

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 
 from splitbrain import catalog
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.operation import CAS, WRITE
+from splitbrain.core.plugin import implemented
 from splitbrain.core.role_systems import reports_leader
 from splitbrain.coverage.summary import REPORTED_LEADER, Tested
 from splitbrain.planner.design import Leadership, is_confirmed
@@ -135,14 +135,14 @@ def _of_crash_points(known: Knowledge) -> Iterator[tuple[str, str]]:
 
 
 def _of_members(known: Knowledge, kinds: Sequence[FaultKind]) -> Iterator[tuple[str, str]]:
-    abilities = abilities_of(known.usual.system)
+    system = known.usual.system
     if _guesses_leader(known, kinds) and not known.experience.observed.stood_out:
         yield "faults aimed at a leader", "if there is one, add `def primaries(self, topology)`"
-    if {WRITE.name, CAS.name}.intersection(abilities.functions or ()) == {WRITE.name}:
+    if {WRITE.name, CAS.name}.intersection(system.functions or ()) == {WRITE.name}:
         yield (
             "compare-and-set",
             'add "cas" to `functions`, and `def cas(self, connection, key, pair)`',
         )
     for member, what, line in _MEMBERS:
-        if not getattr(abilities, member):
+        if not implemented(getattr(system, member)):
             yield what, f"add `{line}`"

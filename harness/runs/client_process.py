@@ -11,7 +11,6 @@ from splitbrain import catalog
 from splitbrain.core.client import with_addresses
 from splitbrain.core.errors import ESCAPES, HarnessError
 from splitbrain.core.journal import encode
-from splitbrain.core.plugin_calls import guarded
 from splitbrain.runs.local_files import use_home
 from splitbrain.runtime.client_process import (
     Assignment,
@@ -31,7 +30,7 @@ def main() -> None:
     try:
         system = catalog.system(given.system, given.options, seed=given.seed)
         use_home(system, given.home)
-        factory = guarded("system", system, "client")(given.vocabulary, given.topology)
+        factory = system.client(given.vocabulary, given.topology)
     except ESCAPES as error:
         why = str(error) if isinstance(error, HarnessError) else raised(error)
         connection.sendall(encode(Ready(error=f"a client process cannot create clients: {why}")))

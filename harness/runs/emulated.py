@@ -29,12 +29,14 @@ from splitbrain.cluster.replay.image import (
 from splitbrain.cluster.replay.machine import Machine, Saved, qemu_version
 from splitbrain.cluster.replay.own_machine import OwnMachine, Step
 from splitbrain.cluster.replay.private_files import apparent_secrets
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import HarnessError, InterruptedRunError, UsageError
 from splitbrain.core.evidence import MACHINE
-from splitbrain.core.fault import Prepares, Schedule
+from splitbrain.core.fault import Schedule
 from splitbrain.core.journal import Header, Phase
+from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin_calls import is_users
 from splitbrain.core.run import Monitor, Plan, Progress
+from splitbrain.core.system import needed_packages
 from splitbrain.core.value import Value
 from splitbrain.executors.origin import plugin_files, require_relative, write_files
 from splitbrain.nemeses.branch import Branch
@@ -245,7 +247,7 @@ class EmulatedLifecycle(MachineRunner):
         experiment, plan = self._experiment, self._experiment.plan
         cluster = experiment.cluster
         assert isinstance(cluster, Replay)
-        packages = abilities_of(experiment.system).needed_packages(has_home=plan.home is not None)
+        packages = needed_packages(experiment.system, has_home=plan.home is not None)
         cluster.require_packages(packages)
         settings = Settings(
             node_count=plan.node_count,
@@ -300,7 +302,10 @@ def set_up_plan(plan: Plan, kinds: Sequence[str]) -> Plan:
 def _changes_set_up(name: str) -> bool:
     """Return whether a nemesis, or one of a package, needs something before the daemons start."""
     nemeses = map(catalog.nemesis, catalog.expanded([name])[0])
-    return any(isinstance(nemesis, Prepares | Upgrade) for nemesis in nemeses)
+    return any(
+        implemented(nemesis.prepare) or is_users(nemesis) or isinstance(nemesis, Upgrade)
+        for nemesis in nemeses
+    )
 
 
 def saved_steps(plan: Plan, kinds: Sequence[str]) -> Sequence[Plan]:

@@ -7,27 +7,23 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from splitbrain.catalog.contracts import plugin_code
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, daemons_of
 from splitbrain.core.errors import ContractError, FaultError, HarnessError, UsageError
 from splitbrain.core.fault import (
     ClusterView,
-    DeclaresParams,
     Fault,
-    Nemesis,
-    RefusesFaults,
     ResolvedFault,
     Schedule,
     Start,
     When,
-    resolved_by,
 )
 from splitbrain.core.host import Topology
 from splitbrain.core.names import did_you_mean
-from splitbrain.core.plugin_calls import guarded
+from splitbrain.core.nemesis import Nemesis, resolved_by
+from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.simulated import SimulatedCluster, require_simulated
 from splitbrain.core.system import DaemonSpec, System
@@ -47,7 +43,7 @@ def require_faults(
     Raises: UsageError or ContractError for one that cannot be used.
     """
     nodes = cluster.topology.nodes
-    primaries = nodes[:1] if abilities_of(system).primaries else ()
+    primaries = nodes[:1] if implemented(system.primaries) else ()
     has_daemons = any("daemon" in fault.params for fault in schedule)
     daemons = _daemons(system, cluster, seed) if has_daemons else {}
     for fault in schedule:
@@ -61,8 +57,10 @@ def require_faults(
         nemesis = nemeses[fault.kind]
         with plugin_code(f"the fault {fault.id!r}"), naming_fault(fault):
             _require_start(fault.start, system, nodes)
-            if isinstance(nemesis, DeclaresParams):
-                _require_params(nemesis, fault, {name for at in daemons.values() for name in at})
+            if nemesis.params is not None:
+                _require_params(
+                    nemesis.params, fault, {name for at in daemons.values() for name in at}
+                )
             try:
                 resolved_by(nemesis, fault, view)
             except UsageError:
@@ -104,7 +102,7 @@ def naming_fault(fault: Fault) -> Iterator[None]:
 
 
 def _require_supported(nemesis: Nemesis, fault: Fault, system: System, cluster: Cluster) -> None:
-    if not isinstance(nemesis, RefusesFaults):
+    if not implemented(nemesis.refused):
         return
     reason = nemesis.refused(fault, make_testbed(system, cluster))
     if reason is not None:
@@ -118,14 +116,14 @@ def _require_start(start: Start, system: System, nodes: Sequence[str]) -> None:
     if condition.node is not None and condition.node not in nodes:
         message = f"start: there is no node {condition.node!r}; there are {', '.join(nodes)}"
         raise UsageError(message)
-    if condition.source == "trace" and abilities_of(system).trace_path is None:
+    if condition.source == "trace" and implemented(system.trace_path) is None:
         raise UsageError(f"start: the system {system.name!r} writes no traces to wait for")
 
 
-def _require_params(nemesis: DeclaresParams, fault: Fault, daemons: set[str]) -> None:
-    unknown = sorted(set(fault.params) - nemesis.params)
+def _require_params(params: Collection[str], fault: Fault, daemons: set[str]) -> None:
+    unknown = sorted(set(fault.params) - set(params))
     if unknown:
-        known = ", ".join(sorted(nemesis.params)) or "none"
+        known = ", ".join(sorted(params)) or "none"
         raise UsageError(f"params: there is no {unknown[0]!r} of {fault.kind}; there are {known}")
     daemon = fault.params.get("daemon")
     if not isinstance(daemon, str):
@@ -148,8 +146,7 @@ def _daemons(system: System, cluster: Cluster, seed: int) -> Mapping[str, Sequen
             # A system may tell its nodes apart by their addresses.
             addresses = {node: f"127.0.0.{number}" for number, node in enumerate(nodes, 1)}
             topology = Topology(addresses=addresses, roles=cluster.topology.roles)
-            daemons = guarded("system", system, "daemons")
-            specs = {node: daemons(node, topology) for node in nodes}
+            specs = {node: system.daemons(node, topology) for node in nodes}
     return {node: [spec.name for spec in items] for node, items in specs.items()}
 
 

@@ -21,14 +21,13 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, cast
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, daemons_of
 from splitbrain.core.effects import TRANSIENT
 from splitbrain.core.errors import HarnessError, InterruptedRunError
 from splitbrain.core.evidence import OLD_DATA, Evidence
-from splitbrain.core.fault import Prepares
 from splitbrain.core.observed import observed_in
 from splitbrain.core.operation import TXN, Vocabulary
+from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.core.value import canonical
@@ -96,8 +95,8 @@ class KeptHosts(RunHosts):
         else:
             self._system, self._runs = experiment.system, 0
         # Traces and dumps are complete only once the daemons have stopped.
-        abilities = abilities_of(self._system)
-        cluster.keeps_daemons = shares_daemons and not (abilities.trace_path or abilities.dump)
+        has_evidence = implemented(self._system.trace_path) or implemented(self._system.dump)
+        cluster.keeps_daemons = shares_daemons and not has_evidence
         return replace(experiment, cluster=cluster, plan=self._with_data_dirs(experiment.plan))
 
     def _cluster_for(self, wanted: SshCluster[Any]) -> SshCluster[Any]:
@@ -237,5 +236,5 @@ def _system_of(plan: Plan) -> str:
 def _setup_of(experiment: Experiment) -> str:
     """Return what two experiments must have in common to use the same daemons."""
     plan = experiment.plan
-    arms = any(isinstance(nemesis, Prepares) for nemesis in experiment.nemeses.values())
+    arms = any(implemented(nemesis.prepare) for nemesis in experiment.nemeses.values())
     return canonical([_system_of(plan), {**plan.options}, arms])

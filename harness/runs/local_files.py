@@ -6,18 +6,15 @@ import logging
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import cast
 
 from splitbrain import catalog
 from splitbrain.cluster.embedded.network_namespace import machine_network
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, can_mount, daemons_of
 from splitbrain.core.errors import ESCAPES, ContractError, PluginTimeoutError, UsageError
 from splitbrain.core.role_systems import parts_of
 from splitbrain.core.run import Plan
 from splitbrain.core.system import (
     ReleaseSource,
-    RunsFromHome,
     System,
 )
 from splitbrain.releases.cache import fetch_release, has_release, release_path
@@ -50,12 +47,12 @@ def _default_release(plan: Plan, system: System) -> str | None:
     has_own = catalog.cluster_kind(plan.cluster).has_programs
     if plan.home is not None or has_own or plan.cluster_options.get("attach"):
         return None
-    return abilities_of(system).default_release
+    return system.default_release
 
 
 def releases_of(system: System) -> ReleaseSource:
     """Return where the releases of a system come from. Raises: UsageError if it has none."""
-    releases = abilities_of(system).releases
+    releases = system.releases
     if releases is None:
         message = f"there are no releases of {system.name} to fetch"
         raise UsageError(message, advice="download one, and name its directory with --home")
@@ -69,10 +66,10 @@ def use_home(system: System, home: str | None) -> None:
     """
     if home is None:
         return
-    if not abilities_of(system).takes_home:
+    if not hasattr(system, "home"):
         message = f"the system {system.name} cannot run other programs than its own"
         raise UsageError(message, advice="leave out --home, or give its class an attribute `home`")
-    cast("RunsFromHome", system).home = home
+    system.home = home
 
 
 def mount_files(plan: Plan, system: System, cluster: Cluster, homes: Collection[str] = ()) -> None:
@@ -84,7 +81,7 @@ def mount_files(plan: Plan, system: System, cluster: Cluster, homes: Collection[
     and for a cluster whose hosts cannot have files of this machine.
     """
     left_out = mounts_left_out(system, cluster)
-    declared = [path for path in abilities_of(system).mounts if path not in left_out]
+    declared = [path for path in system.mounts if path not in left_out]
     declared += filter(None, (getattr(part, "home", None) for part in parts_of(system).values()))
     paths = {Path(path).resolve() for path in (*plan.files(), *homes, *declared)}
     if cluster.hidden_dirs and not catalog.is_builtin("system", plan.system):
@@ -127,7 +124,7 @@ def mounts_left_out(system: System, cluster: Cluster) -> Mapping[str, str]:
     why = "it is not on this machine" if can_mount(cluster) else "this cluster mounts no files"
     return {
         path: f"{str(path)!r} of the system's 'mounts' is ignored: {why}"
-        for path in abilities_of(system).mounts
+        for path in system.mounts
         if not (can_mount(cluster) and Path(path).exists())
     }
 

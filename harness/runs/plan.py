@@ -10,9 +10,9 @@ from pathlib import Path
 from types import MappingProxyType
 
 from splitbrain import catalog
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import HarnessError, PluginTimeoutError, UsageError
 from splitbrain.core.fault import At, DrawContext, Fault, Schedule
+from splitbrain.core.plugin import implemented
 from splitbrain.core.plugin_calls import with_timeout
 from splitbrain.core.roles import node_count
 from splitbrain.core.run import FOR_FAILOVER, LIMITS, Plan
@@ -122,14 +122,14 @@ def _has_own_times(name: str, plan: Plan) -> bool:
     """Return whether the faults of a nemesis must come at the times that it draws."""
     try:
         nemesis = catalog.nemesis(name)
-        if hasattr(nemesis, "own_times") or catalog.is_builtin("nemesis", name):
-            return bool(getattr(nemesis, "own_times", False))
+        if nemesis.own_times is not None or catalog.is_builtin("nemesis", name):
+            return bool(nemesis.own_times)
         system = catalog.system(plan.system, plan.options, seed=plan.seed)
         context = DrawContext(
             nodes=tuple(f"n{number}" for number in range(1, plan.node_count + 1)),
             time_limit_s=plan.time_limit_s,
-            powers=frozenset({"primaries"} if abilities_of(system).primaries else ()),
-            commands=tuple(abilities_of(system).admin_commands),
+            powers=frozenset({"primaries"} if implemented(system.primaries) else ()),
+            commands=tuple(system.admin_commands),
         )
         return draws_timetable(nemesis, context)
     except PluginTimeoutError:
@@ -151,15 +151,15 @@ def default_workload(
     system: str, seed: int, options: Mapping[str, Value] = MappingProxyType({})
 ) -> str:
     """Return the default workload of a system, which is created with its options for it."""
-    return abilities_of(catalog.system(system, options, seed=seed)).default_workload
+    return catalog.system(system, options, seed=seed).default_workload
 
 
 def _default_nodes(system: str, seed: int, options: PlanOptions) -> int | None:
     """Return the default number of nodes of a system that the user named, if it declares one."""
     if options.node_count is not None:
         return None
-    abilities = abilities_of(catalog.system(system, options.options, seed=seed))
-    return node_count(abilities.roles) or abilities.usual_nodes
+    tested = catalog.system(system, options.options, seed=seed)
+    return node_count(tested.roles) or tested.usual_nodes
 
 
 def nodes_of_roles(plan: Plan) -> int | None:
@@ -167,7 +167,7 @@ def nodes_of_roles(plan: Plan) -> int | None:
     fixed = catalog.node_count_of(plan.cluster)
     if fixed is not None and catalog.cluster(plan.cluster, node_count=fixed).roles:
         return fixed
-    return node_count(abilities_of(catalog.system(plan.system, plan.options, seed=plan.seed)).roles)
+    return node_count(catalog.system(plan.system, plan.options, seed=plan.seed).roles)
 
 
 def _defaults(options: PlanOptions) -> Plan:

@@ -15,9 +15,9 @@ from typing import Any, cast
 from msgspec import json, structs
 
 from splitbrain import catalog
-from splitbrain.catalog.contracts import plugin_code, require_checker, require_daemons
+from splitbrain.catalog.contracts import plugin_code, require_daemons
+from splitbrain.checkers.shared.adapter import CheckerAdapter, adapted
 from splitbrain.checking.checked_level import with_level
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import (
     Cluster,
     daemons_of,
@@ -26,27 +26,25 @@ from splitbrain.core.effects import STOPPING, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
 from splitbrain.core.errors import ESCAPES, ContractError, PluginError, UsageError
 from splitbrain.core.evidence import OLD_DATA, PLAN_WARNINGS, Evidence
-from splitbrain.core.fault import (
-    BRANCH,
-    After,
-    At,
-    DrawContext,
-    Fault,
-    Nemesis,
-    Schedule,
-    by_kind,
-)
+from splitbrain.core.fault import BRANCH, After, At, DrawContext, Fault, Schedule
 from splitbrain.core.guarantee import FACT, UNPROMISED
+from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implemented
 from splitbrain.core.plugin_adapter import warnings_of
-from splitbrain.core.plugin_calls import guarded, is_users, with_timeout
+from splitbrain.core.plugin_calls import is_users, with_timeout
 from splitbrain.core.role_systems import leading_roles
 from splitbrain.core.roles import ROLES, assigned, named, split_aim
 from splitbrain.core.run import ALL_DRAWINGS, CATCH_UP, DRAWINGS, FOR_FAILOVER, LIMITS, Plan
-from splitbrain.core.simulated import SimulatedCluster, require_hosted, require_simulated
+from splitbrain.core.simulated import (
+    SimulatedCluster,
+    client_cores,
+    require_hosted,
+    require_simulated,
+)
 from splitbrain.core.system import (
     System,
+    compares_replicas,
     recovery_bound_s,
 )
 from splitbrain.core.value import Value, require_value
@@ -123,7 +121,7 @@ def _prepared(plan: Plan) -> Prepared:
         require_hosted(system)
     require_allowed(nemeses, optional, cluster)
     mount_files(plan, system, cluster, homes=with_upgrades(plan, system, cluster, nemeses))
-    cluster.require_memory(abilities_of(system).needed_memory_mb)
+    cluster.require_memory(system.needed_memory_mb)
     cluster.precheck()
     vocabulary = workload.vocabulary if own_clients else vocabulary_of(workload, system, cluster)
     _require_final_read(workload, vocabulary)
@@ -150,7 +148,7 @@ def _prepared(plan: Plan) -> Prepared:
     with plugin_code(f"{plan.workload}: setup"):
         workload.setup(load)  # reports invalid parameters before there are hosts
     warnings = (
-        *abilities_of(system).warnings,
+        *warnings_of(system, *nemeses.values(), *checkers),
         *near_misses,
         *mounts_left_out(system, cluster).values(),
     )
@@ -159,7 +157,10 @@ def _prepared(plan: Plan) -> Prepared:
     if has_users_workload and isinstance(workload, NewKeys):
         facts[OLD_DATA] = True
     if unpromised is not None:
-        names = {checker.name for checker in workload.checkers(load)} - {*ALWAYS, *plan.checkers}
+        names = {adapted(checker).name for checker in workload.checkers(load)} - {
+            *ALWAYS,
+            *plan.checkers,
+        }
         facts[UNPROMISED] = dict.fromkeys(sorted(names), unpromised)
         warnings += (f"{unpromised}: an anomaly makes the run unknown, not invalid",)
     experiment = Experiment(
@@ -240,7 +241,7 @@ def _always(system: System, cluster: Cluster) -> Sequence[str]:
     """Return the checkers of every run that can judge this one."""
     applies = {
         "logs": _has_logs(system, cluster),
-        "convergence": abilities_of(system).compares_replicas(cluster.topology),
+        "convergence": compares_replicas(system, cluster.topology),
     }
     return [name for name in (*ALWAYS, "convergence") if applies.get(name, True)]
 
@@ -260,7 +261,8 @@ def cluster_for_systems(
     """
     cluster = catalog.cluster(name, node_count=node_count, options=options)
     cluster.withhold_addresses()
-    if roles := assigned(abilities_of(system).roles, cluster.roles, cluster.topology.nodes):
+    system = System() if system is None else system
+    if roles := assigned(system.roles, cluster.roles, cluster.topology.nodes):
         leading = leading_roles(system, roles, guesses=guesses_leader)
         cluster.assign_roles(
             {name: structs.replace(role, leader=name in leading) for name, role in roles.items()}
@@ -277,7 +279,7 @@ def vocabulary_of(workload: Workload, system: System, cluster: Cluster) -> Vocab
     """
     whole = workload.vocabulary
     spare = frozenset(workload.optional)
-    functions = abilities_of(system).functions
+    functions = system.functions
     if implemented(workload.process) and not whole.functions:
         return _all_operations(workload, system, cluster)
     if functions is not None:
@@ -309,7 +311,7 @@ def _all_operations(workload: Workload, system: System, cluster: Cluster) -> Voc
     advice = 'name the operations in the workload: `vocabulary = Vocabulary.of("read", "write")`'
     if not is_users(system):
         raise UsageError(f"the workload {workload.name!r} has no vocabulary", advice=advice)
-    whole = Vocabulary.of(*sorted(abilities_of(system).functions or ()))
+    whole = Vocabulary.of(*sorted(system.functions or ()))
     try:
         _require_client(system, cluster, whole)
     except (ContractError, PluginError):
@@ -354,14 +356,10 @@ def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) ->
     """
     if isinstance(cluster, SimulatedCluster):
         with plugin_code(system.name):
-            guarded("system", require_simulated(system), "client_core")(
-                vocabulary, cluster.topology
-            )
+            client_cores(system, vocabulary, cluster.topology)
         return
-    if not hasattr(system, "client"):
-        raise ContractError(f"{system.name} has no `client`", advice="write one, or add --commands")
     try:
-        guarded("system", system, "client")(vocabulary, cluster.topology)
+        system.client(vocabulary, cluster.topology)
     except UsageError:
         raise
     except ESCAPES:
@@ -370,8 +368,7 @@ def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) ->
 
 def share_memory(system: System, workload: Workload, vocabulary: Vocabulary) -> bool:
     """Return whether the clients of a run must be in one process."""
-    clients_share = abilities_of(system).clients_share
-    return bool(implemented(workload.clients) or (clients_share and clients_share(vocabulary)))
+    return bool(implemented(workload.clients) or system.clients_share(vocabulary))
 
 
 def _require_spreadable(
@@ -521,7 +518,7 @@ def _overtime(
 def draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
     """Return what nemeses may know when they draw faults for a plan."""
     interval = {} if plan.interval_s is None else {"interval_s": plan.interval_s}
-    powers = {"primaries"} if abilities_of(system).primaries or plan.observes else set()
+    powers = {"primaries"} if implemented(system.primaries) or plan.observes else set()
     if clients_reason(make_testbed(system, cluster)) is None:
         powers.add("clients")
     return DrawContext(
@@ -529,7 +526,7 @@ def draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
         time_limit_s=plan.time_limit_s,
         powers=frozenset(powers),
         events=tuple(structs.replace(goal.condition, count=1) for goal in goals_of(system)),
-        commands=tuple(abilities_of(system).admin_commands),
+        commands=tuple(system.admin_commands),
         failover_s=plan.failover_s or failover_of(system),
         roles=cluster.topology.roles,
         aims=_aims(plan, cluster),
@@ -618,15 +615,14 @@ def _checkers(
     known = {"faults": required_faults, "logs": _log_lines(system)}
     known["stats"] = {"floor_during": workload.floor.during, "floor_after": workload.floor.after}
     with plugin_code(f"{plan.workload}: checkers"):
-        for checker in workload.checkers(load):
-            require_checker(checker, plan.workload)
+        for given in workload.checkers(load):
+            checker = CheckerAdapter.of(given, plan.workload)
             if checker.name in checkers:
                 raise ContractError(f"{plan.workload}: two checkers are named {checker.name!r}")
             checkers[checker.name] = checker
-    abilities = abilities_of(system)
-    own = [*abilities.checkers]
-    if abilities.judged_by is not None:
-        own += abilities.judged_by(plan.workload, plan.parameters)
+    own = [*system.checkers, *system.judged_by(plan.workload, plan.parameters)]
+    if system.availability is not None:
+        own.append("availability")
     for name in dict.fromkeys((*always, *own, *plan.checkers)):
         if name in checkers:
             continue
@@ -639,7 +635,7 @@ def _checkers(
 
 def _log_lines(system: System) -> Mapping[str, Value]:
     """Return the parameters of the checker `logs`: the patterns that the system declares."""
-    lines = abilities_of(system).log_lines
+    lines = system.log_lines
     if lines is None:
         return {}
     return {"alarming": list(lines.alarming), "ordinary": list(lines.ordinary)}
@@ -655,7 +651,6 @@ def _has_logs(system: System, cluster: Cluster) -> bool:
 
 
 def _recipe(checker: Checker) -> Value:
-    has_parameters = hasattr(checker, "parameters")  # a minimal plug-in may have none
     with plugin_code(f"the checker {checker.name!r}: parameters"):
-        parameters = guarded("checker", checker, "parameters")() if has_parameters else {}
+        parameters = checker.parameters()
         return {"name": checker.name, "parameters": require_value(dict(parameters))}

@@ -10,10 +10,10 @@ from itertools import pairwise
 
 from splitbrain import catalog
 from splitbrain.cluster.embedded.network_namespace import machine_network
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, can_mount
 from splitbrain.core.errors import SetupError, UsageError
-from splitbrain.core.fault import Nemesis
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.nemeses.upgrade import Upgrade
@@ -99,7 +99,7 @@ def _newest(plan: Plan, system: System) -> str:
         message = f"{source.origin} lists no releases of {source.program}"
         raise UsageError(message, advice='name one in the fault: "params": {"release": "1.2.3"}')
     versions.sort(key=lambda item: [*map(int, item.split("."))])
-    supports = abilities_of(system).supports_upgrade
+    supports = implemented(system.supports_upgrade)
     if supports is None or (plan.home and not plan.release):  # the user knows what is there
         usable = versions
     elif plan.release is None:

@@ -11,14 +11,14 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from itertools import chain
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, ExpectedLog, Log, Trace
 from splitbrain.core.fault import Schedule
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.log_encodings import without_utf_16
-from splitbrain.core.system import DaemonSpec, System
+from splitbrain.core.plugin import implemented
+from splitbrain.core.system import DaemonSpec, System, compares_replicas
 from splitbrain.core.value import Value
 from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.fetcher import Fetcher
@@ -38,17 +38,17 @@ def expected_evidence(
     schedule: Schedule,
 ) -> ExpectedEvidence:
     """Return the evidence that a run must leave. specs: the daemons of each node."""
-    nodes, abilities = tuple(cluster.topology.nodes), abilities_of(system)
+    nodes = tuple(cluster.topology.nodes)
     return ExpectedEvidence(
         nodes=nodes,
-        traces=nodes if abilities.trace_path else (),
+        traces=nodes if implemented(system.trace_path) else (),
         logs=tuple(
             ExpectedLog(node=node, daemon=name)
             for node in nodes
             for spec in specs.get(node, ())
             for name, _ in _log_files(cluster, node, spec)
         ),
-        dumps=abilities.dump is not None or abilities.compares_replicas(cluster.topology),
+        dumps=implemented(system.dump) is not None or compares_replicas(system, cluster.topology),
         checkers=tuple(checkers),
         faults=tuple(fault.id for fault in schedule),
         marks_exits=getattr(cluster.daemons, "marks_exits", True),
@@ -88,25 +88,23 @@ class Collector:
     def collect(self) -> Evidence:
         """Collect dumps from the running daemons, stop them, then collect traces and logs."""
         evidence = Evidence()
-        nodes, abilities = self.cluster.topology.nodes, abilities_of(self.system)
+        nodes, system = self.cluster.topology.nodes, self.system
         with self.surviving():
             if not self.has_started:
                 pass  # asking would take minutes, and another service may be on the daemons' ports
-            elif abilities.dump is not None:
-                evidence = replace(evidence, dumps=abilities.dump(self.cluster.topology))
-            elif abilities.compares_replicas(self.cluster.topology):
+            elif implemented(system.dump):
+                evidence = replace(evidence, dumps=system.dump(self.cluster.topology))
+            elif compares_replicas(system, self.cluster.topology):
                 evidence = replace(evidence, dumps=self.read_replicas())
         with self.surviving():
             self.check_daemons()
         with self.surviving():
             self._stop()
-        if abilities.trace_path is not None:
+        if implemented(system.trace_path):
             traces: dict[str, Trace] = {}
             for node in nodes:
                 with self.surviving():
-                    traces[node] = self.keep_trace(
-                        node, self._trace(node, abilities.trace_path(node))
-                    )
+                    traces[node] = self.keep_trace(node, self._trace(node, system.trace_path(node)))
             evidence = replace(evidence, traces=traces)
         logs: list[Log] = []
         with self.surviving():
@@ -122,17 +120,16 @@ class Collector:
 
     def _trace(self, node: str, path: str) -> Iterator[Mapping[str, Value] | str]:
         """Yield the records of a node's trace, and a line for each gap."""
-        abilities = abilities_of(self.system)
-        assert abilities.read_trace is not None
+        system = self.system
         try:
-            if abilities.read_trace_pieces is not None:
-                yield from abilities.read_trace_pieces(node, self.fetcher.pieces(node, path))
+            if implemented(system.read_trace_pieces):
+                yield from system.read_trace_pieces(node, self.fetcher.pieces(node, path))
                 return
             data = self.cluster.host(node).get(path, limit_bytes=TRACE_LIMIT_BYTES)
         except HarnessError as error:
             yield f"not collected: {error}"
             return
-        trace = abilities.read_trace(node, data)
+        trace = system.read_trace(node, data)
         yield from trace.records
         yield from trace.gaps
         if len(data) >= TRACE_LIMIT_BYTES:

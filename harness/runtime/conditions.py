@@ -13,11 +13,11 @@ from typing import Generic, Protocol, TypeVar
 
 import msgspec
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError, RemoteError
 from splitbrain.core.fault import Condition, When
 from splitbrain.core.journal import JournalSource
+from splitbrain.core.plugin import implemented
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
 from splitbrain.runtime.background import in_background
@@ -189,7 +189,7 @@ def _files(
             for spec in specs.get(node, ())
             for path in cluster.log_paths(node, spec)
         ]
-    elif (trace_path := abilities_of(system).trace_path) is not None:
+    elif (trace_path := implemented(system.trace_path)) is not None:
         files = [(node, trace_path(node)) for node in nodes]
     if not files:
         raise HarnessError(f"the system {system.name!r} writes no {condition.source}s to wait for")

@@ -12,9 +12,10 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from splitbrain.core.episode import Episode, Episodes
-from splitbrain.core.fault import Fault, Nemesis, Schedule
+from splitbrain.core.fault import Fault, Schedule
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import FaultState
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.generators.limits import TimeLimit
 from splitbrain.runtime.pacer import OVER, Pacer, Waiting
 

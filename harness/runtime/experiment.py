@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.fault import Nemesis, Schedule
+from splitbrain.core.fault import Schedule
 from splitbrain.core.generator import Invocation
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.roles import Roles
 from splitbrain.core.run import Plan

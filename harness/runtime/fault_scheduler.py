@@ -57,16 +57,15 @@ from splitbrain.core.fault import (
     ClusterView,
     Fault,
     Injection,
-    Nemesis,
     ResolvedFault,
     Schedule,
     When,
     reference_of,
-    resolved_by,
 )
 from splitbrain.core.journal import FaultEvent, FaultState, Note
+from splitbrain.core.nemesis import LAYERED, Nemesis, resolved_by
+from splitbrain.core.plugin import Rules
 from splitbrain.core.plugin_calls import as_plugin_error, is_users, supervision
-from splitbrain.core.plugin_methods import Method
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.runtime.completion import one_line
@@ -87,18 +86,6 @@ INJECT_PATIENCE_S = 15.0
 RETRY_S = 0.1
 
 
-_LAYERED = (
-    "network",
-    "clocks",
-    "stress",
-    "disks",
-    "dns",
-    "resets",
-    "cancels",
-    "data_files",
-    "daemons",
-)
-"""The facets that keep a layer for each fault; daemons start best when all else is healed."""
 _UNHEALED = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 
 
@@ -295,7 +282,7 @@ class ActiveSchedule:
 
     def _overdue(self, entry: ScheduledFault, why: str, waited_s: float) -> str | None:
         """Give up a user's `heal` that says "not yet" for longer than a call may take."""
-        limit_s = supervision().limits(Method()).idle_s
+        limit_s = supervision().limits(Rules()).idle_s
         if waited_s <= limit_s or not is_users(self.nemeses[entry.fault.kind]):
             return None
         message = f"{entry.fault.kind} was not healed within {limit_s:g} s: {why}"
@@ -439,7 +426,9 @@ class ActiveSchedule:
         assert entry.recorder is not None
         while True:
             with contextlib.suppress(StillInjectingError):
-                return self.nemeses[entry.fault.kind].inject(entry.recorder.testbed, resolved)
+                injection = self.nemeses[entry.fault.kind].inject(entry.recorder.testbed, resolved)
+                assert isinstance(injection, Injection)  # the adapter makes one of a user's proof
+                return injection
             for other in self._entries:
                 if self._ended and other.state == FaultState.ACTIVE:
                     other.heal_at_s = 0.0
@@ -447,7 +436,7 @@ class ActiveSchedule:
 
     def _begin(self, entry: ScheduledFault) -> bool:
         """Resolve the fault's targets and journal them; return whether that was possible."""
-        runs_alone = getattr(self.nemeses[entry.fault.kind], "runs_alone", False)
+        runs_alone = self.nemeses[entry.fault.kind].runs_alone
         if runs_alone and any(other.state in _UNHEALED for other in self._opened()):
             raise NotInjectedYetError("it waits until no other fault is active")
         resolved = self._resolve(entry)
@@ -575,7 +564,7 @@ class ActiveSchedule:
 
     def _remove_layer(self, layer: str) -> None:
         """Undo what a user's nemesis did through facets, since its own `heal` does not work."""
-        for name in _LAYERED:
+        for name in LAYERED:
             if (facet := getattr(self.testbed, name)) is not None:
                 with contextlib.suppress(Exception):  # the fault counts as not healed anyway
                     facet.heal(layer)

@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
-from splitbrain.core.system import DaemonSpec
+from splitbrain.core.plugin import implemented
+from splitbrain.core.system import DaemonSpec, System
 
 logger = logging.getLogger(__name__)
 
@@ -31,7 +31,7 @@ class Fetcher:
     """Fetches files that only grow."""
 
     cluster: Cluster
-    system: object
+    system: System
     """Its traces are fetched early if it can read them in pieces."""
     folder: Path
     """For what was fetched early; the files in it have no names, and end with this process."""
@@ -81,10 +81,10 @@ class Fetcher:
 
     def _growing(self, specs: Mapping[str, Sequence[DaemonSpec]]) -> Iterator[tuple[str, str]]:
         """Yield traces and the output of daemons; a daemon may rotate the logs that it names."""
-        abilities = abilities_of(self.system)
+        system = self.system
         for node in self.cluster.topology.nodes:
-            if abilities.trace_path and abilities.read_trace_pieces:
-                yield node, abilities.trace_path(node)
+            if implemented(system.trace_path) and implemented(system.read_trace_pieces):
+                yield node, system.trace_path(node)
             for spec in specs.get(node, ()):
                 paths = self.cluster.log_paths(node, spec)
                 yield from ((node, path) for path in paths if path not in spec.logs)

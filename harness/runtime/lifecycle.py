@@ -14,7 +14,6 @@ from typing import Any, TypeVar, cast
 
 from msgspec import json
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.client import ClientFactory
 from splitbrain.core.crash import located_error
 from splitbrain.core.episode import failover_s
@@ -34,28 +33,28 @@ from splitbrain.core.evidence import (
     Evidence,
 )
 from splitbrain.core.facets import Testbed
-from splitbrain.core.fault import Nemesis, Prepares, Schedule, When
+from splitbrain.core.fault import Schedule, When
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import (
     INTERRUPTED,
     Phase,
 )
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.observed import OBSERVED
+from splitbrain.core.plugin import Rules, implemented
 from splitbrain.core.plugin_calls import (
     Supervision,
     as_plugin_error,
     call_plugin,
-    guarded,
     is_users,
     supervised,
     supervision,
 )
-from splitbrain.core.plugin_methods import Method
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.scenario import PLAYED, Played
 from splitbrain.core.schedule_validation import without_kinds
-from splitbrain.core.system import recovery_bound_s
+from splitbrain.core.system import needed_packages, recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.watchdog import with_heartbeat
 from splitbrain.core.workload import Load, known_facts
@@ -124,7 +123,6 @@ class Lifecycle:
         self._before_load = before_load
         self._cluster = experiment.cluster
         self._system = experiment.system
-        self._abilities = abilities_of(experiment.system)
         self._run = run
         self._monitor = monitor
         self._control = control
@@ -202,7 +200,7 @@ class Lifecycle:
             agent_command=self._agents.watching,
         )
         has_users_clients = is_users(self._system) or is_users(self._workload)
-        heartbeat = with_heartbeat(own.limits(Method())) if has_users_clients else nullcontext()
+        heartbeat = with_heartbeat(own.limits(Rules())) if has_users_clients else nullcontext()
         with supervised(own), heartbeat:
             return self._supervised()
 
@@ -278,7 +276,7 @@ class Lifecycle:
         self._control.check()
         count = self._plan.node_count
         hosts = f"{count} {self._cluster.name} host{'' if count == 1 else 's'}"
-        packages = self._abilities.needed_packages(has_home=self._plan.home is not None)
+        packages = needed_packages(self._system, has_home=self._plan.home is not None)
         self._interruptibly(lambda: self._cluster.require_packages(packages), grace_s=STEP_GRACE_S)
         self._monitor.message(f"bringing up {hosts}")
         note = partial(self._records.note, "info")
@@ -336,7 +334,7 @@ class Lifecycle:
         testbed = self._testbed()
         self._select_nemeses(specs, testbed)
         for nemesis in self._nemeses.values():
-            if isinstance(nemesis, Prepares):
+            if implemented(nemesis.prepare):
                 nemesis.prepare(testbed)
 
     def _select_nemeses(self, specs: Specs, testbed: Testbed) -> None:
@@ -424,10 +422,10 @@ class Lifecycle:
         self._run.write_json("schedule.json", schedule.to_value())
 
     def _record_version(self) -> None:
-        if self._abilities.version is None:
+        if implemented(self._system.version) is None:
             return
         try:
-            version = one_line(str(self._abilities.version(self._cluster.topology)))
+            version = one_line(str(self._system.version(self._cluster.topology)))
         except ESCAPES:
             logger.info("the system does not report its version", exc_info=True)
         else:
@@ -464,7 +462,7 @@ class Lifecycle:
             idle=self._while_idle,
             hurried=lambda: self._control.stopped,
         )
-        primaries, cluster = self._abilities.primaries, self._cluster
+        primaries, cluster = implemented(self._system.primaries), self._cluster
         if primaries and not cluster.cluster_kind.is_simulated:  # there, traces show who leads
             query = partial(primaries, cluster.topology)
             self._leaders = LeaderWatch(query, self._records.append, self._timing.now_ns)
@@ -530,7 +528,7 @@ class Lifecycle:
 
     def _scenario_player(self, pacer: Pacer, played: Played) -> ScenarioPlayer:
         overtime, facts = self._experiment.overtime, self._system.facts
-        primaries, topology = self._abilities.primaries, self._cluster.topology
+        primaries, topology = implemented(self._system.primaries), self._cluster.topology
 
         def leaders() -> tuple[str, ...]:
             with suppress(Exception):  # a fault that needs the leader is missed, and says why
@@ -584,7 +582,7 @@ class Lifecycle:
     def _settler(self) -> Settler:
         return Settler(
             experiment=self._experiment,
-            abilities=self._abilities,
+            system=self._system,
             timing=self._timing,
             control=self._control,
             bound_s=self._recovery_bound_s(),
@@ -613,7 +611,7 @@ class Lifecycle:
     def _cannot_cancel(self) -> str | None:
         if self._experiment.own_clients is None:
             with suppress(Exception):  # most clients cannot tell, and some need the daemons
-                clients = guarded("system", self._system, "client")
+                clients = self._system.client
                 factory = clients(self._experiment.vocabulary, self._cluster.topology)
                 reason: str | None = call_plugin(
                     "creating a client", lambda: _cannot_cancel(factory)
@@ -674,7 +672,7 @@ class Lifecycle:
     def _read_replicas(self) -> Mapping[str, Value]:
         reader = ReplicaReader(
             has_users_system=is_users(self._system),
-            abilities=self._abilities,
+            system=self._system,
             topology=self._cluster.topology,
             bound_s=self._recovery_bound_s(),
             now_s=self._now_s,
@@ -693,8 +691,7 @@ class Lifecycle:
             if self._interpreter is not None:
                 self._interpreter.close()
         with self._surviving():
-            if self._abilities.after_end is not None:
-                self._abilities.after_end(self._cluster.topology)
+            self._system.after_end(self._cluster.topology)
         with self._surviving():
             try:
                 self._hosts.take_down(self._clean_end())

@@ -21,6 +21,7 @@ from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.role_systems import reports_leader
 from splitbrain.core.run import Plan
+from splitbrain.core.system import System
 from splitbrain.runtime.background import in_background
 from splitbrain.runtime.hosts import Specs
 
@@ -118,7 +119,7 @@ class Observer:
             Observed(file_operations=operations, guesses=self._guesses, declared=self._declared)
         )
 
-    def aiming(self, testbed: Testbed, system: object = None) -> Testbed:
+    def aiming(self, testbed: Testbed, system: System = None) -> Testbed:
         """Return a testbed that guesses the leaders which the system does not report."""
         is_reported = testbed.primaries is not None if system is None else reports_leader(system)
         if is_reported or not self._plan.observes:

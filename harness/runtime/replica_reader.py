@@ -12,11 +12,11 @@ from functools import partial
 
 import msgspec
 
-from splitbrain.core.abilities import Abilities
 from splitbrain.core.crash import client_error_text
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin_calls import call_plugin
 from splitbrain.core.replica import NodeReadings, Reading, Replica, by_part, conflicts, differ
+from splitbrain.core.system import System
 from splitbrain.core.value import Value, require_value
 from splitbrain.runtime.completion import one_line
 
@@ -30,7 +30,7 @@ CONFIRMING_PAUSE_S = 1.0
 class ReplicaReader:
     """Reads the replicas of a system that has `read_replica`."""
 
-    abilities: Abilities
+    system: System
     topology: Topology
     bound_s: float
     """How long replicas without a position may take to become equal."""
@@ -64,17 +64,15 @@ class ReplicaReader:
         return found
 
     def _has_settled(self) -> bool:
-        unsettled = self.abilities.unsettled
-        return unsettled is None or unsettled(self.topology) is None
+        return self.system.unsettled(self.topology) is None
 
     def _read(
         self, node: str, before: NodeReadings, suspects: set[str], *, is_due: bool
     ) -> NodeReadings:
         """Read a node. suspects: the parts to read in detail. is_due: no replica may lag now."""
-        assert self.abilities.read_replica is not None
         readings = {}
         try:
-            found = self.abilities.read_replica(self.topology, node)
+            found = self.system.read_replica(self.topology, node)
             for replica in [found] if isinstance(found, Replica) else found:
                 details = replica.details if replica.part in suspects else None
                 if details is not None and self.has_users_system:

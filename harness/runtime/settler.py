@@ -7,11 +7,12 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
 
-from splitbrain.core.abilities import Abilities
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin import implemented
 from splitbrain.core.plugin_calls import allowing
 from splitbrain.core.polling import pause_after
+from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
 from splitbrain.generators import DONE, Invocation, limit, once, repeat, reserve, until_ok
@@ -38,7 +39,7 @@ class Settler:
     """Decides how long a run waits for its system, after the start and after the faults."""
 
     experiment: Experiment
-    abilities: Abilities
+    system: System
     timing: Timing
     control: Control
     bound_s: float
@@ -68,14 +69,14 @@ class Settler:
 
         The reason is None if the system settled within its recovery bound.
         """
-        if self.abilities.unsettled is None:
+        if implemented(self.system.unsettled) is None:
             return True, None
         limit_s, late, down_s = self.settle_limit_s(), None, math.inf
         deadline, bound_s = self.now_s() + limit_s, self.now_s() + self.bound_s
         while True:
             began_s = self.now_s()
             with allowing(limit_s):
-                reason = self.abilities.unsettled(self._topology)
+                reason = self.system.unsettled(self._topology)
             self.wait_for(f"the system to settle: {reason}" if reason else "")
             if reason is None or self.control.stopped:
                 return reason is None, reason or late
@@ -92,9 +93,9 @@ class Settler:
 
     def settle_limit_s(self) -> float:
         bound_s, patience_s = self.bound_s, self.experiment.patience_s
-        if self.abilities.settle_limit_s is None:
+        if self.system.settle_limit_s is None:
             return bound_s
-        limit_s = self.abilities.settle_limit_s * self._topology.pace
+        limit_s = self.system.settle_limit_s * self._topology.pace
         return limit_s if patience_s is None else min(limit_s, max(bound_s, patience_s))
 
     def final_limit_s(self, load: Load, *, is_settled: bool) -> float:
@@ -118,7 +119,7 @@ class Settler:
         left_s = healed_s + self.bound_s - self.now_s()
         answered = workers.counts().get("ok", 0) > before
         if has_lost_key := workers.has_lost_key:
-            answered = is_sound and self.abilities.unsettled is not None
+            answered = is_sound and implemented(self.system.unsettled) is not None
         if answered or not has_final or left_s < 0 or self.experiment.plan.operations is not None:
             return not has_lost_key
         is_sparse = has_lost_key or not self.experiment.plan.awaits_recovery
@@ -217,7 +218,10 @@ class Settler:
         that reports when it has settled has had its time before the final reads, so it gets one
         round; none in the simulator, which has no connections.
         """
-        missing_keys, has_had_time = self.experiment.missing_keys, bool(self.abilities.unsettled)
+        missing_keys, has_had_time = (
+            self.experiment.missing_keys,
+            bool(implemented(self.system.unsettled)),
+        )
         if missing_keys is None or self._is_fixed or (has_had_time and self._is_simulated):
             return
         deadline_s, pause_s = healed_s + (0.0 if has_had_time else self.bound_s), FIRST_REREAD_S

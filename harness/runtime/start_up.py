@@ -11,7 +11,6 @@ from functools import partial
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, can_mount
 from splitbrain.core.crash import step_error_text
 from splitbrain.core.errors import (
@@ -23,6 +22,7 @@ from splitbrain.core.errors import (
     UsageError,
 )
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin import implemented
 from splitbrain.core.plugin_calls import allowing, as_plugin_error
 from splitbrain.core.role_systems import parts_of
 from splitbrain.core.start_order import awaited_daemons
@@ -67,10 +67,14 @@ class StartUp:
             passed_s, taken_s = time.monotonic() - began_s, self._start(due) or {}
             ready_s |= {node: passed_s + taken_s[node] for node, _ in group if node in taken_s}
             for role in parts.keys() - {topology.role_of(node) for node, _ in left}:
-                abilities = abilities_of(parts.pop(role))
-                self._repeat(f"after_start of {role}", abilities.after_start, topology.of(role))
-                self._repeat(role, abilities.unsettled, topology.of(role), gives_reason=True)
-        self._repeat("after_start", abilities_of(system).after_start, topology)
+                part = parts.pop(role)
+                self._repeat(
+                    f"after_start of {role}", implemented(part.after_start), topology.of(role)
+                )
+                self._repeat(
+                    role, implemented(part.unsettled), topology.of(role), gives_reason=True
+                )
+        self._repeat("after_start", implemented(system.after_start), topology)
         return {node: ready_s[node] for node in specs if node in ready_s}
 
     def _start(self, specs: Specs) -> Mapping[str, float] | None:

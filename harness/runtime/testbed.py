@@ -7,13 +7,13 @@ from dataclasses import dataclass, fields
 from functools import partial
 from types import MappingProxyType
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster, can_mount
 from splitbrain.core.effects import Effect, declared_effects
 from splitbrain.core.errors import UsageError
 from splitbrain.core.facets import CallLater, Cancels, Facets, Testbed
-from splitbrain.core.fault import Nemesis
 from splitbrain.core.host import Topology
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.plugin import implemented
 from splitbrain.core.system import AdminCommand, System
 from splitbrain.runtime.cancellations import Cancellations
 from splitbrain.runtime.hosts import Specs
@@ -33,13 +33,11 @@ def make_testbed(
 
     cancels: those of the run's clients, once there are any.
     """
-    abilities = abilities_of(system)
-    primaries, to_restart = abilities.primaries, abilities.to_restart
+    primaries, to_restart = implemented(system.primaries), implemented(system.to_restart)
     topology, has_hosts = cluster.topology, not cluster.cluster_kind.is_simulated
-    admin = {name: partial(_run, item, topology) for name, item in abilities.admin_commands.items()}
-    survives_wipe, unsettled = abilities.survives_wipe, abilities.unsettled
-    port = abilities.failpoint_port if has_hosts else None
-    may_wipe = has_hosts and not cluster.is_attached and survives_wipe and survives_wipe(topology)
+    admin = {name: partial(_run, item, topology) for name, item in system.admin_commands.items()}
+    port = system.failpoint_port if has_hosts else None
+    may_wipe = has_hosts and not cluster.is_attached and system.survives_wipe(topology)
     return Testbed(
         nodes=cluster.topology.nodes,
         host=cluster.host,
@@ -54,8 +52,8 @@ def make_testbed(
         to_restart=None if to_restart is None else partial(to_restart, cluster.topology),
         upgrade=Upgrades(cluster) if can_mount(cluster) else None,
         admin=admin if admin and has_hosts else None,
-        kept_by_wipe=abilities.kept_by_wipe if may_wipe else None,
-        unsettled=lambda: unsettled(topology) if unsettled else None,
+        kept_by_wipe=system.kept_by_wipe if may_wipe else None,
+        unsettled=partial(system.unsettled, topology),
         failpoints={node: (at, port) for node, at in topology.addresses.items()} if port else None,
         cancels=(cancels or Cancellations()) if has_hosts else None,
         pace=topology.pace,
@@ -123,12 +121,11 @@ def _limits(testbed: Testbed, cluster: Cluster) -> str:
 
 
 def _members_of(system: System, topology: Topology) -> _Members | None:
-    abilities = abilities_of(system)
-    if abilities.members is None or abilities.change_members is None:
+    if implemented(system.change_members) is None:
         return None
-    if abilities.can_change_members is not None and not abilities.can_change_members(topology):
+    if not system.can_change_members(topology):
         return None
-    return _Members(abilities.members, abilities.change_members, topology)
+    return _Members(system.members, system.change_members, topology)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,9 +13,9 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.effects import Effect, declared_effects
 from splitbrain.core.evidence import DISTURBED
 from splitbrain.core.facets import Threads
-from splitbrain.core.fault import Nemesis
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.journal import FaultEvent
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.places import PAUSES
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value

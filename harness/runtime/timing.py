@@ -20,8 +20,8 @@ from splitbrain.core.evidence import Message
 from splitbrain.core.facets import CallLater
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Header, Note
-from splitbrain.core.plugin_calls import call_plugin, guarded, is_users
-from splitbrain.core.simulated import WALL_NS, SimulatedCluster, require_simulated
+from splitbrain.core.plugin_calls import call_plugin, is_users
+from splitbrain.core.simulated import WALL_NS, SimulatedCluster, client_cores, require_simulated
 from splitbrain.core.watchdog import Step
 from splitbrain.deprecated.clients import with_exchange
 from splitbrain.runtime.client_process import Assignment
@@ -97,7 +97,7 @@ class Timing:
         nodes = () if cluster.is_attached else topology.nodes
 
         def install(node: str) -> None:
-            guarded("system", system, "install")(cluster.host(node), topology)
+            system.install(cluster.host(node), topology)
 
         with ThreadPoolExecutor(max_workers=INSTALL_WIDTH) as pool:
             for done in [pool.submit(copy_context().run, install, node) for node in nodes]:
@@ -112,8 +112,7 @@ class Timing:
         nodes, timeout_s = topology.client_nodes, plan.operation_timeout_s * topology.pace
         if plan.client_processes == 1:
             if clients is None:
-                client = guarded("system", experiment.system, "client")
-                clients = client(experiment.vocabulary, topology)
+                clients = experiment.system.client(experiment.vocabulary, topology)
             return Interpreter(
                 journal=journal,
                 client_factory=with_addresses(clients, topology.addresses),
@@ -213,11 +212,10 @@ class VirtualTiming(Timing):
         self, experiment: Experiment, journal: Journal, clients: ClientFactory | None
     ) -> Workers:
         system, topology = require_simulated(experiment.system), experiment.cluster.topology
-        client_core = guarded("system", system, "client_core")
         return VirtualInterpreter(
             world=self._world,
             journal=journal,
-            core_factory=with_exchange(client_core(experiment.vocabulary, topology)),
+            core_factory=with_exchange(client_cores(system, experiment.vocabulary, topology)),
             nodes=topology.client_nodes,
             concurrency=experiment.plan.concurrency,
             operation_timeout_s=experiment.plan.operation_timeout_s * topology.pace,

@@ -7,11 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol, runtime_checkable
 
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import ESCAPES
 from splitbrain.core.host import Topology
-from splitbrain.core.plugin_calls import guarded
+from splitbrain.core.plugin import implemented
 from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
@@ -46,7 +45,7 @@ class Upgrades:
         """
         topology, daemons = self.cluster.topology, self.cluster.daemons
         assert isinstance(daemons, ReplacesDaemons)
-        specs = guarded("system", release, "daemons")(node, topology)
+        specs = release.daemons(node, topology)
         before = _version(release, topology, node, limit_s=0.0)
         daemons.terminate(layer, [node])
         replaced = daemons.replace(layer, node, specs)
@@ -61,7 +60,7 @@ class Upgrades:
 
 def _version(system: System, topology: Topology, node: str, *, limit_s: float) -> str | None:
     """Return what a node reports within the time limit; None if it does not."""
-    version = abilities_of(system).version
+    version = implemented(system.version)
     if version is None:
         return None
     alone = replace(topology, addresses={node: topology.addresses[node]})

@@ -25,6 +25,7 @@ from splitbrain.core.findings import (
 )
 from splitbrain.core.observed import observed_in
 from splitbrain.core.places import pauses_in
+from splitbrain.core.plugin import unwrapped
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Played, Scenario
 from splitbrain.core.suspects import described, earliest, suspects_of
@@ -243,7 +244,7 @@ def _execute(plan: Plan, *, store: Path, monitor: Monitor) -> RunResult:
     checkers, recipes = list(ready.checkers), list(ready.recipes)
     for index, checker in enumerate(checkers):
         if isinstance(checker, Stats):
-            checkers[index] = stats = replace(checker, floor_during=0)
+            checkers[index] = stats = replace(unwrapped(checker), floor_during=0)
             recipes[index] = {"name": stats.name, "parameters": dict(stats.parameters())}
     ready = replace(ready, checkers=tuple(checkers), recipes=tuple(recipes))
     return execute(plan, store=store, monitor=monitor, prepared=ready, control=_AbandonedWhenLate())

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checking.check import show_path
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import OVERTIME
 from splitbrain.core.fault import BRANCH, Schedule
@@ -279,7 +278,7 @@ def _reproducible(
     Only if that does not fail, repeat the whole run.
     """
     path, target = stored.path, oracle.target
-    thresholds = abilities_of(prepare(plan).experiment.system).thresholds
+    thresholds = prepare(plan).experiment.system.thresholds
     defaults = catalog.system_defaults(plan.system)
 
     def shrinker_of(plan: Plan, result: RunResult) -> Shrinker:

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from splitbrain import catalog
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
+from splitbrain.core.plugin import unwrapped
 from splitbrain.core.run import Plan
 from splitbrain.executors.origin import plugin_files
 
@@ -45,11 +45,12 @@ def archive_of(plans: Sequence[Plan], store: Path) -> bytes:
 def _named(plan: Plan) -> Iterator[Path]:
     """Yield the home, mounts, `--commands`, and programs that options or the system's file name."""
     system = catalog.system(plan.system, plan.options, seed=plan.seed)
-    named = (*plan.files(), *abilities_of(system).mounts, plan.parameters.get("directory"))
+    named = (*plan.files(), *system.mounts, plan.parameters.get("directory"))
     yield from (Path(str(path)) for path in named if path)
     values: list[object] = [*plan.options.values()]
     if not catalog.is_builtin("system", plan.system):
-        for holder in (system, type(system), sys.modules.get(type(system).__module__)):
+        own = unwrapped(system)
+        for holder in (own, type(own), sys.modules.get(type(own).__module__)):
             values += getattr(holder, "__dict__", {}).values()
     for value in values:
         is_file = isinstance(value, str | Path) and os.path.isfile(value)  # noqa: PTH113 - any text

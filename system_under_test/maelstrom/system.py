@@ -19,7 +19,7 @@ from splitbrain.core.evidence import Trace
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.options import options_of
-from splitbrain.core.system import DaemonSpec, LogLines
+from splitbrain.core.system import DaemonSpec, LogLines, System
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.connected_client import client_for
 from splitbrain.system_under_test.maelstrom import bridge, program
@@ -59,7 +59,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     settle_s: Annotated[float, msgspec.Meta(ge=0)] = 10
 
 
-class Maelstrom:
+class Maelstrom(System):
     """A program that reads and writes the messages of Maelstrom, on each host.
 
     Raises: UsageError for an invalid option.
@@ -67,6 +67,8 @@ class Maelstrom:
 
     name = "maelstrom"
     default_workload = "lin-kv"
+    checkers = ("messages",)
+    failover_s = 3
     # A node may log what it likes, stack traces too: only the bridge's lines count.
     log_lines = LogLines(alarming=(f"^{re.escape(bridge.FAILED)}",), ordinary=(_OF_THE_NODE,))
 
@@ -83,12 +85,8 @@ class Maelstrom:
                 self.packages += program.needed_packages(self._command)
             else:
                 self.mounts = program.needed_files(self._command)
-        self.checkers = ["messages", *["availability"] * (options.availability is not None)]
-        self.facts: Mapping[str, Value] = {
-            "recovery_bound_s": options.settle_s + 20,
-            "failover_s": 3,
-            "availability": options.availability,
-        }
+        self.recovery_bound_s = options.settle_s + 20
+        self.availability = options.availability
         self._client: type[NodeClient] = NodeClient
         self._controller: Controller | None = None
         self._has_load = False

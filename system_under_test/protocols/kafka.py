@@ -14,6 +14,7 @@ from confluent_kafka.admin import AdminClient
 
 from splitbrain.core.errors import SetupError
 from splitbrain.core.host import Topology
+from splitbrain.core.system import System
 from splitbrain.system_under_test.databases.kafka import client
 from splitbrain.system_under_test.databases.kafka.system import Kafka, read_from_beginning
 from splitbrain.system_under_test.protocols.protocol import ANSWER_LIMIT_S, KnownProtocol, Port
@@ -30,10 +31,11 @@ class KafkaProtocol(KnownProtocol):
     name = "kafka-protocol"
     clients = Kafka.clients
     default_workload = "log"
-    facts: ClassVar = {"recovery_bound_s": 90.0, "failover_s": 12.0}
+    recovery_bound_s = 90.0
+    failover_s = 12.0
     routes = False
     levels: ClassVar = {"queue": "total-queue"}
-    primaries = None  # type: ignore[assignment]
+    primaries = System.primaries
     clients_share = Kafka.clients_share
 
     def driver_settings(self) -> Mapping[str, Any]:

@@ -17,6 +17,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin import implemented
 from splitbrain.core.system import DaemonSpec
 from splitbrain.system_under_test.client.address import Address
 from splitbrain.system_under_test.client.connected_client import Meaning, client_for
@@ -27,7 +28,7 @@ from splitbrain.system_under_test.databases.shared.database import Database
 Port = Annotated[int, Meta(ge=1, le=65535)]
 ANSWER_LIMIT_S, SET_UP_LIMIT_S = 2.0, 10.0
 _LENT = ("functions", "default_workload", "clients_share", "primaries", "unsettled")
-"""The abilities that a system gets from its protocol, unless it has its own."""
+"""The members that a system gets from its protocol, unless it has its own."""
 
 
 @dataclass(kw_only=True, eq=False)
@@ -46,7 +47,6 @@ class KnownProtocol(Database):
     tls: bool = False
     """Whether connections are encrypted. The server's certificate is not verified."""
 
-    facts: ClassVar = {}
     settle_limit_s = 60.0
     only_connects: ClassVar[bool] = True
     """Lets a run that would have to start the server be refused before there are hosts."""
@@ -155,10 +155,8 @@ class KnownProtocol(Database):
             return Guarantee(self.levels[workload])
         return super().guarantee(workload, topology)
 
-    def complete_abilities(
-        self, own: Mapping[str, Any], facts: Mapping[str, Any]
-    ) -> dict[str, Any]:
-        """Return the abilities of a system with this `client`; its own ones take precedence."""
+    def lend_members(self, own: Mapping[str, Any], facts: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the members of a system with this `client`; its own ones take precedence."""
 
         def after_start(topology: Topology) -> None:
             if "after_start" in own:  # it may create the user, or form the cluster
@@ -169,7 +167,7 @@ class KnownProtocol(Database):
             found = own["guarantee"](workload, topology) if "guarantee" in own else None
             return found or (None if workload in facts else self.guarantee(workload, topology))
 
-        usual = {name: getattr(self, name, None) for name in _LENT}
+        usual = {name: value for name in _LENT if (value := implemented(getattr(self, name)))}
         return {**usual, **own, "after_start": after_start, "guarantee": guarantee}
 
 

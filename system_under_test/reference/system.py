@@ -16,7 +16,7 @@ from splitbrain.core.host import Host, Topology
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.options import options_of
-from splitbrain.core.system import DaemonSpec
+from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
 from splitbrain.deprecated.clients import with_exchange
 from splitbrain.system_under_test.reference.host_python import PYTHONS, find_python
@@ -48,16 +48,14 @@ class SystemOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Options of single nodes that differ, such as {"n1": {"heartbeat_ms": 20}}."""
 
 
-class ReferenceSystem(SimulatedService, Generic[N]):
+class ReferenceSystem(SimulatedService, System, Generic[N]):
     """A system whose nodes run the node program, and read their options from its configuration."""
 
     port = PORT
-    default_workload: str
     functions: frozenset[str]
     """The supported operations. common_options: the options of all nodes. specific_options: the
     options of nodes that have their own. Raises: UsageError for an unknown option or bug, or an
     invalid value."""
-    checkers: Sequence[str] = ()
     node_options: type[N]
     """The dataclass of the nodes' options: it alone defines their names, defaults and valid values.
     """
@@ -100,11 +98,6 @@ class ReferenceSystem(SimulatedService, Generic[N]):
             raise UsageError(f"{owner}: {error}") from error
         except TypeError as error:
             raise UsageError(f"{owner}: an option cannot be encoded as JSON: {error}") from error
-
-    @property
-    @abstractmethod
-    def facts(self) -> Mapping[str, Value]:
-        """Guarantees and bounds that checkers use."""
 
     def unsettled(self, topology: Topology) -> str | None:
         """Return why the nodes have not settled yet, or None."""

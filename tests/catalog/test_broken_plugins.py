@@ -223,7 +223,7 @@ def broken(tmp_path: Path) -> Path:
 
 NEMESES = {
     "NoHeal": "broken.py:NoHeal is not a nemesis: it lacks heal",
-    "WrongInject": "inject must take 2 arguments in addition to self",
+    "WrongInject": "'inject' must be a method that takes (testbed, resolved)",
     "NeedsMore": "cannot be created without arguments: missing a required argument: 'strength'",
     "Crashes": "cannot be created: ValueError: first line second line (broken.py, line 40)",
     "Exits": "cannot be created: SystemExit: 0 (broken.py, line 45)",
@@ -232,8 +232,8 @@ NEMESES = {
     "DrawsObjects": "the nemesis 'odd' drew a fault that cannot be stored",
     "DrawCrashes": "DrawCrashes.draw raised ZeroDivisionError",
     "ResolveCrashes": "ResolveCrashes.resolve raised AttributeError",
-    "number": "broken.py:number is not a nemesis: it lacks inject and heal",
-    "makes_nothing": "is not a nemesis: it lacks inject and heal",
+    "number": "broken.py:number is not a nemesis: it lacks inject, heal",
+    "makes_nothing": "is not a nemesis: it lacks inject, heal",
 }
 CHECKERS = {
     "NoName": "broken.py:NoName is not a checker: it lacks name",
@@ -246,7 +246,7 @@ CHECKERS = {
     "NeedsNumber": "'needs' must be a set of Need.HISTORY, ",
     "OddParameters": "the checker 'good': parameters: ValueError: object is not",
     "ParametersCrash": "ParametersCrash.parameters raised ZeroDivisionError",
-    "makes_nothing": "broken.py:makes_nothing is not a checker: it lacks name, check",
+    "makes_nothing": "broken.py:makes_nothing is not a checker: it lacks check",
 }
 CASES = [
     *(("nemeses", name, message) for name, message in NEMESES.items()),
@@ -283,7 +283,7 @@ def test_what_a_workload_brings_along_is_checked_as_well(broken: Path) -> None:
             "vocabulary = 3", "from splitbrain.core.operation import REGISTER as vocabulary"
         )
     )
-    with pytest.raises(UsageError, match="Workload is not a checker: it lacks name, check"):
+    with pytest.raises(UsageError, match="Workload is not a checker: it lacks check"):
         prepare(replace(PLAN, workload=f"{broken}:Workload"))
 
 

@@ -1,36 +1,33 @@
 """Every method of a user's system, nemesis, workload and checker may raise, exit, hang or return
 the wrong type. The run ends, names the culprit, leaves no fault, and is not valid.
 
-The methods come from the protocols and from the manual, so a new one is tested too.
+The methods come from the base classes, so a new one is tested too.
 """
 
 from __future__ import annotations
 
-import inspect
 import re
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import pytest
 
-from splitbrain import History, Operation, Outcome, catalog
+from splitbrain import Checker, History, Nemesis, Operation, Outcome, System, Workload, catalog
 from splitbrain.catalog.plugins import load_reference
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checkers.shared.compose import judge_one
 from splitbrain.checking.check import check_path
 from splitbrain.checking.options import CheckOptions
-from splitbrain.core import fault, generator, system, verdict, workload
-from splitbrain.core.abilities import Abilities, abilities_of
+from splitbrain.core import fault
 from splitbrain.core.errors import PluginError, UsageError
 from splitbrain.core.evidence import from_history
 from splitbrain.core.exit_code import BAD_USAGE, INVALID, UNKNOWN, VALID, code_of
 from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.plugin import members_of
 from splitbrain.core.plugin_calls import with_timeout
-from splitbrain.core.plugin_methods import METHODS
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
@@ -53,34 +50,21 @@ PLAN = Plan(
 SIMULATED = replace(PLAN, system=f"{FILE}:Simulated", cluster="sim", time_limit_s=0.5)
 
 
-def protocol_methods(module: ModuleType, *only: str) -> set[str]:
-    """Return the methods of the protocols that a module defines."""
+def guarded_methods(base: type) -> set[str]:
     return {
         name
-        for protocol in vars(module).values()
-        if getattr(protocol, "_is_protocol", False) and protocol.__module__ == module.__name__
-        if protocol.__name__ in only or not (only or protocol.__name__ == "ReleaseSource")
-        for name, member in vars(protocol).items()
-        if inspect.isfunction(member) and not name.startswith("_")
+        for name, member in members_of(base).items()
+        if member.parameters is not None and member.rules.is_guarded
+        if not member.rules.only_inherited
     }
 
 
-def documented_methods(page: str, heading: str) -> set[str]:
-    """Return the methods in the first column of the table below a heading."""
-    text = (ROOT / "docs" / "extend" / page).read_text().partition(f"\n## {heading}\n")[2]
-    cells = re.findall(r"^\| (`.*?) \|", text.partition("\n#")[0], re.M)
-    assert cells, f"{page} has no table below {heading!r}"
-    return {name for cell in cells for name in re.findall(r"`(\w+)\(", cell)}
-
-
 DECLARED = {
-    "system": protocol_methods(system)
-    | documented_methods("system.md", "Optional attributes and methods")
-    | {item.name for item in fields(Abilities) if "needs" in item.metadata},
-    "nemesis": protocol_methods(fault) | documented_methods("nemesis.md", "Methods"),
-    "workload": protocol_methods(workload),
-    "checker": protocol_methods(verdict, "Checker") | {"parameters"},
-    "generator": protocol_methods(generator),
+    **{
+        base.__name__.lower(): guarded_methods(base)
+        for base in (System, Nemesis, Workload, Checker)
+    },
+    "generator": {"step", "update"},
 }
 OF_SUBCLASSES = {
     **dict.fromkeys(("dump", "read_trace_pieces"), ("system", "Dumping")),
@@ -147,8 +131,8 @@ def misbehaving(plugins: Any, plan: Plan, culprit: str, how: str, skipped: int =
 
 
 def test_each_declared_method_is_guarded() -> None:
-    for role, guarded in METHODS.items():
-        assert guarded.keys() - {"client_core"} == DECLARED[role], role
+    for base in (System, Nemesis, Checker):
+        assert all(member.rules.is_guarded for member in members_of(base).values())
 
 
 @pytest.mark.thorough(after=1)
@@ -175,7 +159,7 @@ def test_a_method_that_misbehaves_is_named(
     if name in OUTSIDE_RUNS:
         is_system = role == "system"
         plugin = (
-            abilities_of(catalog.system(plan.system, {}, seed=0))
+            catalog.system(plan.system, {}, seed=0)
             if is_system
             else catalog.nemesis(plan.nemeses[0])
         )

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from timed_runs import op, timed_run
 
-from splitbrain.checkers.shared.compose import Limited, judge_one, parameters_of
+from splitbrain.checkers.shared.compose import Limited, judge_one
 from splitbrain.checking.case import Case
 from splitbrain.checking.judge import judge_all, judge_run
 from splitbrain.checking.lost_evidence import (
@@ -153,7 +153,7 @@ def test_a_checker_with_limits_is_otherwise_the_same():
     plain = Fixed(invalid([LOST]))
     bounded = Limited(plain, Limits())
     assert judge_one(bounded, Evidence()) == judge_one(plain, Evidence())
-    assert (bounded.name, bounded.needs, parameters_of(bounded)) == ("mine", frozenset(), {})
+    assert (bounded.name, bounded.needs, bounded.parameters()) == ("mine", frozenset(), {})
 
 
 def test_the_mistake_of_a_users_checker_is_recorded_as_such():

@@ -128,7 +128,7 @@ def test_no_package_is_removed(tmp_path, monkeypatch, wanted):
 
 
 def test_system_packages_must_be_package_names():
-    from splitbrain.catalog.contracts import require_system
+    from splitbrain.catalog.system_adapter import SystemAdapter
 
     class Named:
         name, facts, packages = "x", {}, ("-o=x",)
@@ -138,7 +138,7 @@ def test_system_packages_must_be_package_names():
         def client(self, vocabulary, topology): ...
 
     with pytest.raises(ContractError, match="names of Debian packages"):
-        require_system(Named(), "x")
+        SystemAdapter(Named(), "x")
 
 
 @pytest.mark.skipif(shutil.which("shellcheck") is None, reason="apt-get install shellcheck")

@@ -20,9 +20,9 @@ from splitbrain.core.fault import (
     ResolvedFault,
     Schedule,
     When,
-    by_kind,
     unproved,
 )
+from splitbrain.core.nemesis import by_kind
 from splitbrain.core.operation import CAS, READ, REGISTER, Vocabulary
 
 NAMES = st.text("abc", min_size=1, max_size=3)

@@ -11,11 +11,14 @@ from typing import Any
 
 import pytest
 
+from splitbrain.core import system
 from splitbrain.core.errors import InterruptedRunError
-from splitbrain.core.plugin_calls import LONG_S, USUAL_S, Supervision, guarded, supervised
-from splitbrain.core.plugin_methods import METHODS
+from splitbrain.core.plugin import members_of
+from splitbrain.core.plugin_calls import LONG_S, USUAL_S, Supervision, guard, supervised
 from splitbrain.core.watchdog import OverdueError, Step, TimeLimits, watched
 from splitbrain.runtime.background import in_background
+
+MEMBERS = members_of(system.System)
 
 DEADLINE_S = 120.0
 SHORT = TimeLimits(idle_s=0.2, total_s=DEADLINE_S)
@@ -104,7 +107,7 @@ def test_the_limit_applies_to_each_step(call: Callable[..., Any]) -> None:
 
 
 def test_limits_scale_with_the_pace_and_can_be_raised() -> None:
-    install, unsettled = METHODS["system"]["install"], METHODS["system"]["unsettled"]
+    install, unsettled = MEMBERS["install"].rules, MEMBERS["unsettled"].rules
     assert Supervision().limits(install).idle_s == LONG_S
     assert Supervision(pace=lambda: 4.0).limits(unsettled).idle_s == 4 * USUAL_S
     assert Supervision().limits(unsettled, least_s=200.0).idle_s == 200.0
@@ -122,7 +125,7 @@ def test_a_stop_ends_a_call_without_blaming_it(monkeypatch: pytest.MonkeyPatch) 
     blamed: list[object] = []
     stopped = Supervision(is_stopped=lambda: True, report=blamed.append)
     with supervised(stopped), pytest.raises(InterruptedRunError, match=r"System\.install had not"):
-        guarded("system", System(), "install")()
+        guard("system", System(), MEMBERS["install"], System().install)()
     assert not blamed
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain import catalog
-from splitbrain.core.fault import DeclaresParams
-from splitbrain.nemeses import partition, targets
+from splitbrain.core import fault_targets as targets
+from splitbrain.nemeses import partition
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def test_every_parameter_is_described(text: str) -> None:
             described[kind] |= set(names(row[1]))
     for kind, found in described.items():
         nemesis = catalog.nemesis(kind)
-        assert isinstance(nemesis, DeclaresParams)
+        assert nemesis.params is not None
         assert found == nemesis.params, kind
 
 

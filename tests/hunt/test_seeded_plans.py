@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from scaling import scaled
 
 from splitbrain import catalog
+from splitbrain.core.plugin import implemented
 from splitbrain.core.run import DRAWINGS, Plan
-from splitbrain.core.system import DeclaresDrawableOptions
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
 from splitbrain.runs.prepare import prepare
@@ -51,7 +51,7 @@ def test_everything_varies_and_ways_to_draw_take_turns() -> None:
     for name in ("time_limit_s", "rate_hz", "concurrency", "interval_s", "node_count"):
         assert len({getattr(plan, name) for plan in plans}) > 2, name
     system = catalog.system("raft", {}, seed=0)
-    assert isinstance(system, DeclaresDrawableOptions)
+    assert implemented(system.drawable_options)
     for name, values in system.drawable_options("register").items():
         drawn = {json.dumps(plan.options.get(name)) for plan in plans}
         wanted = {"7"} if name in BASE.options else {"null", *map(json.dumps, values)}

@@ -7,7 +7,8 @@ from scaling import scaled
 
 from splitbrain import At, Fault, Role, catalog
 from splitbrain.core.errors import HarnessError, UsageError
-from splitbrain.core.fault import ClusterView, DrawContext, ResolvedFault, resolved_by
+from splitbrain.core.fault import ClusterView, DrawContext, ResolvedFault
+from splitbrain.core.nemesis import resolved_by
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.roles import assigned
 from splitbrain.core.run import ALL_DRAWINGS

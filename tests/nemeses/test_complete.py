@@ -2,21 +2,22 @@ from __future__ import annotations
 
 import pytest
 
+from splitbrain import catalog
 from splitbrain.core.errors import ContractError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import (
     At,
     ClusterView,
-    DeclaresParams,
     DrawContext,
     Fault,
     Injection,
     ResolvedFault,
 )
 from splitbrain.core.randomness import Keyed
-from splitbrain.nemeses.adapter import complete
+from splitbrain.nemeses.adapter import NemesisAdapter
 from splitbrain.nemeses.even_schedule import draw_schedule
 from splitbrain.nemeses.partition import Partition
+from splitbrain.references import passing
 
 NODES = ("n1", "n2", "n3")
 BED = Testbed(nodes=NODES, host=lambda node: None, daemons=None)
@@ -38,14 +39,13 @@ class Dns:
 
 def test_a_whole_nemesis_is_left_alone():
     nemesis = Partition()
-    assert complete(nemesis, "partition") is nemesis
+    assert NemesisAdapter.of(nemesis, "partition") is nemesis
 
 
-@pytest.mark.parametrize("thing", [Dns, Dns()])
-def test_a_simple_one_gets_all_it_lacks(thing):
-    nemesis = complete(thing, "plugins/dns.py:Dns")
+def test_a_simple_one_gets_all_it_lacks():
+    nemesis = NemesisAdapter.of(Dns(), "plugins/dns.py:Dns")
     assert nemesis.kind == "Dns"
-    assert not isinstance(nemesis, DeclaresParams)
+    assert nemesis.params is None
     assert nemesis.unavailable(BED) is None
     schedule = draw_schedule([nemesis], 7, DrawContext(nodes=NODES, time_limit_s=30.0))
     assert schedule.kinds == ("Dns",)
@@ -76,10 +76,10 @@ def test_what_it_has_is_used():
             return Injection(resolved=resolved, proof=1, undo="secret")
 
     fancy = Fancy()
-    nemesis = complete(fancy, "x:Fancy")
-    assert nemesis is fancy
+    nemesis = NemesisAdapter.of(fancy, "x:Fancy")
+    assert nemesis.draw(None, None)[0].start == At(1.0)
     del Fancy.draw
-    nemesis = complete(fancy, "x:Fancy")
+    nemesis = NemesisAdapter.of(fancy, "x:Fancy")
     assert nemesis.kind == "fancy"
     assert nemesis.params == {"zone"}
     assert nemesis.unavailable(BED) == "not today"
@@ -104,15 +104,20 @@ def test_a_broken_contract_is_named():
         kind = 7
 
     with pytest.raises(ContractError, match="x is not a nemesis: it lacks heal"):
-        complete(NoHeal, "x")
-    with pytest.raises(ContractError, match="lacks inject and heal"):
-        complete(42, "x")
-    with pytest.raises(ContractError, match="x: inject must take 2 arguments"):
-        complete(Narrow, "x")
-    with pytest.raises(ContractError, match=r"without arguments.*address"):
-        complete(Needy, "x")
-    with pytest.raises(ContractError, match="kind of a nemesis is a name"):
-        complete(Numbered, "x")
+        NemesisAdapter.of(NoHeal(), "x")
+    with pytest.raises(ContractError, match="lacks inject, heal"):
+        NemesisAdapter.of(42, "x")
+    with pytest.raises(
+        ContractError, match=r"x: 'inject' must be a method that takes \(testbed, res"
+    ):
+        NemesisAdapter.of(Narrow(), "x")
+    with (
+        passing(to_children=False) as name_of,
+        pytest.raises(ContractError, match=r"without arguments.*address"),
+    ):
+        catalog.nemesis(name_of(Needy))
+    with pytest.raises(ContractError, match="'kind' must be a string, not 7"):
+        NemesisAdapter.of(Numbered(), "x")
 
 
 def test_a_proof_that_is_no_json_leaves_the_fault_unproved():
@@ -120,7 +125,7 @@ def test_a_proof_that_is_no_json_leaves_the_fault_unproved():
         def inject(self, testbed, resolved):
             return object()
 
-    nemesis = complete(Odd, "odd")
+    nemesis = NemesisAdapter.of(Odd(), "odd")
     resolved = ResolvedFault(fault=Fault(id="odd-1", kind="odd", start=At(1.0)), nodes=("n1",))
     reason = nemesis.inject(BED, resolved).proof["unproved"]
     assert "proof in JSON" in reason

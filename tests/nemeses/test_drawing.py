@@ -13,6 +13,7 @@ from scaling import scaled
 from splitbrain import catalog
 from splitbrain.core.errors import ContractError
 from splitbrain.core.fault import At, ClusterView, DrawContext, Fault, Schedule, reference_of
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS
 from splitbrain.core.schedule_validation import require_startable, without_kinds
@@ -102,7 +103,7 @@ def test_everything_that_can_be_expressed_is_drawn(drawing: str) -> None:
     assert max(lasting) > 100 * min(lasting)
 
 
-class Own:
+class Own(Nemesis):
     """A nemesis that says nothing of single faults: they are as it draws them."""
 
     kind = "own"

@@ -20,8 +20,7 @@ from splitbrain.core.errors import ContractError
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.facets import Facets, Testbed
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.deprecated.testbed import with_former_testbed
-from splitbrain.nemeses.adapter import complete
+from splitbrain.nemeses.adapter import NemesisAdapter
 from splitbrain.nemeses.varied_faults import only_ends_daemons
 from splitbrain.pytest_plugin import Runner
 from splitbrain.runtime.fault_scheduler import ActiveSchedule
@@ -101,7 +100,7 @@ def excused(evidence: Evidence) -> set[tuple[str, str]]:
 
 
 def own(**members):
-    return with_former_testbed(complete(SimpleNamespace(**{"heal": Mock(), **members}), "own"))
+    return NemesisAdapter.of(SimpleNamespace(**{"heal": Mock(), **members}), "own")
 
 
 @pytest.mark.parametrize("kind", [kind for kind in NEMESES if kind != "branch"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,6 +12,7 @@ from splitbrain import catalog
 from splitbrain.core.errors import HarnessError, NotInjectedYetError, UsageError
 from splitbrain.core.fault import At, Fault, Injection, ResolvedFault
 from splitbrain.core.polling import tries
+from splitbrain.core.system import System
 from splitbrain.runtime.testbed import make_testbed
 
 GOFAIL = f"""
@@ -65,7 +65,8 @@ def test_failpoints_are_activated_until_one_fires_and_are_deactivated_again() ->
 @pytest.mark.embedded
 def test_a_gofail_that_does_not_count_is_refused_and_left_without_failpoints() -> None:
     with running(GOFAIL.replace("elif terms[name]:", "elif False:")) as cluster:
-        system: Any = SimpleNamespace(facts={}, failpoint_port=FAILPOINT_PORT)
+        system = System()
+        system.failpoint_port = FAILPOINT_PORT
         nemesis, testbed = catalog.nemesis("failpoint"), make_testbed(system, cluster)
         fault = Fault(id="f", kind="failpoint", start=At(0))
         resolved = ResolvedFault(fault=fault, nodes=("n1",), detail={"seed": 1})

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from splitbrain.core import fault_targets as targets
 from splitbrain.core.errors import HarnessError, NobodyToHitError, UsageError
 from splitbrain.core.fault import ClusterView
 from splitbrain.core.randomness import Keyed
-from splitbrain.nemeses import targets
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 

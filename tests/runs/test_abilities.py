@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import pytest
 
-from splitbrain import catalog
+from splitbrain import System, catalog
+from splitbrain.catalog.system_adapter import SystemAdapter
 from splitbrain.cli.main import run_command
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import ContractError
+from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin_adapter import warnings_of
 from splitbrain.core.run import Plan
 from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.system_under_test.databases.etcd.system import Etcd
 
-ROOT = Path(__file__).parents[2]
 SYSTEMS = """
 from splitbrain import catalog
 
@@ -47,13 +47,26 @@ def systems(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
+class Plain:
+    def daemons(self, node: str, topology: object) -> list[object]:
+        return []
+
+
+class Typed(Plain, System):
+    pass
+
+
+def adapted(system: object) -> System:
+    return SystemAdapter(system, "mine.py")
+
+
 def short(system: str) -> Plan:
     return Plan(system=system, workload="register", cluster="sim", time_limit_s=1.0, rate_hz=30.0)
 
 
 @pytest.mark.parametrize("name", catalog.SYSTEMS)
 def test_built_in_systems_get_no_warning(name: str) -> None:
-    assert abilities_of(catalog.system(name, {}, seed=0)).warnings == ()
+    assert warnings_of(adapted(catalog.system(name, {}, seed=0))) == ()
 
 
 @pytest.mark.parametrize(
@@ -63,21 +76,25 @@ def test_built_in_systems_get_no_warning(name: str) -> None:
         ("unsetled", "unsettled"),
         ("afterStart", "after_start"),
         ("usual_node", "usual_nodes"),
-        ("weaker_level", "weaker_levels"),
+        ("primary", "primaries"),
+        ("leaders", "primaries"),
+        ("teardown", "after_end"),
+        ("availabilty", "availability"),
+        ("recovery_bound", "recovery_bound_s"),
     ],
 )
-@pytest.mark.parametrize("base", [object, Etcd])
+@pytest.mark.parametrize("base", [Plain, Typed, Etcd])
 def test_a_near_miss_is_named_even_if_a_base_class_has_the_member(
     base: type, name: str, meant: str
 ) -> None:
     system = type("Mine", (base,), {name: lambda *_: None})()
-    assert abilities_of(system).warnings == (
+    assert warnings_of(adapted(system)) == (
         f"the system's {name!r} is not used: did you mean {meant!r}?",
     )
 
 
 def test_helpers_and_options_are_no_near_misses() -> None:
-    class Mine:
+    class Mine(Plain):
         def __init__(self) -> None:
             self.threshold, self.release, self.version = 5, "1.2", "1.2"
 
@@ -87,20 +104,20 @@ def test_helpers_and_options_are_no_near_misses() -> None:
         def unsettled(self, topology: object) -> None:
             del topology
 
-    abilities = abilities_of(Mine())
-    assert (abilities.warnings, abilities.version) == ((), None)
+    system = adapted(Mine())
+    assert (warnings_of(system), implemented(system.version)) == ((), None)
 
 
 def test_a_method_with_other_parameters_is_ignored() -> None:
-    abilities = abilities_of(type("Mine", (), {"guarantee": lambda _: "strong"})())
-    assert abilities.guarantee is None
-    assert "takes (workload, topology)" in abilities.warnings[0]
+    system = adapted(type("Mine", (Plain,), {"guarantee": lambda _: "strong"})())
+    assert implemented(system.guarantee) is None
+    assert "takes (workload, topology)" in warnings_of(system)[0]
 
 
 def test_members_are_read_once_for_each_home() -> None:
     homes = []
 
-    class Mine:
+    class Mine(Plain):
         home = None
 
         @property
@@ -108,15 +125,16 @@ def test_members_are_read_once_for_each_home() -> None:
             homes.append(self.home)
             return ()
 
-    system = Mine()
-    for system.home in (None, None, "/opt", "/opt"):
-        abilities_of(system)
+    system = adapted(Mine())
+    assert system.mounts == system.mounts == ()
+    system.home = "/opt"
+    assert system.mounts == system.mounts == ()
     assert homes == [None, "/opt"]
 
 
 def test_a_property_that_fails_is_named() -> None:
     with pytest.raises(ContractError, match="goals: ZeroDivisionError"):
-        abilities_of(type("Mine", (), {"goals": property(lambda _: 1 / 0)})())
+        adapted(type("Mine", (Plain,), {"goals": property(lambda _: 1 / 0)})())
 
 
 def test_a_system_that_uses_the_names_otherwise_runs(systems: Path) -> None:
@@ -143,9 +161,6 @@ def test_a_system_of_ones_own_chooses_its_number_of_nodes(systems: Path) -> None
     assert make_plan(PlanOptions(cluster="sim", system=plan.system, node_count=3)).node_count == 3
 
 
-def test_no_other_module_probes_a_system() -> None:
-    source = (ROOT / "harness/core/system.py").read_text()
-    protocols = "|".join(re.findall(r"@runtime_checkable\nclass (\w+)", source))
-    probe = re.compile(rf"isinstance\([\w.]*system, \(?({protocols})\b")
-    paths = [*ROOT.glob("harness/**/*.py"), *ROOT.glob("nemeses/**/*.py")]
-    assert [path for path in paths if probe.search(path.read_text())] == []
+def test_a_near_miss_of_a_built_in_parents_method_is_named() -> None:
+    (warning,) = warnings_of(adapted(type("Mine", (Etcd,), {"weaker_level": lambda *_: ()})()))
+    assert "did you mean 'weaker_levels'" in warning

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from splitbrain import At, DaemonSpec, Fault, Role, Schedule
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
+from splitbrain.core.plugin_adapter import warnings_of
 from splitbrain.core.roles import assigned, recorded_roles, roles_from
 from splitbrain.hunt.plans import plan_in_turn, plans_of
 from splitbrain.runs.plan import PlanOptions, make_plan
@@ -54,8 +54,8 @@ def test_a_database_as_a_role_sees_its_own_nodes_and_brings_its_packages() -> No
     assert "--election-timeout=500" in etcd.argv
     assert "n3=" in " ".join(etcd.argv)
     assert "n4=" not in " ".join(etcd.argv)
-    abilities = abilities_of(experiment.system)
-    assert (abilities.packages, abilities.warnings) == (("etcd-server",), ())
+    system = experiment.system
+    assert (system.packages, warnings_of(system)) == (("etcd-server",), ())
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from fnmatch import fnmatch
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -18,12 +16,12 @@ from splitbrain.core.facets import FileCorruption, FileTrap
 from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.polling import tries
 from splitbrain.core.run import Plan
-from splitbrain.core.system import DaemonSpec
+from splitbrain.core.system import DaemonSpec, System
 from splitbrain.runtime.observer import Observer, hub_of
 from splitbrain.runtime.testbed import make_testbed
 
 PLAN = Plan(system="own", workload="register", observes=True)
-SYSTEM: Any = SimpleNamespace(facts={})
+SYSTEM = System()
 DAEMON = """
 import itertools, os, socket, sys, time
 wal = f"var/lib/own-{socket.gethostname()}/wal"

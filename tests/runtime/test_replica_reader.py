@@ -10,7 +10,6 @@ import pytest
 
 from splitbrain import Evidence, Replica, Status
 from splitbrain.checkers.replicas.convergence import Convergence
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.host import Topology
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.runtime.replica_reader import ReplicaReader
@@ -35,7 +34,7 @@ def judged(read, *, settled=True, faults=()):
         read_replica=read_replica, unsettled=lambda topology: None if settled else "no leader"
     )
     reader = ReplicaReader(
-        abilities=abilities_of(system),
+        system=system,
         topology=TOPOLOGY,
         bound_s=BOUND_S,
         now_s=lambda: clock.s,

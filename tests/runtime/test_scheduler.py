@@ -12,6 +12,7 @@ from typing import Any, cast
 
 import pytest
 
+from splitbrain.core import fault_targets as targets
 from splitbrain.core.errors import (
     HarnessError,
     NobodyToHitError,
@@ -36,9 +37,9 @@ from splitbrain.core.fault import (
     unproved,
 )
 from splitbrain.core.journal import FaultEvent, Note, Record
+from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses import targets
 from splitbrain.runtime import fault_scheduler
 from splitbrain.runtime.conditions import BackgroundWatch, FileWatch, JournalWatch, Watch
 from splitbrain.runtime.fault_scheduler import HEAL_ATTEMPTS, PATIENCE_S
@@ -49,7 +50,7 @@ DEADLINE_S = 20.0
 NODES = ("n1", "n2", "n3", "n4", "n5")
 
 
-class FakeNemesis:
+class FakeNemesis(Nemesis):
     """Records active faults; fails for the configured ones."""
 
     def __init__(self, kind: str = "kill") -> None:

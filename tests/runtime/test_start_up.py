@@ -9,10 +9,12 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain import DaemonSpec, Role
+from splitbrain.catalog.system_adapter import SystemAdapter
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Topology
 from splitbrain.core.role_systems import WithRoleSystems
 from splitbrain.core.roles import assigned
+from splitbrain.core.system import System
 from splitbrain.runtime.control import Control
 from splitbrain.runtime.start_up import StartUp, start_order
 
@@ -39,8 +41,9 @@ def start(system, events: list, roles=None, limit_s: float = 60.0) -> list[str]:
     return shown
 
 
-def plain(**members) -> SimpleNamespace:
-    return SimpleNamespace(facts={}, daemons=lambda node, topology: [spec("own")], **members)
+def plain(**members) -> System:
+    members.setdefault("daemons", lambda node, topology: [spec("own")])
+    return SystemAdapter(SimpleNamespace(**members), "own")
 
 
 def test_a_daemon_starts_after_all_of_a_name_and_after_its_like_on_earlier_nodes() -> None:
@@ -74,7 +77,7 @@ def test_after_start_is_repeated_and_the_reason_is_shown() -> None:
 
 
 def test_a_daemon_with_the_name_of_its_node_is_named_once() -> None:
-    system = SimpleNamespace(facts={}, daemons=lambda node, topology: [spec("n1")])
+    system = plain(daemons=lambda node, topology: [spec("n1")])
     assert start(system, [])[0] == "n1, n1 on n2, n1 on n3"
 
 
@@ -98,7 +101,7 @@ def test_a_mistake_in_after_start_is_not_repeated() -> None:
 
 def test_the_system_of_a_role_is_set_up_and_settled_before_other_daemons_start() -> None:
     events, reasons = [], [None, "no leader"]
-    part = SimpleNamespace(
+    part = plain(
         facts={},
         daemons=lambda node, topology: [spec("store")],
         after_start=lambda topology: events.append(topology.nodes),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from types import SimpleNamespace
 from typing import Any
 
 from splitbrain import catalog
@@ -13,7 +12,7 @@ from splitbrain.core.errors import NotInjectedYetError, NotReadyYetError, StillI
 from splitbrain.core.fault import At, ClusterView, Fault, Injection
 from splitbrain.core.polling import tries
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.system import DaemonSpec
+from splitbrain.core.system import DaemonSpec, System
 from splitbrain.runtime.testbed import make_testbed
 
 FAILPOINT_PORT = 22381
@@ -36,7 +35,8 @@ def running(program: str, folder: str = "/var/lib/own", **options: Any) -> Itera
 @contextlib.contextmanager
 def under(cluster: Embedded, kind: str, limit_s: float = 20.0, **params: Any) -> Iterator[Any]:
     """Yield the proof of a fault, or why it still waits after the limit; then heal it."""
-    system: Any = SimpleNamespace(facts={}, failpoint_port=FAILPOINT_PORT)
+    system = System()
+    system.failpoint_port = FAILPOINT_PORT
     nemesis, testbed = catalog.nemesis(kind), make_testbed(system, cluster)
     view = ClusterView(nodes=("n1",), primaries=(), rng=Keyed.of(1), victims={})
     resolved = nemesis.resolve(Fault(id="it", kind=kind, start=At(0), params=params), view)

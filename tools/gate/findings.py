@@ -15,7 +15,6 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.cluster.embedded.user_namespace import ensure_root
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.exit_code import INVALID, VALID
@@ -162,10 +161,10 @@ def update(
 
 def _not_run(finding: KnownFinding) -> Cells:
     """Return the cells of a finding without results: whether there are such releases at all."""
-    abilities = abilities_of(catalog.system(finding.system, finding.options, seed=0))
+    system = catalog.system(finding.system, finding.options, seed=0)
     return (
-        NOT_PACKAGED if abilities.default_release else NOT_RUN,
-        NOT_RUN if abilities.releases is not None else CANNOT_BE_FETCHED,
+        NOT_PACKAGED if system.default_release else NOT_RUN,
+        NOT_RUN if system.releases is not None else CANNOT_BE_FETCHED,
     )
 
 

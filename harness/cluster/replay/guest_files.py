@@ -22,6 +22,7 @@ from splitbrain.cluster.replay.debian_packages import files_of, status_of
 from splitbrain.cluster.replay.machine_code import idle_program, stop_program
 from splitbrain.cluster.replay.private_files import own_settings, public_settings
 from splitbrain.core.errors import SetupError
+from splitbrain.core.plugin import unwrapped
 
 _PACKAGE = Path(__file__).parents[2]
 """splitbrain itself."""
@@ -114,7 +115,7 @@ def files_of_plugin(system: object) -> Sequence[str]:
 
     They are those to which its module has a `Path`, and those beside it whose names occur in it.
     """
-    module = sys.modules[type(getattr(system, "__wrapped__", system)).__module__]
+    module = sys.modules[type(unwrapped(system)).__module__]
     source = Path(module.__file__ or "").resolve()
     if module.__name__.startswith("splitbrain."):
         return ()

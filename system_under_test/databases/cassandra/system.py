@@ -9,7 +9,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, Literal
+from typing import Any, Literal
 
 from cassandra import ConsistencyLevel, DriverException
 from cassandra.cluster import NoHostAvailable, Session
@@ -124,11 +124,12 @@ class Cassandra(Database):
     packages_with_home = ("default-jre-headless",)
     releases = _Releases("org.apache.cassandra", "cassandra-all", "cassandra.xml")
     default_release = "5.0.9"
-    facts: ClassVar = {"recovery_bound_s": 90.0, "failover_s": 8.0}
+    recovery_bound_s = 90.0
+    failover_s = 8.0
     log_lines = LogLines(alarming=("CorruptSSTableException", "Exiting due to error"))
 
     @property
-    def functions(self) -> frozenset[str]:
+    def functions(self) -> frozenset[str]:  # type: ignore[override]
         """The operations of all data types; only lightweight transactions compare."""
         return super().functions - ({"cas"} if not self.lightweight_transactions else set())
 
@@ -288,7 +289,7 @@ class Cassandra(Database):
         return f"Cassandra {row.release_version}"
 
     @property
-    def admin_commands(self) -> Mapping[str, Command]:
+    def admin_commands(self) -> Mapping[str, Command]:  # type: ignore[override]
         def nodetool(command: str, topology: Topology, node: str) -> object:
             java = (self._java(), "-XX:TieredStopAtLevel=1", "-cp", f"{self._jar().parent}/*")
             modules = () if self._is_before_4() else _module_options()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any
 
 from msgspec import Meta
 
@@ -93,10 +93,10 @@ class Etcd(Database):
     clients = (*DATA_TYPES, Logs, Watches)
     packages = ("etcd-server",)
     releases = GoModule("etcd", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3/etcdmain")
-    facts: ClassVar = {"recovery_bound_s": 15.0}
+    recovery_bound_s = 15.0
     admin_commands = admin.COMMANDS
     log_lines = LogLines(alarming=(_FATAL,), ordinary=(_REMOVED, _STOPPING, _NO_PEERS))
-    goals: ClassVar = {
+    goals = {
         "leader changed": {"match": "became leader", "count": 2},
         "leader lost": "lost leader",
         "leader without a quorum stepped down": "stepped down to follower since quorum is not",

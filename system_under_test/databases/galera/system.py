@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ClassVar, Literal
+from typing import Any, Literal
 
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
@@ -65,7 +65,8 @@ class Galera(Database):
     usual_nodes = 3
     packages = ("mariadb-server", "galera-4", "rsync")
     packages_with_home = ("galera-4", "rsync")
-    facts: ClassVar = {"recovery_bound_s": 60.0, "failover_s": 6.0}
+    recovery_bound_s = 60.0
+    failover_s = 6.0
     admin_commands = admin.commands(USER)
     log_lines = LogLines(
         alarming=("Inconsistent by consensus", r"\[ERROR\] InnoDB: .*corrupt", r"got signal \d+")

@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any
 from urllib.request import ProxyHandler, build_opener
 
 from splitbrain.core.errors import UsageError
@@ -38,7 +38,9 @@ class Hazelcast(Database):
     packages_with_home = ("default-jre-headless",)
     releases = MavenProject("com.hazelcast", "hazelcast", "hazelcast.xml")
     default_release = "5.4.0"
-    facts: ClassVar = {"recovery_bound_s": 60.0, "failover_s": 8.0, "queue": "fifo-queue"}
+    recovery_bound_s = 60.0
+    failover_s = 8.0
+    consistency_levels = {"queue": "fifo-queue"}
 
     def __post_init__(self) -> None:
         super().__post_init__()

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Annotated, Any, Literal
 
 from confluent_kafka import ElectionType, IsolationLevel, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import (
@@ -110,12 +110,14 @@ class Kafka(Database):
     packages_with_home = ("default-jre-headless",)
     releases = MavenProject("org.apache.kafka", "kafka_2.13", "kafka.xml")
     default_release = "4.4.0"
-    facts: ClassVar = {"recovery_bound_s": 90.0, "failover_s": 12.0, "queue": "total-queue"}
-    admin_commands: ClassVar = {"elect-leaders": _elect_leaders}
+    recovery_bound_s = 90.0
+    failover_s = 12.0
+    consistency_levels = {"queue": "total-queue"}
+    admin_commands = {"elect-leaders": _elect_leaders}
     # The node is also a controller, and one of a static quorum must not forget its votes.
     kept_by_wipe = ("meta.properties", "bootstrap.checkpoint", "__cluster_metadata-0*")
     log_lines = LogLines(alarming=(r"\bFATAL\b", "Encountered fatal fault"))
-    goals: ClassVar = {
+    goals = {
         "controller changed": {"match": "Becoming the active controller", "count": 2},
         "replica out of sync": "Shrinking ISR",
         "log recovered after a crash": "Recovering unflushed segment",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Annotated, Any, Literal
 
 import pymongo
 from msgspec import Meta
@@ -85,12 +85,14 @@ class MongoDb(Database):
     usual_nodes = 3
     releases = CondaPackage("mongodb")
     default_release = "8.3.7"
-    facts: ClassVar = {"recovery_bound_s": 30.0, "failover_s": 4.0, "queue": "fifo-queue"}
+    recovery_bound_s = 30.0
+    failover_s = 4.0
+    consistency_levels = {"queue": "fifo-queue"}
     admin_commands = admin.COMMANDS
     log_lines = LogLines(
         alarming=(r'"s":"F"', r"^\S+ F +[A-Z-]+ +\["), ordinary=(_END_OF_BACKTRACE,)
     )
-    goals: ClassVar = {
+    goals = {
         "primary stepped down": "Invalidating sessions for stepdown",
         "operations rolled back": "Operations reverted by rollback",
     }

@@ -9,7 +9,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, Literal
+from typing import Any, Literal
 
 import pymysql
 
@@ -66,7 +66,7 @@ class MySql(Database):
     usual_nodes = 1
     releases = CondaPackage("mysql-server")
     default_release = "9.6.0"
-    facts: ClassVar = {"recovery_bound_s": 60.0}
+    recovery_bound_s = 60.0
     admin_commands = admin.commands("administrator")
     log_lines = LogLines(alarming=(r"\[ERROR\] .*\[InnoDB\].* corrupt", r"got signal \d+"))
 

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Annotated, Any, Literal
 
 from msgspec import Meta
 from nats.errors import Error
@@ -69,10 +69,11 @@ class Nats(Database):
     default_workload = "set"
     packages = ("nats-server",)
     releases = GoModule("nats-server", "github.com/nats-io/nats-server/v2")
-    facts: ClassVar = {"recovery_bound_s": 40.0, "failover_s": 9.0}
-    admin_commands: ClassVar = {"step-down": step_down}
+    recovery_bound_s = 40.0
+    failover_s = 9.0
+    admin_commands = {"step-down": step_down}
     log_lines = LogLines(alarming=(r"Detected orphaned stream", r"\[FTL\]"))
-    goals: ClassVar = {"stream leader changed": {"match": "new stream leader", "count": 2}}
+    goals = {"stream leader changed": {"match": "new stream leader", "count": 2}}
 
     def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:
         """Return settings with which messages are deleted from the middle of the stream."""

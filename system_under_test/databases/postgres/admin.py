@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 
 from splitbrain.core.host import Topology
+from splitbrain.core.system import AdminCommand
 from splitbrain.system_under_test.databases.postgres.client import connect
 from splitbrain.system_under_test.databases.shared.admin import LIMIT_S, at_primary
 
@@ -15,7 +17,7 @@ def _run(statement: str, topology: Topology, node: str) -> object:
         return connection.execute(statement.encode()).statusmessage
 
 
-COMMANDS = {
+COMMANDS: Mapping[str, AdminCommand] = {
     "checkpoint": partial(_run, "checkpoint"),
     "vacuum": at_primary(partial(_run, "vacuum (freeze, analyze)")),
     "vacuum-full": at_primary(partial(_run, "vacuum full register, element, entry, account")),

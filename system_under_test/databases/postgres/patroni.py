@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, ClassVar, Literal
+from typing import Any, Literal
 
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Host, Topology
@@ -62,10 +62,12 @@ class Patroni(Postgres):
     documentation = "https://patroni.readthedocs.io/en/latest/replication_modes.html"
     packages = ("patroni", "postgresql", "python3-etcd", *Etcd.packages)
     packages_with_home = ("patroni", "python3-etcd", *Etcd.packages)
-    facts: ClassVar = {"recovery_bound_s": 45.0, "failover_s": 20.0, "queue": "unordered-queue"}
+    recovery_bound_s = 45.0
+    failover_s = 20.0
+    consistency_levels = {"queue": "unordered-queue"}
     # Patroni logs the exceptions that it handles, such as an etcd that does not answer.
     log_lines = LogLines(alarming=CRASHES, ordinary=("^Traceback ",))
-    goals: ClassVar = {"standby promoted": "received promote request"}
+    goals = {"standby promoted": "received promote request"}
 
     def __post_init__(self) -> None:
         super().__post_init__()

@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar, Literal
+from typing import Any, Literal
 
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.system import DaemonSpec, LogLines
@@ -100,13 +100,14 @@ class Postgres(Database):
     name = "postgres"
     documentation = "https://www.postgresql.org/docs/current/transaction-iso.html"
     clients = DATA_TYPES
-    packages: ClassVar[Sequence[str]] = ("postgresql",)
-    refuses_root: ClassVar = True
+    packages: Sequence[str] = ("postgresql",)
+    refuses_root = True
     releases = CondaPackage("postgresql")
-    facts: ClassVar = {"recovery_bound_s": 20.0, "queue": "unordered-queue"}
+    recovery_bound_s = 20.0
+    consistency_levels = {"queue": "unordered-queue"}
     admin_commands = admin.COMMANDS
     log_lines = LogLines(alarming=CRASHES)
-    goals: ClassVar = {"recovered after a crash": "database system was not properly shut down"}
+    goals = {"recovered after a crash": "database system was not properly shut down"}
 
     def __post_init__(self) -> None:
         super().__post_init__()

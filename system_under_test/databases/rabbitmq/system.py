@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Annotated, Any, Literal
 
 from msgspec import Meta
 
@@ -85,16 +85,17 @@ class RabbitMQ(Database):
     usual_nodes = 3
     packages = ("rabbitmq-server",)
     releases = CondaPackage("rabbitmq-server")
-    facts: ClassVar = {"recovery_bound_s": 90.0, "queue": "total-queue"}
-    admin_commands: ClassVar = {
+    recovery_bound_s = 90.0
+    consistency_levels = {"queue": "total-queue"}
+    admin_commands = {
         "rebalance": lambda topology, node: _ask(topology.addresses[node], "POST", REBALANCE)
     }
     log_lines = LogLines(alarming=CRASHES, ordinary=(STOPPED_WHILE_STARTING, LOGGED_AGAIN))
-    goals: ClassVar = {"queue leader changed": {"match": "detected a new leader", "count": 2}}
+    goals = {"queue leader changed": {"match": "detected a new leader", "count": 2}}
     _has_locks = False
 
     @property
-    def packages_with_home(self) -> Sequence[str]:
+    def packages_with_home(self) -> Sequence[str]:  # type: ignore[override]
         """Erlang, unless it is in the home too."""
         return () if Path(str(self.home), "bin/erl").exists() else ("erlang-nox",)
 

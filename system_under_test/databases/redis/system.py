@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Any, ClassVar, Literal
+from typing import Any, Literal
 
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.polling import wait_until
@@ -58,24 +58,25 @@ class Redis(Database):
     name = "redis"
     documentation = "https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/"
     clients = DATA_TYPES
-    facts: ClassVar = {"recovery_bound_s": 25.0, "queue": "fifo-queue"}
-    admin_commands: ClassVar = {
+    recovery_bound_s = 25.0
+    consistency_levels = {"queue": "fifo-queue"}
+    admin_commands = {
         "rewrite-log": lambda topology, node: _command(topology, node, "BGREWRITEAOF"),
         "snapshot": lambda topology, node: _command(topology, node, "BGSAVE"),
     }
     log_lines = LogLines(alarming=(_CRASH,))
-    goals: ClassVar = {"replica promoted": "+switch-master"}
+    goals = {"replica promoted": "+switch-master"}
 
     @property
-    def packages(self) -> Sequence[str]:
+    def packages(self) -> Sequence[str]:  # type: ignore[override]
         return (f"{self.server}-server", f"{self.server}-sentinel")
 
     @property
-    def releases(self) -> CondaPackage:
+    def releases(self) -> CondaPackage:  # type: ignore[override]
         return CondaPackage(f"{self.server}-server")
 
     @property
-    def default_release(self) -> str | None:
+    def default_release(self) -> str | None:  # type: ignore[override]
         """A release of Valkey where apt has no package of it, as on Debian 12."""
         return "9.1.0" if self.server == "valkey" and not is_packaged("valkey-server") else None
 

@@ -16,8 +16,7 @@ from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.options import options_of
-from splitbrain.core.system import DaemonSpec, LogLines
-from splitbrain.core.value import Value
+from splitbrain.core.system import DaemonSpec, LogLines, System
 from splitbrain.system_under_test.client.connected_client import (
     ConnectedClient,
     client_for,
@@ -31,28 +30,22 @@ The level None means that the database guarantees nothing that the workload chec
 """
 
 
-class Database:
+class Database(System):
     """A database: each subclass is a dataclass, whose fields are the options of the database.
 
     The types of the fields define the valid values: `Literal["quorum", "mirrored"]`, or
     `Annotated[int, msgspec.Meta(ge=1)]`. Subclasses also define `install` and `daemons`;
-    `splitbrain.core.system` describes further attributes and methods, all of them optional.
+    `System` describes further attributes and methods, all of them optional.
 
     Raises: UsageError for an invalid value.
     """
 
     __dataclass_fields__: ClassVar[dict[str, Field[Any]]]
-    name: ClassVar[str]
     clients: Sequence[type[ConnectedClient[Any]]]
     """One class for each data type."""
-    documentation: ClassVar[str | None] = None
-    """A link to its own description of its guarantees."""
-    default_workload = "register"
-    checkers: Sequence[str] = ()
     home: str | None = None
-    facts: ClassVar[Mapping[str, Value]]
     settle_limit_s = 120.0
-    log_lines = LogLines()
+    log_lines: LogLines = LogLines()
 
     def __post_init__(self) -> None:
         types = get_type_hints(type(self), include_extras=True)
@@ -61,7 +54,7 @@ class Database:
         options_of(options, given, owner=self.name)
 
     @property
-    def functions(self) -> frozenset[str]:
+    def functions(self) -> frozenset[str]:  # type: ignore[override]
         """The operations of all data types."""
         return functions_of(self.clients)
 

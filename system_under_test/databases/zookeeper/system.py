@@ -7,7 +7,7 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Host, Topology
@@ -75,7 +75,9 @@ class ZooKeeper(Database):
     packages = ("zookeeper",)
     packages_with_home = ("default-jre-headless",)
     releases = MavenProject("org.apache.zookeeper", "zookeeper", "zookeeper.xml")
-    facts: ClassVar = {"recovery_bound_s": 30.0, "failover_s": 10.0, "queue": "fifo-queue"}
+    recovery_bound_s = 30.0
+    failover_s = 10.0
+    consistency_levels = {"queue": "fifo-queue"}
     kept_by_wipe = ("myid",)
     log_lines = LogLines(
         alarming=(
@@ -167,7 +169,7 @@ class ZooKeeper(Database):
         return len(topology.nodes) >= 3
 
     @property
-    def admin_commands(self) -> Mapping[str, str]:
+    def admin_commands(self) -> Mapping[str, str]:  # type: ignore[override]
         """Purging deletes all but the last three snapshots, and the logs before them."""
         java = ("/usr/bin/java", "-cp", ":".join([self.config, *self._jars()]))
         purge = ("org.apache.zookeeper.server.PurgeTxnLog", self.data, "-n", "3")

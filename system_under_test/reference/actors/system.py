@@ -10,6 +10,7 @@ from splitbrain.core.client import Answer, ClientCoreFactory, Conversation, Ok, 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
 from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin import promises_of
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.reference.conversation import reply_of
 from splitbrain.system_under_test.reference.node.actors.account import OPENING_BALANCE
@@ -48,6 +49,7 @@ class ActorSystem(ReferenceSystem[Options]):
 
     name = "actors"
     default_workload = "counter"
+    recovery_bound_s = 10.0
     functions = frozenset(FUNCTIONS)
     checkers: Sequence[str] = ("actors",)
     goals: Mapping[str, Value] = {
@@ -61,12 +63,12 @@ class ActorSystem(ReferenceSystem[Options]):
     thresholds: Mapping[str, int] = {"compact_records": 2}
 
     @property
-    def facts(self) -> Mapping[str, Value]:
+    def facts(self) -> Mapping[str, Value]:  # type: ignore[override]
         """Guarantees: which actors persist on every node, and the opening balance of accounts."""
         single = (options.persisted for options in self.specific_options.values())
         persisted = self.common_options.persisted.intersection(*single)
         return {
-            "recovery_bound_s": 10.0,
+            **promises_of(self),
             "persisted": cast("Value", sorted(persisted)),
             "opening_balance": OPENING_BALANCE,
         }

@@ -45,7 +45,8 @@ class MembershipSystem(ReferenceSystem[Options]):
         "member declared dead": {"event": "member", "status": "dead"},
         "suspicion refuted": {"event": "claim", "reason": "refute"},
     }
-    facts: Mapping[str, Value] = {"recovery_bound_s": 10.0, "detection_bound_s": 3.0}
+    recovery_bound_s = 10.0
+    detection_bound_s = 3.0
     """detection_bound_s: how long a silent member may still count as alive, if nothing slows the
     observer."""
     status_request = "view"

@@ -31,7 +31,7 @@ class PubSubSystem(ReferenceSystem[Options]):
         "broker offline": {"event": "peer", "status": "offline"},
         "log compacted": {"event": "compacted"},
     }
-    facts: Mapping[str, Value] = {"recovery_bound_s": 20.0}
+    recovery_bound_s = 20.0
     node_options = Options
     bugs = BUGS
 

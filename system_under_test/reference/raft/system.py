@@ -60,7 +60,8 @@ class RaftSystem(ReplicatedSystem[Options]):
     messages_are_values = True
     checkers: Sequence[str] = ("raft",)
     thresholds: Mapping[str, int] = {"snapshot_entries": 2}
-    facts: Mapping[str, Value] = {"recovery_bound_s": 10.0, "initial": None, "queue": "fifo-queue"}
+    recovery_bound_s = 10.0
+    consistency_levels = {"queue": "fifo-queue"}
     goals: Mapping[str, Value] = {
         "leader changed": {"match": {"event": "lead"}, "count": 2},
         "leader without a quorum stepped down": {"event": "step-down", "reason": "quorum-lost"},

@@ -12,6 +12,7 @@ from splitbrain.core.encoded_dumps import EncodedDumps
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
 from splitbrain.core.operation import STORE, Vocabulary
+from splitbrain.core.plugin import promises_of
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.reference.node.store.bugs import BUGS
 from splitbrain.system_under_test.reference.node.store.config import Conflict, Level, Options
@@ -37,6 +38,7 @@ class StoreSystem(ReplicatedSystem[Options]):
 
     name = "store"
     default_workload = "quorum-register"
+    recovery_bound_s = 10.0
     functions = frozenset(STORE.functions)
     checkers: Sequence[str] = ("convergence", "ring")
     goals: Mapping[str, Value] = {
@@ -54,12 +56,12 @@ class StoreSystem(ReplicatedSystem[Options]):
     own: StoreSystemOptions
 
     @property
-    def facts(self) -> Mapping[str, Value]:
+    def facts(self) -> Mapping[str, Value]:  # type: ignore[override]
         options = self.common_options
         prefixes: list[Value] = [*map(str, Level), *map(str, Conflict)]
         return {
-            "recovery_bound_s": 10.0,
             "initial": None,
+            **promises_of(self),
             "level": str(self.own.level),
             "levels": prefixes,
             "n": options.n,

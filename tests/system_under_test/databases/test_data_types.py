@@ -10,9 +10,9 @@ from one_node import one_node
 
 from splitbrain import Ok, catalog
 from splitbrain.core import operation
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import ADD, READ, REMOVE, Vocabulary
+from splitbrain.core.plugin import implemented
 from splitbrain.core.polling import wait_until
 from splitbrain.core.replica import Replica
 
@@ -208,7 +208,7 @@ def test_data_type_behaves_as_its_workload_expects(started, check):
 def test_version_and_drawable_options(started):
     name, system, topology = started
     assert re.search(r"[0-9]+[.][0-9]+", system.version(topology))
-    drawable = abilities_of(system).drawable_options
+    drawable = implemented(system.drawable_options)
     for option, values in drawable(system.default_workload).items() if drawable else ():
         for value in values:
             assert getattr(catalog.system(name, {option: value}, seed=1), option) == value
@@ -217,7 +217,7 @@ def test_version_and_drawable_options(started):
 def test_a_write_changes_the_replica(started):
     name, system, topology = started
     if name in WITHOUT_REPLICAS:
-        assert abilities_of(system).read_replica is None
+        assert implemented(system.read_replica) is None
         return
 
     def contents():

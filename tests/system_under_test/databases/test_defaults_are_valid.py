@@ -16,7 +16,6 @@ from one_node import require_packages
 
 from splitbrain import catalog
 from splitbrain.checking.checked_level import with_level
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.fault_history import fault_lives
@@ -139,7 +138,7 @@ def test_every_command_of_administration_is_carried_out(system: str, tmp_path: P
     plan = plan_of(system, catalog.system(system, {}, seed=1).default_workload)
     experiment = prepare(plan).experiment
     require_packages(experiment.system)
-    commands = [*abilities_of(experiment.system).admin_commands]
+    commands = [*experiment.system.admin_commands]
     # Each call of nodetool starts a JVM.
     target, limit_s = ("one", 45.0) if system == "cassandra" else ("all", 20.0)
     starts = [At(1.0), *(After(name) for name in commands[:-1])]

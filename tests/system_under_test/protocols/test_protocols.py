@@ -10,7 +10,6 @@ import redis
 from psycopg import errors
 
 from splitbrain import Guarantee, Meaning, MySqlProtocol, PostgresProtocol, RedisProtocol, Role
-from splitbrain.core.abilities import abilities_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
 from splitbrain.system_under_test.client.address import settings_at
@@ -99,14 +98,14 @@ def test_a_system_keeps_what_it_has_and_gets_the_rest():
         def primaries(self, topology):
             return ("n3",)
 
-    abilities = abilities_of(Own())
-    abilities.after_start(THREE)
+    system = Own()
+    system.after_start(THREE)
     assert Own.client.steps == ["user", "tables"]
-    assert abilities.primaries(THREE) == ("n3",)
-    assert {"txn", "enqueue"} <= set(abilities.functions)
+    assert system.primaries(THREE) == ("n3",)
+    assert {"txn", "enqueue"} <= set(system.functions)
     assert Own.client.guarantee("queue", THREE) == Guarantee("fifo-queue")
-    assert abilities.guarantee("queue", THREE) is None  # so that the fact counts
-    assert abilities.warnings == ()
+    assert system.guarantee("queue", THREE) is None  # so that the fact counts
+    assert system.warnings == ()
 
 
 def test_the_password_comes_from_the_environment_and_is_not_shown(monkeypatch):

@@ -25,7 +25,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from splitbrain.core.errors import HarnessError, NobodyToHitError, UsageError
-from splitbrain.core.fault import ClusterView, Others, Same, reference_of
+from splitbrain.core.fault import ClusterView, Fault, Others, Same, reference_of
 from splitbrain.core.value import Value
 
 
@@ -132,3 +132,11 @@ def _listed(target: list[Value], view: ClusterView) -> tuple[str, ...]:
 def _ordered(found: Iterable[str], view: ClusterView) -> tuple[str, ...]:
     wanted = set(found)
     return tuple(node for node in view.everyone if node in wanted)
+
+
+def nodes_of(fault: Fault, view: ClusterView) -> tuple[str, ...]:
+    """Return the nodes that a fault hits; one random node if it has no target.
+
+    Raises: UsageError for an invalid target, HarnessError for one that matches nothing now.
+    """
+    return resolve("one" if fault.target is None else fault.target, view)

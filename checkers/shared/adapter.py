@@ -1,0 +1,20 @@
+"""Adapts a user's checker."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from splitbrain.core.plugin_adapter import Adapter
+from splitbrain.core.verdict import Checker
+
+
+class CheckerAdapter(Adapter, Checker):
+    """A user's checker. A plain class needs no evidence unless it says so."""
+
+    def _completed(self, own: dict[str, Any]) -> dict[str, Any]:
+        return own if self._inherits else {"needs": frozenset(), **own}
+
+
+def adapted(checker: object) -> Checker:
+    """Return a checker that may have come from a user's code. Raises: ContractError."""
+    return CheckerAdapter.of(checker, type(checker).__name__)

@@ -1,0 +1,59 @@
+"""Adapts a user's system: what it must define, and what it gets from a known protocol."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS, WORKLOADS
+from splitbrain.core.errors import ContractError
+from splitbrain.core.plugin_adapter import AdapterWithFacts
+from splitbrain.core.system import System
+
+
+class SystemAdapter(AdapterWithFacts, System):
+    """A user's system."""
+
+    _known_facts = (
+        *WORKLOADS,
+        *MAELSTROM_WORKLOADS,
+        "opening_balance",
+        "persisted",
+        "offset_reset",
+    )
+
+    def __init__(self, plugin: object, source: str) -> None:
+        super().__init__(plugin, source)
+        if not self.name:
+            raise ContractError(f"{source}: 'name' must be a string, not ''")
+        limits: dict[str, Any] = {
+            "recovery_bound_s": self.facts.get("recovery_bound_s", 1.0),
+            "failover_s": self.facts.get("failover_s", 1.0),
+            "settle_limit_s": 1.0 if self.settle_limit_s is None else self.settle_limit_s,
+        }
+        for name, limit_s in limits.items():
+            if type(limit_s) not in (int, float) or not 0 < limit_s < math.inf:
+                message = f"{source}: {name!r} must be a number of seconds, not {limit_s!r}"
+                raise ContractError(message)
+        for name, role in self.roles.items():
+            if (
+                type(role.count) is not int
+                or role.count < 1
+                or not re.fullmatch(r"[\w-]+", str(name))
+            ):
+                problem = f"the role {name!r} needs a name of one word, and a count from 1 on"
+                raise ContractError(f"{source}: {problem}")
+
+    def _also_required(self, given: Mapping[str, Any]) -> Sequence[str]:
+        """Containers bring their daemons, and some workloads their clients."""
+        if "daemons" in given:
+            return ()
+        if given.keys() & {"client", "client_class"}:
+            return ("daemons",) if "install" in given else ()
+        return ("daemons", "client")
+
+    def _completed(self, own: dict[str, Any]) -> dict[str, Any]:
+        lend = getattr(getattr(self.__wrapped__, "client", None), "lend_members", None)
+        return lend(own, self.facts) if lend else own

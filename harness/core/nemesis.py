@@ -1,0 +1,196 @@
+"""The base class of nemeses, which inject and heal faults."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Annotated, TypeAlias
+
+import msgspec
+
+from splitbrain.core import fault_targets
+from splitbrain.core.effects import Effect
+from splitbrain.core.errors import UsageError
+from splitbrain.core.facets import Testbed
+from splitbrain.core.fault import (
+    ClusterView,
+    DrawContext,
+    Fault,
+    Injection,
+    ResolvedFault,
+    split_role,
+)
+from splitbrain.core.fault_slots import slots
+from splitbrain.core.plugin import (
+    REASON,
+    STRICT,
+    Duration,
+    Plugin,
+    Rules,
+    class_name,
+    derived,
+    method,
+)
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.roles import named
+from splitbrain.core.value import Value
+
+Proof: TypeAlias = Mapping[str, object] | Sequence[object] | float | None
+"""What shows that a fault is active, as JSON."""
+
+LAYERED = (
+    "network",
+    "clocks",
+    "stress",
+    "disks",
+    "dns",
+    "resets",
+    "cancels",
+    "data_files",
+    "threads",
+    "daemons",
+)
+"""The facets that keep a layer for each fault; daemons start best when all else is healed."""
+
+
+def _are_effects(names: object) -> bool:
+    return isinstance(names, Collection) and all(name in [*Effect] for name in names)
+
+
+_EFFECTS = Rules(strict=True, check=(f"a list of some of {', '.join(Effect)}", _are_effects))
+
+
+class Nemesis(Plugin):
+    """Injects and heals the faults of one kind. Only `inject` is required."""
+
+    kind: Annotated[str, STRICT] = derived(class_name)
+    """The name of its faults in reports and schedules. Default: that of the class."""
+    effects: Annotated[Collection[str] | None, _EFFECTS] = None
+    """What its faults may do, such as "denies-writes". Default: what its facets record."""
+    params: Collection[str] | None = None
+    """The names of the parameters that a schedule may use. Default: any."""
+    own_times: bool | None = None
+    """Whether the times that `draw` returns are kept, by making `even` the default drawing.
+    Default: true if it returns a fixed number of faults, or faults that wait for something."""
+    runs_alone: bool = False
+    """Whether its faults wait until all others are healed."""
+    invites_crash: bool = False
+    """Whether random schedules also crash the same nodes during its faults."""
+    stops_cleanly: bool = False
+    """Whether hunts may use it like `stop`."""
+    at_file_operations: bool = False
+    """Whether hunts may use it like `file-crash`, with the same parameters."""
+
+    @method(required=True, accepts=object)  # a proof that is not JSON leaves the fault unproved
+    def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Proof | Injection:
+        """Inject the fault on `resolved.nodes`, and return the proof once it is active.
+
+        Raises: NotInjectedYetError without delay if it has to wait for something: it is called
+        again later, with the same nodes. HarnessError if the injection failed; `heal` undoes what
+        was done.
+        """
+        raise NotImplementedError
+
+    @method(strict=True, may_raise=True, undoes_faults=True, synonyms=("undo", "recover", "stop"))
+    def heal(self, testbed: Testbed, injection: Injection) -> None:
+        """Undo the fault; may be called again, and for an injection that failed halfway.
+
+        Default: remove the layer with the fault's id from all facets. Commands are not undone.
+        Raises: NotHealedYetError without delay if other faults are in the way: it is called again
+        later.
+        """
+        for name in LAYERED:
+            if (facet := getattr(testbed, name)) is not None:
+                facet.heal(injection.layer)
+
+    @method(strict=True, accepts=REASON)
+    def unavailable(self, testbed: Testbed) -> str | None:
+        """Return why the cluster cannot do it, or None. With a reason, the run does not start."""
+        return None
+
+    @method(accepts=REASON)
+    def refused(self, fault: Fault, testbed: Testbed) -> str | None:
+        """Return why the cluster cannot do this one fault, or None. There are no hosts yet."""
+        return None
+
+    @method(strict=True, duration=Duration.LONG, synonyms=("setup", "set_up"))
+    def prepare(self, testbed: Testbed) -> None:
+        """Prepare the cluster; called once, before the daemons start."""
+
+    @method(strict=True, accepts=Sequence[object])  # each is checked when the schedule is drawn
+    def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
+        """Return the faults of a run, all of this `kind`; the first starts in the first two thirds.
+
+        Take all random values from `rng`, so that the seed repeats them. Default: a fault of one
+        random node about every ten seconds.
+        """
+        return [slot.fault(self.kind, "one") for slot in slots(rng, shape)]
+
+    @method(strict=True)
+    def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
+        """Choose the nodes to hit, without side effects. Default: those of the fault's target.
+
+        Raises: HarnessError if the target matches nothing now; the fault is then missed.
+        """
+        return ResolvedFault(fault=fault, nodes=fault_targets.nodes_of(fault, view))
+
+    @method(strict=True)
+    def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
+        """Return the fault with random `params`. Without this method, those of `draw` are used.
+
+        A target that is not valid with them is replaced, by None if they determine the nodes.
+        """
+        return fault
+
+    def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value] | None:
+        """Return `params` for a hunt that aims at "leader", "one-follower", "one" or "all".
+
+        None means that the system need not survive that. Without this method, `varied` decides.
+        """
+        return {}
+
+    def mild(self, rng: Keyed) -> Mapping[str, Value] | None:
+        """Return `params` that only slow a system down. Hunts keep such a fault for whole runs."""
+        return None
+
+    def partial(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value] | None:
+        """Return `params` under which only some messages arrive, for hunts."""
+        return None
+
+    @method(only_inherited=True)
+    def repeated(self, rng: Keyed) -> Mapping[str, Value] | None:
+        """Return `params` under which it pauses threads again and again, for hunts."""
+        return None
+
+
+def resolved_by(nemesis: Nemesis, fault: Fault, view: ClusterView) -> ResolvedFault:
+    """Let a nemesis choose among the nodes of the fault's role, or else all that are not spared.
+
+    A fault of one daemon is for the nodes that have it. Raises: as `Nemesis.resolve`.
+    """
+    role, target = split_role(fault.target)
+    spared = {node for item in view.roles.values() if item.spared for node in item.nodes}
+    nodes = [node for node in view.nodes if node not in spared]
+    if role is not None:
+        nodes = [*named(role, view.roles).nodes]
+    if isinstance(daemon := fault.params.get("daemon"), str):
+        having = [node for node in view.nodes if daemon in view.daemons.get(node, ())]
+        if having and role is not None and not {*having} & {*nodes}:
+            raise UsageError(f"the role {role!r} has no daemon {daemon!r}")
+        nodes = [node for node in nodes if node in having] or having or nodes
+    within = replace(view, nodes=tuple(nodes or view.nodes), cluster=view.nodes)
+    resolved = nemesis.resolve(msgspec.structs.replace(fault, target=target), within)
+    return resolved if role is None else msgspec.structs.replace(resolved, fault=fault)
+
+
+def by_kind(nemeses: Iterable[Nemesis]) -> Mapping[str, Nemesis]:
+    """Return nemeses by their kind.
+
+    Raises: UsageError when two have the same.
+    """
+    table: dict[str, Nemesis] = {}
+    for nemesis in nemeses:
+        if nemesis.kind in table:
+            raise UsageError(f"two nemeses are named {nemesis.kind!r}")
+        table[nemesis.kind] = nemesis
+    return table

@@ -1,0 +1,55 @@
+"""The protocols by which earlier releases described the optional members of plug-ins.
+
+Classes may still inherit from them, and `isinstance` still says whether a plug-in has the members.
+"""
+
+from __future__ import annotations
+
+import types
+from functools import cache
+from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
+
+from splitbrain.core.former_names import load
+from splitbrain.core.plugin import implemented
+from splitbrain.deprecated.names import FORMER_PROTOCOLS
+
+_ProtocolType = type if TYPE_CHECKING else type(Protocol)
+
+
+class _FormerProtocol(_ProtocolType):  # type: ignore[misc, valid-type]
+    """Does not take the defaults of a base class for members of the plug-in."""
+
+    def __instancecheck__(self, plugin: object) -> bool:
+        if "_defaults" not in vars(self):  # a user's subclass
+            return bool(super().__instancecheck__(plugin))
+        return all(_has(plugin, name, default) for name, default in self._defaults.items())
+
+
+_NO_DEFAULT = object()
+
+
+def _has(plugin: object, name: str, default: object) -> bool:
+    value: Any = getattr(plugin, name, default)
+    return value is not default and (default is _NO_DEFAULT or implemented(value) is not None)
+
+
+@cache
+def __getattr__(name: str) -> type:
+    for reference, protocols in FORMER_PROTOCOLS.items():
+        if name in protocols:
+            return _protocol(name, load(reference), protocols[name].split())
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+
+def _protocol(name: str, base: object, members: list[str]) -> type:
+    defaults = {member: vars(base).get(member, _NO_DEFAULT) for member in members}
+    body: dict[str, object] = {
+        member: default if callable(default) else getattr(base, member)
+        for member, default in defaults.items()
+        if default is not _NO_DEFAULT
+    }
+    body |= {"__module__": __name__, "__annotations__": dict.fromkeys(members, Any)}
+    keywords = {"metaclass": _FormerProtocol}
+    protocol = types.new_class(name, (Protocol,), keywords, lambda own: own.update(body))
+    protocol._defaults = defaults  # type: ignore[attr-defined]  # noqa: SLF001
+    return runtime_checkable(protocol)
