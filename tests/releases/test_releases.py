@@ -1,7 +1,12 @@
 """What people wrote and stored with earlier releases works in this one.
 
 Each release has a folder, named after its commit: `programs` are the examples of its documentation,
-`runs` are runs that it stored.
+`runs` are runs that it stored with `splitbrain run --cluster sim`, without their HTML pages:
+
+    valid       --nemesis partition,kill --nodes 3 --time-limit 6 --rate 50 --seed 5
+    stale-read  --bug stale-read --rate 30 --seed 3
+    store       --system store --workload quorum-register --nemesis partition --nodes 3
+                --time-limit 5 --rate 50 --seed 1
 """
 
 from __future__ import annotations
@@ -9,6 +14,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
+import re
 import runpy
 import shutil
 import subprocess
@@ -20,6 +26,7 @@ import pytest
 
 from splitbrain.cli.main import run_command
 from splitbrain.deprecated.names import MODULES, NAMES
+from splitbrain.version import __version__
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.name for path in HERE.iterdir() if (path / "runs").is_dir())
@@ -27,7 +34,17 @@ EXIT_CODES = {"valid": 0, "store": 0, "stale-read": 1}
 RUNS = [(release, run) for release in RELEASES for run in EXIT_CODES]
 
 
-@pytest.fixture(params=RELEASES)
+def each_version_of(*patterns: str) -> pytest.MarkDecorator:
+    """Give a test the programs of each release, but only once if the named files are the same."""
+    versions: dict[tuple[bytes, ...], str] = {}
+    for release in RELEASES:
+        files = sorted(file for one in patterns for file in (HERE / release / "programs").glob(one))
+        assert files, f"{release} has none of {patterns}"
+        versions.setdefault(tuple(file.read_bytes() for file in files), release)
+    return pytest.mark.parametrize("programs", [*versions.values()], indirect=True)
+
+
+@pytest.fixture
 def programs(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Path:
@@ -46,12 +63,17 @@ def command(text: str) -> int:
     return run_command([*text.split(), "--store", "store"])
 
 
-def test_there_are_releases():
-    assert {"e8085e7", "e26d206", "7b69181"} <= set(RELEASES)
+def test_every_release_of_the_changelog_has_stored_runs(repository: Path):
+    dated = re.findall(r"^## (\S+) \(", (repository / "CHANGELOG.md").read_text(), re.MULTILINE)
+    results = HERE.glob("*/runs/valid/result.json")
+    versions = {json.loads(file.read_text())["version"] for file in results}
+    assert "0.1.0" in dated
+    assert set(dated) - versions <= {__version__}  # its folder is named after the final commit
 
 
 @pytest.mark.thorough(after=1)
 @pytest.mark.usefixtures("programs")
+@each_version_of("workloads/*.py")
 def test_a_workload_of_ones_own_runs():
     run = "run --cluster sim --workload workloads/hot_key.py:HotKey"
     assert command(f"{run} --nemesis partition --time-limit 8 --rate 100 --seed 2") == 0
@@ -60,6 +82,7 @@ def test_a_workload_of_ones_own_runs():
 
 @pytest.mark.thorough
 @pytest.mark.usefixtures("programs")
+@each_version_of("nemeses/*.py", "checkers/*.py")
 def test_nemeses_and_a_checker_of_ones_own_run():
     run = "run --cluster sim --time-limit 12 --seed 1 --checker checkers/rising.py:RisingIndex"
     first = "hermit.py:Hermit" if Path("nemeses/hermit.py").exists() else "isolate.py:Isolate"
@@ -69,11 +92,13 @@ def test_nemeses_and_a_checker_of_ones_own_run():
 
 @pytest.mark.thorough
 @pytest.mark.usefixtures("programs")
+@each_version_of("systems/*.py")
 def test_a_simulated_system_of_ones_own_runs():
     run = "run --system systems/copies.py:Copies --cluster sim --seed 2 --time-limit 10"
     assert command(f"{run} --nemesis partition,kill") == 0
 
 
+@each_version_of("*.py")
 def test_python_programs_run(programs: Path):
     for program in programs.glob("*.py"):
         runpy.run_path(str(program))
