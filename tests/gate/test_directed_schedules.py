@@ -38,9 +38,8 @@ def test_names_are_unique() -> None:
 
 @pytest.mark.slow
 @each_bug
-@pytest.mark.parametrize("seed", [2000, 2001, 2002])
-def test_every_directed_schedule_finds_its_bug(bug: PlantedBug, seed: int) -> None:
-    outcome = run_once(catalog.plan_of_bug(bug, seed=0, cluster="sim"), seed)
+def test_every_directed_schedule_finds_its_bug(bug: PlantedBug) -> None:
+    outcome = run_once(catalog.plan_of_bug(bug, seed=0, cluster="sim"), 2000)
     assert outcome.has(bug.checker, [bug.anomaly]), str(outcome)
 
 

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from splitbrain import catalog
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
 from splitbrain.runs.simulate import simulate
@@ -22,8 +21,6 @@ PLAN = Plan(
     rate_hz=60.0,
     seed=1,
 )
-
-BUGS = [bug.name for bug in catalog.bugs() if bug.system == "store"]
 
 
 def why(result: RunResult) -> str:
@@ -164,15 +161,3 @@ def test_deleted_values_stay_deleted(level: str) -> None:
 @pytest.mark.thorough
 def test_writes_acknowledged_by_stand_ins_arrive_eventually() -> None:
     clean(workload="cart", options={"sloppy": True, "write_availability": "any"})
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", BUGS)
-def test_a_planted_bug_is_found_by_its_directed_schedule(name: str) -> None:
-    bug = catalog.bug(name)
-    for seed in range(1, 4):
-        result = simulate(catalog.plan_of_bug(bug, seed=seed, cluster="sim"))
-        assert result.failure is None
-        assert result.status is Status.INVALID, (seed, why(result))
-        found = {anomaly.name for anomaly in result.verdicts[bug.checker].anomalies}
-        assert bug.anomaly in found, (seed, why(result))

@@ -1,4 +1,4 @@
-"""The README's `pytest system_under_test/suites --cluster vagrant`, a part in each turn of CI."""
+"""The README's `pytest system_under_test/suites --cluster vagrant`, one case of each system."""
 
 import subprocess
 import sys
@@ -7,17 +7,17 @@ import pytest
 
 pytestmark = [pytest.mark.vagrant, pytest.mark.timeout(3600)]
 
-PARTS = 4
-"""A case takes minutes on emulated machines."""
+CASES = (
+    "test_raft[list-append]",
+    "test_store[quorum-register]",
+    *(f"test_messages_and_members[{system}]" for system in ("pubsub", "actors", "membership")),
+)
+"""A case takes minutes on emulated machines. All cases run on embedded hosts."""
 
 
-@pytest.mark.parametrize("part", range(PARTS))
-def test_the_suites_pass(fleet, repository, part):
+def test_the_suites_pass(fleet, repository):
     command = (sys.executable, "-m", "pytest", "-q", "--cluster", "vagrant")
-    listing = (*command, "--collect-only", "system_under_test/suites")
-    lines = subprocess.check_output(listing, cwd=repository, text=True).splitlines()
-    cases = [line for line in lines if "::test_" in line][part::PARTS]
-    assert cases, lines
+    cases = [f"system_under_test/suites/test_reference_systems.py::{case}" for case in CASES]
     done = subprocess.run(
         (*command, *cases), cwd=repository, capture_output=True, text=True, check=False
     )

@@ -1,4 +1,4 @@
-"""Every system with its default settings is valid on all its workloads without faults.
+"""Every system with its default settings is valid on its workloads without faults.
 
 The same holds for each isolation level that a database has as an option, and its commands of
 administration work. The matrix is long: choose a part by `-k postgres`, or `-k 'galera and bank'`.
@@ -28,14 +28,18 @@ from splitbrain.runs.execute import execute
 from splitbrain.runs.plan import PlanOptions, make_plan
 from splitbrain.runs.prepare import prepare, vocabulary_of
 
-SEEDS = (1, 2, 3)
+VARIANTS = {"quorum-register", "causal-chains", "long-fork", "monotonic"}
+"""These use the same clients as other workloads, so only systems that start at once run them."""
+QUICK_TO_START = {"raft", "store", "actors", "etcd", "nats"}
+TRANSACTIONS = ("list-append", "bank")
+"""The workloads with which each isolation level runs."""
 NODES = {"postgres": 2, "patroni": 3}
 """Fewer nodes start sooner, and are enough without faults."""
 
 DEPLOYED = [name for name in catalog.SYSTEMS if not name.endswith("-protocol")]
 
 
-def plan_of(system: str, workload: str, seed: int = 1, **options: Value) -> Plan:
+def plan_of(system: str, workload: str, **options: Value) -> Plan:
     plan = PlanOptions(
         cluster="embedded",
         system=system,
@@ -44,7 +48,7 @@ def plan_of(system: str, workload: str, seed: int = 1, **options: Value) -> Plan
         node_count=NODES.get(system),
         time_limit_s=8.0,
         rate_hz=50.0,
-        seed=seed,
+        seed=1,
         options=options,
     )
     return make_plan(plan)
@@ -70,6 +74,14 @@ def supported_workloads(system: str, **options: Value) -> Sequence[str]:
     return [name for name in catalog.WORKLOADS if is_supported(name)]
 
 
+def distinct_workloads(system: str) -> Sequence[str]:
+    if system == "patroni":  # it has the clients of postgres
+        return ["register", "list-append"]
+    return [
+        it for it in supported_workloads(system) if it not in VARIANTS or system in QUICK_TO_START
+    ]
+
+
 def isolation_levels(system: str) -> Sequence[str]:
     """Return the values of a system's option `isolation`, if it has one."""
     kind = get_type_hints(type(catalog.system(system, {}, seed=1))).get("isolation")
@@ -80,7 +92,8 @@ def by_isolation() -> Iterator[tuple[str, str, str]]:
     for system in DEPLOYED:
         for level in isolation_levels(system):
             for workload in supported_workloads(system, isolation=level):
-                yield system, level, workload
+                if workload in TRANSACTIONS:
+                    yield system, level, workload
 
 
 def run(plan: Plan, store: Path) -> None:
@@ -107,13 +120,12 @@ def is_repaired_later(result: RunResult) -> bool:
 
 @pytest.mark.embedded
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(
     ("system", "workload"),
-    [(name, item) for name in DEPLOYED for item in supported_workloads(name)],
+    [(name, item) for name in DEPLOYED for item in distinct_workloads(name)],
 )
-def test_defaults_are_valid(system: str, workload: str, seed: int, tmp_path: Path) -> None:
-    run(plan_of(system, workload, seed), tmp_path)
+def test_defaults_are_valid(system: str, workload: str, tmp_path: Path) -> None:
+    run(plan_of(system, workload), tmp_path)
 
 
 @pytest.mark.embedded

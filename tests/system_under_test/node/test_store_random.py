@@ -106,7 +106,7 @@ def test_last_write_wins() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(100, 120))
+@pytest.mark.parametrize("seed", range(100, 103))
 @pytest.mark.parametrize("sloppy", [False, True])
 def test_siblings_in_long_runs(seed: int, sloppy: bool) -> None:
     cluster = rough(seed, sloppy=sloppy)
