@@ -1,40 +1,20 @@
-## make install             the virtual environment with everything in it, and .venv/bin/splitbrain
-## make demo                a correct Raft survives, and three planted bugs are found
-## make vagrant-demo        Raft on three virtual machines: partition, clock, power cut (root)
-## make docs                the manual as a searchable site: build/site/index.html
-## make pages               its first step, in seconds: writes the generated parts of the Markdown
-## make site                its second step: builds the site, and fails on a broken link
-## make format              formats the sources
+## make install       the virtual environment with everything in it, and .venv/bin/splitbrain
+## make demo          a correct Raft survives, and three planted bugs are found
+## make vagrant-demo  Raft on three virtual machines: partition, clock, power cut (root)
+## make docs          the manual as a searchable site: build/site/index.html
+## make format        formats the sources
+## make clean         removes the virtual environment, and all that was built
 ##
-## make check               format, lint, types, import contracts, and the quick tests without hosts
-## make test                make check without types, and the quick tests on embedded hosts: 5 minutes
-## make test-all            every test but the slow ones, with all examples: 20 minutes
-## make test-rest           what make test leaves out or shortens, with a third of the examples
-## make test-wheel          the wheel, and copies of examples/ that run against it (root)
-## make lint-scripts        ShellCheck, ESLint, gofmt and go vet
-## make databases           installs the packages of all databases, which the slow tests start (root)
-## make test-slow           the long ones; TIER=smoke for one short case of each feature
-## make test-defaults       every system is valid without faults; hours: ONLY=postgres
-## make test-vagrant        the tests that bring up virtual machines (root)
-## make test-vagrant-ci     of those, one run with faults and the box for VirtualBox
-## make test-containers     the tests that start Podman or Docker (root); BOTH=1 runs each on both
-## make test-kubernetes     runs on pods of a real Kubernetes with two kubelets (root)
-## make test-kubernetes-ci  of those, one run with every fault, on one kubelet
-## make test-replay         equal seeds give equal runs in emulated machines
-## make test-ordinary       on Debian 13 with systemd, a user follows the README to a Vagrant cluster (root)
-## make test-debian-13      demo, databases, an emulated run and make test on Debian 13 (root): ONLY=demo
-## make test-lowest         the lowest versions that pyproject.toml allows work
-## make test-node-python    the agent and its faults on hosts that have only Python 3.9
-## make fuzz                inputs that no reader expects, FUZZ_S=60 seconds each; finds: build/fuzz/found
-## make mutate              the share of 200 small mistakes in the code that the tests notice: MUTATE='--seed 2'
+## make check         format, lint, types, import contracts, and the quick tests without hosts
+## make test          make check without types, and the quick tests on embedded hosts: 5 minutes
+## make test-all      every test; takes hours, and resumes where it stopped (root)
 ##
-## make gate                finds every planted bug, and nothing in correct systems: docs/development/gate.md
-## make gate-ci             a short gate: 2 seeds a pair, 1 a bug, eight minutes
-## make planner             the planner of hunts beside random schedules, in the simulator: benchmarks/planner.md
-## make findings            reproduces known findings on real databases: docs/findings.md
-## make recall              hunts releases with publicly known bugs: docs/recall.md; six hours: ONLY=etcd
-## make blind               hunts 30 mistakes of four stores that the hunt does not know; an hour: ONLY=seen
-## make verdicts            each database with no option has a verdict; 90 minutes: ONLY='nats etcd'
+## make gate          finds every planted bug, and nothing in correct systems: docs/development/gate.md
+## make findings      reproduces known findings on real databases: docs/findings.md
+## make recall        hunts releases with publicly known bugs: docs/recall.md; six hours: ONLY=etcd
+## make blind         hunts 30 mistakes of four stores that the hunt does not know; an hour: ONLY=seen
+##
+## CI is .ci/run. CONTRIBUTING.md describes it, and the targets for single kinds of tests.
 SHELL := /bin/sh
 # Compiling the sources and packages anew with each start would take most of the tests' time.
 unexport PYTHONDONTWRITEBYTECODE
@@ -66,11 +46,16 @@ FINDINGS ?=
 RECALL ?=
 BLIND ?=
 PLANNER ?=
-# A part of the tests of test-slow, -vagrant, -containers, -kubernetes or -replay: tests/tiers.py
-TIER ?=
-OF_TIER := $(if $(TIER),--tier $(TIER))
+# Files or cases, in place of all those of test-slow or test-vagrant.
+TESTS :=
+PYTEST_ARGS :=
+RESUME :=
+TABLE :=
+ifeq ($(origin TIER),command line)
+$(error there are no tiers any more: choose tests with ONLY=WORD, or a part of `.ci/run --list`)
+endif
 
-.PHONY: packages-ci findings-ci blind-ci lint-scripts install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-others test-embedded test-other-hosts test-wheel test-slow databases test-defaults constraints clean
+.PHONY: test-packages findings-ci blind-ci lint-scripts install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-others test-embedded test-thorough test-with-hosts test-without-hosts test-with-wheel test-wheel test-slow databases test-defaults constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
 
@@ -223,49 +208,45 @@ test: install
 	$(call quickly,style test-embedded test-commands test-running test-judging test-others)
 
 test-all: install
-	@$(SIDE_BY_SIDE) lint test-commands test-running test-judging test-others
-	@$(MAKE) --no-print-directory test-embedded test-wheel
+	@$(BIN)/python tests/support/all_tests.py $(if $(RESUME),--resume $(RESUME)) $(if $(TABLE),--table)
 
-# The tests on hosts take longest and mostly wait, so the others come beside them, two at a time.
-test-rest: install
-	@$(SIDE_BY_SIDE) -j3 --keep-going QUICK=--after-quick \
-	    test-other-hosts test-commands test-judging test-others test-running types
-	@$(MAKE) --no-print-directory test-embedded QUICK=--after-quick
+# What `make test` leaves out or shortens, except the slow tests.
+test-rest: types test-thorough
+	$(BRIEFLY_ON_HOSTS) $(ALL_HOSTS)
 
-# Most tests with random examples are in these two parts.
-.PHONY: test-all-examples
-test-all-examples: install
-	@$(SIDE_BY_SIDE) --keep-going test-judging test-others
+test-thorough: install
+	@$(SIDE_BY_SIDE) -j2 --keep-going QUICK=--after-quick test-commands test-judging test-others test-running
 
 # Of a plug-in that pytest finds by itself, it compiles the whole package anew to rewrite assertions.
 PLUGINS := --disable-plugin-autoload -p splitbrain.pytest_plugin -p timeout -p hypothesispytest
+PYTEST := $(BIN)/python -m pytest -q $(PLUGINS) $(if $(SPLITBRAIN_CI),--durations=25) $(PYTEST_ARGS)
+NO_MACHINES := not vagrant and not containers and not kubernetes and not replay
+NO_HOSTS := not embedded and not browser and not wheel and $(NO_MACHINES)
 
 # The tests that need no hosts, in four parts.
-FAST := -q $(PLUGINS) $(QUICK) -p no:cacheprovider -m 'not slow and not embedded and not browser and not wheel and not vagrant and not containers and not kubernetes and not replay'
+FAST := $(QUICK) -p no:cacheprovider -m 'not slow and $(NO_HOSTS)'
 JUDGING := tests/checkers tests/system_under_test
 COMMANDS := $(addprefix tests/,catalog checking cli demos docs executors hunt planner project releases runs shrinking)
 RUNNING := tests/cluster tests/runtime
 test-judging: install
-	$(BIN)/python -m pytest $(FAST) $(JUDGING)
+	$(PYTEST) $(FAST) $(JUDGING)
 
 test-commands: install
-	$(BIN)/python -m pytest $(FAST) tests/test_*.py $(COMMANDS)
+	$(PYTEST) $(FAST) tests/test_*.py $(COMMANDS)
 
 test-running: install
-	$(BIN)/python -m pytest $(FAST) $(RUNNING)
+	$(PYTEST) $(FAST) $(RUNNING)
 
 test-others: install
-	$(BIN)/python -m pytest $(FAST) tests --ignore-glob 'tests/test_*.py' $(addprefix --ignore ,$(JUDGING) $(COMMANDS) $(RUNNING))
+	$(PYTEST) $(FAST) tests --ignore-glob 'tests/test_*.py' $(addprefix --ignore ,$(JUDGING) $(COMMANDS) $(RUNNING))
 
 QUICK_HOSTS := tests/runs/test_embedded_runs.py \
     $(patsubst %,tests/cluster/test_embedded_%.py,network daemons disks clocks)
 ALL_HOSTS := tests 'system_under_test/suites/test_reference_systems.py::test_raft[register]'
-ON_HOSTS := $(AS_ROOT) $(BIN)/python -m pytest -q $(PLUGINS) -m '(embedded or browser) and not slow and not wheel' --cluster embedded
+ON_HOSTS := $(AS_ROOT) $(PYTEST) --cluster embedded
+BRIEFLY_ON_HOSTS := $(ON_HOSTS) -m '(embedded or browser) and not slow and not wheel'
 test-embedded: install
-	$(ON_HOSTS) $(if $(QUICK),$(QUICK) $(QUICK_HOSTS),$(ALL_HOSTS))
-
-test-other-hosts: install
-	$(ON_HOSTS) $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS))
+	$(BRIEFLY_ON_HOSTS) $(if $(QUICK),$(QUICK) $(QUICK_HOSTS),$(ALL_HOSTS))
 
 # Tests that together use each part of what runs on nodes.
 OF_AGENT := $(addprefix tests/,cluster/test_agent.py runtime/test_observer.py nemeses/test_reset.py \
@@ -282,35 +263,44 @@ test-node-python: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
 	@$(BIN)/python -P tests/support/oldest_node_python.py
-	$(ON_HOSTS) -p oldest_node_python $(OF_AGENT)
+	$(BRIEFLY_ON_HOSTS) -p oldest_node_python $(OF_AGENT)
 
 # Importing all other test files would take longer than building the wheel.
+OF_WHEEL := $$(grep -rl --include='test_*.py' 'mark\.wheel' tests)
 test-wheel: install
-	$(BIN)/python -m pytest -q $(PLUGINS) -m 'wheel and not slow and not vagrant' \
-	    $$(grep -rl --include='test_*.py' 'mark\.wheel' tests)
+	$(PYTEST) -m 'wheel and not slow and not vagrant' $(OF_WHEEL)
+
+# Parts of test-all, with the slow tests. The first two run side by side.
+test-with-hosts: install
+	$(ON_HOSTS) -m '(embedded or browser) and not wheel and $(NO_MACHINES)' tests system_under_test/suites
+
+test-without-hosts: install
+	$(PYTEST) -m '$(NO_HOSTS)' tests
+
+test-with-wheel: install
+	$(PYTEST) -m 'wheel and $(NO_MACHINES)' $(OF_WHEEL)
 
 databases: install
 	$(BIN)/splitbrain doctor --fix --system etcd,redis,postgres,patroni,zookeeper,rabbitmq,nats,kafka,cassandra,hazelcast,galera,mysql,mongodb
 
-# What later parts of CI would otherwise install while another one runs.
-packages-ci: databases
+test-packages: databases
 	$(BIN)/splitbrain doctor --fix --cluster replay
 	sh harness/install_packages.sh go-dqlite
+	sh vagrant/packages.sh
 
+DEFAULTS := tests/system_under_test/databases/test_defaults_are_valid.py
 test-slow: install
-	$(AS_ROOT) $(BIN)/python -m pytest -q $(PLUGINS) -m slow tests --cluster embedded \
-	    $(or $(OF_TIER),--ignore tests/system_under_test/databases/test_defaults_are_valid.py)
+	$(ON_HOSTS) -m slow -k '$(ONLY)' $(or $(TESTS),tests --ignore $(DEFAULTS))
 
-# Three seeds of each system on each of its workloads, and one of each isolation level.
 test-defaults: install
-	$(AS_ROOT) $(BIN)/python -m pytest -q -m slow -k '$(ONLY)' tests/system_under_test/databases/test_defaults_are_valid.py
+	$(ON_HOSTS) -m slow -k '$(ONLY)' $(DEFAULTS)
 
 test-vagrant: install
 	@sh vagrant/packages.sh
-	$(BIN)/python -m pytest -q -m vagrant $(OF_TIER) tests/cluster/vagrant
+	$(PYTEST) -m vagrant -k '$(ONLY)' $(or $(TESTS),tests/cluster/vagrant)
 
 test-vagrant-ci:
-	@$(MAKE) --no-print-directory test-vagrant TIER=vagrant-smoke
+	@$(MAKE) --no-print-directory test-vagrant TESTS=tests/cluster/vagrant/test_vagrant_run.py
 
 # It tests the last commit. What it downloads is kept in ~/.cache/splitbrain/ordinary.
 test-ordinary:
@@ -320,20 +310,20 @@ test-containers: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
 	@$(BIN)/python tests/cluster/containers/container_engine.py --install
-	$(BIN)/python -m pytest -q -m containers $(OF_TIER) tests/cluster/containers
+	$(PYTEST) -m containers -k '$(ONLY)' tests/cluster/containers
 
 test-kubernetes: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
 	@$(BIN)/python tests/cluster/kubernetes/kubernetes_cluster.py --install
-	$(BIN)/python -m pytest -q -m kubernetes -k '$(ONLY)' $(OF_TIER) tests/cluster/kubernetes
+	$(PYTEST) -m kubernetes -k '$(ONLY)' tests/cluster/kubernetes
 
 test-kubernetes-ci:
-	@$(MAKE) --no-print-directory test-kubernetes TIER=kubernetes-smoke KUBELETS=1
+	@$(MAKE) --no-print-directory test-kubernetes ONLY=test_every_fault_once KUBELETS=1
 
 test-replay: install
 	@$(BIN)/splitbrain doctor --fix --cluster replay --system redis
-	$(BIN)/python -m pytest -q -m replay $(OF_TIER) tests/cluster/replay
+	$(PYTEST) -m replay -k '$(ONLY)' tests/cluster/replay
 
 test-debian-13:
 	sh tests/platforms/debian_13.sh $(ONLY)

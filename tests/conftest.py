@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from allowed_skips import SkipGuard
 from hypothesis import HealthCheck, settings
+from recorded_results import ResultRecorder
 from scaling import EXAMPLES, is_scaled
-from tiers import TIERS, may_contain, tier_of
 
 from splitbrain.cluster.embedded import user_namespace
 from splitbrain.cluster.embedded.state import parent
@@ -39,7 +39,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="run only the tests that --quick leaves out or shortens, with a third of the examples",
     )
-    parser.addoption("--tier", choices=TIERS, help="run only this tier of tests/tiers.py")
+    parser.addoption(
+        "--results",
+        type=Path,
+        help="record results in this file, and leave out what has passed in it",
+    )
     parser.addoption(
         "--totals",
         type=Path,
@@ -50,6 +54,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if IN_CI:
         config.pluginmanager.register(SkipGuard())
+    if file := config.getoption("--results"):
+        config.pluginmanager.register(ResultRecorder(file))
     quick = config.getoption("--quick")
     divisor = 10 if quick else 3 if config.getoption("--after-quick") else 1
     settings.register_profile(
@@ -60,13 +66,6 @@ def pytest_configure(config: pytest.Config) -> None:
         suppress_health_check=[HealthCheck.too_slow],
     )
     settings.load_profile("splitbrain")
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    tier = config.getoption("--tier")
-    if tier and collection_path.match("test_*.py"):
-        return not may_contain(tier, str(collection_path.relative_to(config.rootpath))) or None
-    return None
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -99,8 +98,6 @@ def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
 
 def _is_selected(item: pytest.Item, case: int) -> bool:
     """case: how many cases of the same test come before it."""
-    if tier := item.config.getoption("--tier"):
-        return tier_of(item.nodeid, {mark.name for mark in item.iter_markers()}) == tier
     if any(case >= mark.kwargs.get("after", 0) for mark in item.iter_markers("thorough")):
         return not item.config.getoption("--quick")
     return not item.config.getoption("--after-quick") or is_scaled(item.path, item.originalname)

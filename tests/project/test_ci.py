@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-import runpy
+import re
 import shutil
 import signal
 import subprocess
@@ -11,12 +11,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from tiers import MANUAL
 
 from splitbrain.core.polling import wait_until
 
 MAKE = """#!/bin/sh
-echo "$*" >>calls
+echo "$1" >>calls
 echo "output of $1"
 if [ "$1" = "${HANGS:-}" ]; then
     trap 'touch cleaned; exit 1' INT
@@ -55,12 +54,6 @@ class Checkout:
         (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
         (self.folder / path).write_text(text)
 
-    def commit(self, path: str) -> str:
-        self.write(path)
-        self.run("git add .")
-        self.run("git -c user.name=t -c user.email=t@t -c commit.gpgsign=false commit -nm change")
-        return self.run("git rev-parse HEAD").strip()
-
     @property
     def calls(self) -> list[str]:
         file = self.folder / "calls"
@@ -71,47 +64,50 @@ class Checkout:
 def checkout(repository, tmp_path) -> Checkout:
     checkout = Checkout(tmp_path / "checkout")
     shutil.copytree(repository / ".ci", checkout.folder / ".ci")
-    checkout.write("tests/tiers.py", (repository / "tests/tiers.py").read_text())
     checkout.write(".ci/install", "make install\n")
     checkout.write("make", MAKE)
     (checkout.folder / "make").chmod(0o755)
     checkout.run("git init")
-    checkout.commit("README.md")
     return checkout
 
 
-@pytest.mark.thorough
-def test_a_release_runs_every_part_and_turn_once(checkout, repository):
-    output = checkout.run("bash .ci/run --all-turns")
-    assert output.splitlines()[-1].startswith("ci: passed in")
-    parts = checkout.run("bash .ci/run nothing", status=2).partition("choose from")[2].split()
-    turns = checkout.run(".ci/turn --list").split()
-    assert len(set(checkout.calls)) == len(checkout.calls) == len(parts) - 1 + len(turns)
-    targets = {word for call in checkout.calls for word in call.split() if "=" not in word}
-    for target in targets | {f"test-{name}" for name in MANUAL}:
-        assert f"\n{target}:" in (repository / "Makefile").read_text()
+def test_every_part_runs_once(checkout, repository):
+    assert checkout.run("sh .ci/run").splitlines()[-1].startswith("ci: passed in")
+    targets = re.findall(r"^(ci-\S+):", (repository / ".ci/parts.mk").read_text(), re.MULTILINE)
+    assert sorted(checkout.calls) == sorted(["install", "test", *targets])
+
+
+def test_the_tests_that_parts_name_exist(repository):
+    text = (repository / ".ci/parts.mk").read_text()
+    for name, folder in re.findall(r"^(\w+) := (\S+)$", text, re.MULTILINE):
+        text = text.replace(f"$({name})", folder)
+    named = re.findall(r"(tests/[\w/]+\.py):*(\w*)", text)
+    assert named
+    for file, test in named:
+        assert (f"def {test}(" if test else "def test_") in (repository / file).read_text()
 
 
 @pytest.mark.parametrize("shell", ["sh", "bash"])
-@pytest.mark.parametrize("target", ["test-slow", "test-replay"])
-def test_a_failure_ends_it_and_is_not_retried(checkout, shell, target):
-    output = checkout.run(f"{shell} .ci/run demo smoke replay", status=1, FAILS=target)
-    assert sorted(checkout.calls) == ["test-replay TIER=replay-smoke", "test-slow TIER=smoke"]
-    assert f"output of {target}" in output
-    assert "ci: not run: demo" in output
+@pytest.mark.parametrize(("part", "after"), [("hosts", "faults"), ("thorough", "replay")])
+def test_a_failure_ends_it_and_is_not_retried(checkout, shell, part, after):
+    command = f"{shell} .ci/run demo hosts thorough {after}"
+    output = checkout.run(command, status=1, FAILS=f"ci-{part}")
+    assert sorted(checkout.calls) == ["ci-hosts", "ci-thorough"]
+    assert f"output of ci-{part}" in output
+    assert f"ci: not run: {after} demo" in output
 
 
 def test_it_can_go_on_and_name_all_failures(checkout):
     command = "bash .ci/run --keep-going --without vagrant"
-    output = checkout.run(command, status=1, FAILS="test demo", TURN="fuzz")
+    output = checkout.run(command, status=1, FAILS="test ci-demo")
     assert output.endswith(".ci/run test demo\n")
     assert "ci: not run: vagrant\n" in output
-    assert checkout.calls[-1] == "fuzz-ci"
+    assert checkout.calls[-1] == "ci-vagrantfile"
 
 
 @pytest.mark.parametrize(
     ("words", "status"),
-    [("--list", 0), ("--help", 0), ("demo tset", 2), ("turn:no", 2), ("demo --without demo", 2)],
+    [("--list", 0), ("--help", 0), ("demo tset", 2), ("demo --without demo", 2)],
 )
 def test_questions_and_mistakes_run_nothing(checkout, words, status):
     assert checkout.run(f"bash .ci/run {words}", status)
@@ -119,65 +115,25 @@ def test_questions_and_mistakes_run_nothing(checkout, words, status):
 
 
 def test_a_part_ends_at_its_deadline(checkout):
-    output = checkout.run("bash .ci/run demo", status=1, HANGS="demo", DEADLINE_FACTOR="0.001")
+    output = checkout.run("bash .ci/run demo", status=1, HANGS="ci-demo", DEADLINE_FACTOR="0.001")
     assert "FAILED: not done after" in output
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_part_cleans_up(checkout, number, tmp_path):
-    process = checkout.start("bash .ci/run -k test demo", HANGS="test", TMPDIR=str(tmp_path))
+    process = checkout.start(
+        "bash .ci/run -k hosts faults demo", HANGS="ci-hosts", TMPDIR=str(tmp_path)
+    )
 
     def not_started():
-        is_known = any(file.read_text() for file in tmp_path.glob("*/test.pid"))
+        is_known = any(file.read_text() for file in tmp_path.glob("*/hosts.pid"))
         return None if is_known and (checkout.folder / "hanging").exists() else "not yet"
 
     assert wait_until(not_started, 60) is None
     process.send_signal(number)
     process.communicate()
-    assert (process.returncode, checkout.calls) == (130, ["test"])
+    assert (process.returncode, checkout.calls) == (130, ["ci-hosts"])
     assert (checkout.folder / "cleaned").exists()
-
-
-@pytest.mark.parametrize(
-    ("path", "turn"),
-    [
-        ("system_under_test/databases/kafka/client.py", "brokers"),
-        ("checkers/registers/linearizable.py", "linearizable"),
-        ("tests/cluster/replay/test_new.py", "replay"),
-    ],
-)
-def test_a_changed_path_chooses_the_turn(checkout, path, turn):
-    checkout.commit(path)
-    assert f"the turn is {turn}; {path} has changed;" in checkout.run(".ci/turn --print")
-    assert not checkout.calls
-
-
-@pytest.mark.thorough
-def test_a_shallow_clone_chooses_the_same_turn(checkout, tmp_path):
-    base = checkout.commit("first")
-    checkout.commit("harness/formats/new.py")
-    checkout.commit("harness/cluster/replay/new.py")
-    checkout.run(f"git clone --depth=1 {checkout.folder.as_uri()} ../shallow")
-    shallow = Checkout(tmp_path / "shallow")
-    assert "the turn is replay; harness" in shallow.run(".ci/turn --print")
-    since_base = shallow.run(".ci/turn --print", CI_BASE=base)
-    assert "fuzz" in since_base
-    assert since_base == checkout.run(".ci/turn --print", CI_BASE=base)
-    assert "cannot compare with gone" in shallow.run(".ci/turn --print", CI_BASE="gone")
-
-
-@pytest.mark.thorough
-def test_other_changes_get_various_turns(checkout):
-    for number in range(7):
-        checkout.commit(f"docs/{number}.md")
-        checkout.run(".ci/turn")
-    assert len(set(checkout.calls)) > 1
-
-
-def test_the_paths_of_turns_exist(repository):
-    for _, beginnings in runpy.run_path(str(repository / ".ci/turn"))["TURNS"].values():
-        for beginning in beginnings.split():
-            assert any(repository.glob(f"{beginning}*")), beginning
 
 
 @pytest.mark.thorough

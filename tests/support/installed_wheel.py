@@ -7,7 +7,7 @@
         assert (project.folder / "store").is_dir(), done.stdout
 
 The wheel is built once in a session. Its dependencies are those of the tests' environment, so
-nothing is downloaded. A test that has a tier, such as one marked `vagrant`, needs no mark `wheel`.
+nothing is downloaded. A test that is marked `vagrant` needs no mark `wheel`.
 """
 
 from __future__ import annotations

@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 
 from splitbrain.cluster.vagrant.acceleration import QEMU
-from splitbrain.cluster.vagrant.box import cached_box
+from splitbrain.cluster.vagrant.box import built_box, cached_box, copy_files
 from splitbrain.cluster.vagrant.fleet import Fleet
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
+from splitbrain.cluster.vagrant.settings import choose, read_settings
 from splitbrain.cluster.vagrant.vagrant_command import Vagrant
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault import After
@@ -35,8 +36,11 @@ FAULTS = schedule(
 
 
 @pytest.fixture
-def virtualbox_box(fleet: Fleet) -> Path:
-    return cached_box(fleet.settings.cache, fleet.choice.suite, "virtualbox")
+def virtualbox_box(state_folder: Path) -> Path:
+    settings = read_settings(1)
+    cache, suite = settings.cache, choose(settings).suite
+    built_box(cache, copy_files(cache / "vagrant"), cache / "box.log", print, suite)
+    return cached_box(cache, suite, "virtualbox")
 
 
 def test_raft_is_valid_under_faults(fleet: Fleet, tmp_path: Path) -> None:

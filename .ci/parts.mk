@@ -1,0 +1,71 @@
+# What each part of .ci/run tests after `make test`. A test that is slow, or needs virtual machines,
+# the emulator, containers or Kubernetes, runs in CI only if it is named here.
+include Makefile
+MAKEFLAGS += --no-print-directory
+
+DATABASES := tests/system_under_test/databases
+VAGRANT := tests/cluster/vagrant
+
+# What later parts would otherwise install while another one runs.
+ci-packages: test-packages
+
+ci-lint: lint lint-scripts site
+
+# What needs no hosts and `make test` left out or shortened, such as the runs of all releases.
+ci-thorough: test-thorough
+
+# Every database and known protocol, on one node. Patroni needs three, and is in ci-faults.
+ONE_NODE := $(DATABASES)/test_data_types.py tests/system_under_test/protocols
+ci-databases: install
+	$(ON_HOSTS) -m embedded $(ONE_NODE)
+
+# The mechanisms of faults, on embedded hosts and those of an inventory; pages in a browser.
+ci-hosts: install
+	$(BRIEFLY_ON_HOSTS) $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS) $(ONE_NODE))
+
+ci-runs: install
+	$(BRIEFLY_ON_HOSTS) --after-quick $(QUICK_HOSTS)
+
+# Whole runs under faults. The other kinds are in ci-hosts (cancel, failpoint, file-crash,
+# file-power, membership, reset, thread-pause, upgrade), ci-kubernetes (pods) and ci-replay (branch).
+ci-faults: install
+	$(ON_HOSTS) -m slow \
+	    tests/cluster/test_rootless.py::test_run_of_an_ordinary_user_owns_its_files \
+	    tests/docs/test_own_nemeses.py::test_they_work_on_embedded_hosts \
+	    tests/hunt/test_life_of_a_finding.py \
+	    'tests/runs/test_embedded_faults.py::test_raft_is_valid_under_each_kind[power]' \
+	    tests/runs/test_embedded_faults.py::test_raft_is_valid_under_all_kinds_in_turns \
+	    tests/runs/test_embedded_faults.py::test_corruption_takes_hold_and_is_never_undone \
+	    '$(DATABASES)/test_defaults_are_valid.py::test_defaults_are_valid[patroni-register]' \
+	    '$(DATABASES)/test_defaults_are_valid.py::test_every_command_of_administration_is_carried_out[etcd]' \
+	    $(DATABASES)/test_members.py::test_a_member_catches_up_with_an_empty_disk
+
+# This part and the next two keep a core busy. `nice` lets the hosts beside them go first.
+ci-simulator: install
+	nice $(PYTEST) tests/gate/test_directed_schedules.py::test_every_directed_schedule_finds_its_bug \
+	    tests/shrinking/test_shrink_runs.py::test_a_bug_shrinks_and_its_case_repeats_exactly
+
+ci-replay:
+	nice $(MAKE) test-replay ONLY='equal_seeds or from_a_branch'
+
+# It builds the box, which the next two parts find in the cache.
+ci-box:
+	nice $(MAKE) test-vagrant TESTS=$(VAGRANT)/test_vagrant_run.py ONLY=virtualbox
+
+ci-vagrant:
+	$(MAKE) test-vagrant TESTS=$(VAGRANT)/test_vagrant_run.py::test_raft_is_valid_under_faults
+
+# A user's own Vagrantfile, the wheel, and `hunt --attach`.
+ci-vagrantfile:
+	$(MAKE) test-vagrant TESTS=$(VAGRANT)/test_vagrant_example.py::test_a_hunt_finds_the_bug_of_the_provisioned_service
+
+ci-containers:
+	$(MAKE) test-containers ONLY=test_a_database_without_rights_survives_faults
+
+ci-kubernetes: test-kubernetes-ci
+
+ci-demo: demo
+
+ci-node-python: test-node-python
+
+ci-wheel: test-wheel
