@@ -240,6 +240,14 @@ def test_code_that_hangs_in_the_simulator_is_named(
     assert "did not return within 0.5 s (misbehaving.py" in str(ending.message)
 
 
+def test_a_simulated_system_is_watched_if_all_else_is_built_in(
+    plugins: Any, tmp_path: Path
+) -> None:
+    plan = replace(SIMULATED, workload="register", nemeses=("partition",), checkers=())
+    plan = misbehaving(plugins, plan, "Simulated.encode_request", "hang", skipped=1)
+    assert "did not return within 0.5 s (misbehaving.py" in str(ending_of(plan, tmp_path).message)
+
+
 @pytest.mark.thorough
 def test_guarded_calls_keep_a_simulated_run_the_same(plugins: Any, tmp_path: Path) -> None:
     """In the main thread calls are made in place, and in a stored run in threads of their own."""

@@ -27,6 +27,7 @@ from splitbrain.hunt.search import search
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.pytest_plugin import Hunted
 from splitbrain.report.hunt_ci_files import write_ci_files
+from splitbrain.runs.deadline import stopping_runs_when
 from splitbrain.runs.late_stop import LateStop
 from splitbrain.runs.simulate import simulate
 from splitbrain.store.summary_file import NO_FAULTS
@@ -106,6 +107,24 @@ def test_an_undecided_outage_is_repeated_alone_until_it_is_settled(hunt, script,
     assert found.exit_code == exit_code
     assert [seeds for seeds in rounds if 2 in seeds][1:] == [[2]] * (len(script) - 1)
     assert bool(found.doubts) == (exit_code == UNKNOWN)
+
+
+@pytest.mark.parametrize("end", [None, "Ctrl-C", "own limit", "caller's limit"])
+def test_no_repetition_starts_after_the_end_of_a_hunt(tmp_path, end):
+    now_s, started = 0.0, []
+    found = Hunt(
+        chooser=Branches(lambda seed: replace(PLAN, seed=seed)),
+        first_seed=1,
+        store=tmp_path,
+        limit_s=10.0,
+        clock=lambda: now_s,
+    )
+    now_s = 11.0 if end == "own limit" else 1.0
+    found.interrupted = end == "Ctrl-C"
+    runner = SimpleNamespace(start=lambda plan, **_: started.append(plan))
+    with stopping_runs_when(lambda: end == "caller's limit"):
+        found.handle(TrialResult(plan=PLAN, **RESULTS["dead"]), runner)
+    assert started == ([] if end else [PLAN])
 
 
 def test_every_report_names_an_outage_that_no_time_was_left_for(hunt, tmp_path):

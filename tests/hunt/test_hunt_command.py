@@ -43,6 +43,13 @@ def test_each_workload_is_combined_with_each_drawing_strategy(count):
     assert drawn == {*product(workloads, DRAWINGS)}
 
 
+@pytest.mark.thorough
+def test_a_hunt_without_an_emulated_machine_announces_none(carry_out):
+    short = ("--workload", "register", "--seed", "1", "--workers", "1", "--for", "0.001")
+    _, reported, _ = carry_out("hunt", *SMALL, *short)
+    assert "hunting raft on sim" in reported.splitlines()
+
+
 def test_hunt_finds_a_planted_bug_and_its_run_can_be_replayed(carry_out):
     requested = (
         "--system",

@@ -13,11 +13,12 @@ from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import RunResult
-from splitbrain.core.verdict import Status
+from splitbrain.core.verdict import Anomaly, Status
 from splitbrain.report.account import Account
 from splitbrain.report.checker_table import checker_lines
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import verdict_reasons
+from splitbrain.report.told_operations import told_operations
 from splitbrain.report.what_happened import step_lines, what_happened
 
 MS = 1_000_000
@@ -70,6 +71,15 @@ def lost_set() -> RunResult:
     return RunResult(
         label="set", path=Path("run"), status=Status.INVALID, verdicts=verdicts, evidence=evidence
     )
+
+
+def test_only_a_later_read_of_its_key_has_missed_a_write():
+    write = operation(20, "write", key="x", argument=2, complete_index=25)
+    before, during, after = (operation(at, "read", key="x", result=1) for at in (10, 22, 40))
+    proof = (before, write, during, operation(30, "read", key="y", result=1), after)
+    anomaly = Anomaly(name="stale-read", explanation="x was 2", operations=proof)
+    told = told_operations(Account.of(run_of([*proof], [])), anomaly)
+    assert [item for item, _ in told] == [write, after]
 
 
 def test_the_headline_has_the_size_of_a_loss():
