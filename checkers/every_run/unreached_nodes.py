@@ -12,19 +12,20 @@ from collections.abc import Iterator
 import numpy as np
 
 from splitbrain.checking.rules import Rule
+from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.observed import REACHED
 from splitbrain.core.value import from_canonical
 
 
-def unreached_nodes(history: History, evidence: Evidence) -> Iterator[str]:
-    """Yield a line about such nodes, if the run has watched the clients' traffic."""
+def unreached_nodes(history: History, evidence: Evidence, load: Booleans) -> Iterator[str]:
+    """Yield a line about such nodes, if traffic was watched. load: the rows of that time."""
     is_reached = evidence.facts.get(REACHED)
     if not isinstance(is_reached, dict):
         return
     nodes = [str(from_canonical(name)) for name in history.node.dictionary]
-    codes = history.node.items[history.outcome == OK_CODE]
+    codes = history.node.items[load & (history.outcome == OK_CODE)]
     successes = np.bincount(codes[codes >= 0], minlength=len(nodes))
     reached = sorted(node for node in nodes if is_reached.get(node))
     unreached = sorted(

@@ -60,6 +60,7 @@ from splitbrain.core.watchdog import with_heartbeat
 from splitbrain.core.workload import Load, known_facts
 from splitbrain.coverage.traced_messages import traced_messages
 from splitbrain.runtime.cancellations import Cancellations
+from splitbrain.runtime.client_traffic import watch_clients
 from splitbrain.runtime.collection import Collector, expected_evidence
 from splitbrain.runtime.completion import one_line
 from splitbrain.runtime.conditions import Watch, watch_for
@@ -368,6 +369,7 @@ class Lifecycle:
         self._settler().settle("the system has not come up")
         self._record_version()
         self._plugins.check()
+        client_traffic = watch_clients(self._experiment, self._of_clients)
         self._perform(self._workload.setup(self._experiment.load), SETUP_LIMIT_S)
         self._control.check()
         if self._before_load is not None:
@@ -385,6 +387,9 @@ class Lifecycle:
             record=self._records.gap,
         )
         load = replace(load, time_limit_s=load.time_limit_s + self._main(load))
+        if reached := client_traffic():
+            self._measured |= reached
+            self._run.write_json("facts.json", self._facts())
         self._plugins.check()
         if self._control.stopped or self._failure is not None:
             return

@@ -14,7 +14,7 @@ import shutil
 import socket
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -39,6 +39,7 @@ from splitbrain.cluster.embedded.inbox import as_file
 from splitbrain.cluster.embedded.kind import KIND
 from splitbrain.cluster.embedded.network_namespace import PrivateNetwork, is_program_private
 from splitbrain.cluster.embedded.preflight import preflight, status
+from splitbrain.cluster.embedded.reply_watch import watching_replies
 from splitbrain.cluster.embedded.setgroups import ignore_setgroups
 from splitbrain.cluster.embedded.state import RunState, sweep
 from splitbrain.cluster.embedded.user_namespace import has_one_id, is_inside
@@ -453,6 +454,11 @@ class Embedded(SshCluster[_Running]):
                 self._down.wait(0.01)
             else:
                 return
+
+    def watch_replies(self, until: contextlib.ExitStack) -> Callable[[], Mapping[str, bool]]:
+        """Return a function that says which nodes have sent to clients since. Raises: OSError."""
+        with self._private_network.visited():
+            return until.enter_context(watching_replies(ADDRESS, self._topology.addresses))
 
     def _make_network(self, addresses: Mapping[str, str]) -> AgentNetwork:
         network = AgentNetwork(self._agent_of, addresses, clients=ADDRESS, watches=True)
