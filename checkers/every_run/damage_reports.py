@@ -33,6 +33,7 @@ _DAMAGE = re.compile(
 )
 _NO_REPORT = re.compile(
     r"\b(?:no|not|without|0) (?:\w{1,20} )?(?:corrupt|damaged|checksum|crc)"
+    r"|\b(?:can|could|may|might|will|would) (?:become |get )?(?:corrupt|damaged)"
     r"|\b(?:avoid|prevent|risk|against|lead to|result in|(?:can|may|could) cause|check\w{0,3} for)"
     r"\b.{0,40}corrupt|corrupt\w{0,3} (?:check|detection)(?!.{0,20}(?:fail|found))"
     r"|(?:corrupt|damaged|checksum|crc)[\w ]{0,20}\"? ?[:=] ?(?:0|false)(?![\w.])"

@@ -153,6 +153,7 @@ def test_reports_of_damage_are_recognised(text):
         "corrupted_tombstone_strategy=disabled",
         "scrub done, checksum errors: 0",
         "fsync is off, which can cause data corruption",
+        "The data directory might become corrupt if the operating system crashes.",
         "unexpected EOF",
         "truncated the log at index 7",
     ],

@@ -39,6 +39,9 @@ SYSTEM = """
 import socket
 
 class Lopsided(MemorySystem):
+    def daemons(self, node, topology):
+        return [DaemonSpec(name="idle", argv=("/bin/sleep", "9999"))]
+
     def client(self, vocabulary, topology):
         def knock():
             for node in ("n1", "n2"):
