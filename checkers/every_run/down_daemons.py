@@ -1,8 +1,7 @@
 """Judges the daemons that did not run at the end, although every fault was healed.
 
-A daemon may rightly have exited after faults of its disk, clock, resources or membership, after
-faults with unknown effects, or if it was restarted beside another fault or other daemons. The run
-starts such a daemon once more before it counts as down.
+If a fault gave a daemon a reason to exit (`runtime/exit_reasons.py`), the run starts it once more
+before it counts as down.
 """
 
 from __future__ import annotations

@@ -21,9 +21,9 @@ from splitbrain.checking.rules import Rule
 from splitbrain.core.columns import Booleans, Column, Integers, TransactionColumn
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import OK_CODE, OPEN, History
-from splitbrain.core.operation_kinds import MICRO_READS
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Verdict
+from splitbrain.service.kinds import MICRO_READS
 
 _WRITES = frozenset({"write", "cas", "append", "delete", "add", "remove", "increment", "decrement"})
 _MICRO_WRITES = ("w", "write", "append")

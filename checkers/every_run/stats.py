@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.every_run.blind_spots import with_blind_spots
 from splitbrain.checkers.every_run.failing_operations import failing_operations
 from splitbrain.checkers.every_run.overlaps import count_overlaps
 from splitbrain.checkers.shared.checker import HistoryChecker
@@ -65,11 +66,12 @@ class Stats(HistoryChecker):
         main, final = phases.get("main"), phases.get("final")
         spans = active_spans(evidence.faults or (), main)
         during = _within(history, spans)
+        of_load = _within(history, [main] if main else [])
         after = _within(history, [final] if final else [])
         ok = history.outcome == OK_CODE
         gaps = [Gap(GapKind.FAILING_OPERATION, text) for text in _mostly_client_errors(history)]
         gaps += [Gap(GapKind.TOO_LITTLE_LOAD, text) for text in _mostly_paused(evidence)]
-        gaps += _failing(history, evidence, _within(history, [main] if main else []))
+        gaps += _failing(history, evidence, of_load)
         outages = _blocked(history, evidence, main)
         can_answer = any(
             not any(start <= span[0] and span[1] <= end for start, end in outages) for span in spans
@@ -104,6 +106,7 @@ class Stats(HistoryChecker):
             },
             judges=False,
         ).with_gaps(gaps)
+        verdict = with_blind_spots(verdict, history, evidence, load=of_load, during=during)
         if has_too_few and not can_answer:
             text = "no operation had to succeed during faults: each hit all nodes, or all of a role"
             return Rule.NOTHING_COULD_SERVE.apply(verdict, text)
