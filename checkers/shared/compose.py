@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from splitbrain.checkers.shared.adapter import adapted
+from splitbrain.checkers.shared.plain_values import plain_text, plain_value, plain_values
 from splitbrain.checking.rules import Rule
 from splitbrain.core.crash import definition_location, located_error, own_frames
 from splitbrain.core.errors import CheckerError, PluginError
@@ -20,7 +21,7 @@ from splitbrain.core.plugin_calls import (
     supervised,
 )
 from splitbrain.core.resource_limits import Limits, within
-from splitbrain.core.value import Value, canonical, require_value
+from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Verdict, unknown, valid
 from splitbrain.signals import is_interruption
 
@@ -88,38 +89,22 @@ def unlimited(checker: Checker) -> Checker:
 
 def _storable(verdict: Verdict) -> Verdict:
     """Convert values that cannot be stored to text, so that the verdict is kept."""
-    stats: dict[str, Value] = {str(name): _value(item) for name, item in verdict.stats.items()}
+    stats: dict[str, Value] = {str(name): plain_value(item) for name, item in verdict.stats.items()}
     return replace(
         verdict,
         stats=stats,
-        rules=tuple(replace(record, text=_text(record.text)) for record in verdict.rules),
-        reasons=tuple(_text(reason) for reason in verdict.reasons),
+        rules=tuple(replace(record, text=plain_text(record.text)) for record in verdict.rules),
+        reasons=tuple(plain_text(reason) for reason in verdict.reasons),
         anomalies=tuple(
             replace(
                 anomaly,
-                name=_text(anomaly.name),
-                explanation=_text(anomaly.explanation),
-                evidence=tuple(_value(item) for item in anomaly.evidence),
+                name=plain_text(anomaly.name),
+                explanation=plain_text(anomaly.explanation),
+                evidence=plain_values(anomaly.evidence),
             )
             for anomaly in verdict.anomalies
         ),
     )
-
-
-def _value(item: object) -> Value:
-    """Return JSON values unchanged, numbers of other libraries as numbers, all else as text."""
-    try:
-        item = item.item() if hasattr(item, "item") else item  # numpy's and pandas' scalars
-        value = require_value(item)
-        canonical(value)
-    except (TypeError, ValueError):
-        return _text(repr(item))
-    return value
-
-
-def _text(text: object) -> str:
-    """Return a string that can be encoded as UTF-8."""
-    return str(text).encode("utf-8", "backslashreplace").decode()
 
 
 class Limited(Checker):
