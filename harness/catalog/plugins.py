@@ -19,6 +19,19 @@ if TYPE_CHECKING:
     from importlib.metadata import EntryPoints
 
 NAMES_SHOWN = 12
+DRIVER_EXTRAS = {
+    "aio_pika": "rabbitmq",
+    "cassandra": "cassandra",
+    "confluent_kafka": "kafka",
+    "hazelcast": "hazelcast",
+    "kazoo": "zookeeper",
+    "nats": "nats",
+    "psycopg": "postgres",
+    "pymongo": "mongodb",
+    "pymysql": "mysql",
+    "redis": "redis",
+}
+"""The extra that installs each client library, and no other."""
 
 
 def looks_like_reference(name: str) -> bool:
@@ -129,7 +142,8 @@ def _load_module(name: str) -> ModuleType:
 def missing_extra(name: str, error: ModuleNotFoundError) -> UsageError:
     """Return the error for a built-in whose library is not installed."""
     message = f"{name} needs the Python package {error.name}"
-    return UsageError(message, advice="pip install 'splitbrain[databases]'")
+    extra = DRIVER_EXTRAS.get(str(error.name).partition(".")[0], "databases")
+    return UsageError(message, advice=f"pip install 'splitbrain[{extra}]'")
 
 
 def _import_error(source: str, error: BaseException) -> UsageError:

@@ -133,7 +133,7 @@ def test_a_missing_extra_is_not_blamed_on_the_file(monkeypatch: pytest.MonkeyPat
             monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "redis", None)
     Path("kv.py").write_text("import splitbrain.system_under_test.protocols.redis\n")
-    with pytest.raises(UsageError, match=r"package redis; pip install 'splitbrain\[databases\]'"):
+    with pytest.raises(UsageError, match=r"package redis; pip install 'splitbrain\[redis\]'"):
         catalog.system("kv.py:Kv", {}, seed=0)
 
 
