@@ -204,11 +204,14 @@ if TYPE_CHECKING:
     from splitbrain.workloads.workload import Workload
 
 
-def __getattr__(name: str) -> object:
+def _public(name: str) -> object:
     module = _PUBLIC.get(name)
     if module is None:
         return former_names(__name__)(name)
     return getattr(importlib.import_module(module), name)
 
+
+if not TYPE_CHECKING:  # which would then accept any name
+    __getattr__ = _public
 
 install()

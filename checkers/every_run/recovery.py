@@ -42,7 +42,7 @@ from splitbrain.service.kinds import ATTEMPTS
 from splitbrain.service.model import NS, Service, client_errors
 
 SHOWN = 3
-DEFAULT_NOTE = " (the default: the system's facts have no recovery_bound_s)"
+DEFAULT_NOTE = " (the default: the system has no recovery_bound_s)"
 
 
 @dataclass(frozen=True)

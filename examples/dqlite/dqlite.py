@@ -3,7 +3,7 @@
 import json
 from http.client import HTTPConnection, HTTPException
 
-from splitbrain import ConnectedClient, DaemonSpec, Ok, ask_every_node
+from splitbrain import ConnectedClient, DaemonSpec, Ok, System, ask_every_node
 
 HTTP_PORT = 8000
 RAFT_PORT = 9000
@@ -14,16 +14,10 @@ VOTERS = 3  # dqlite gives this many nodes a vote; further ones stand by
 class Client(ConnectedClient):
     """GET /KEY reads and PUT /KEY writes. Each node passes requests on to the leader."""
 
-    def __init__(self, addresses):
-        self.addresses = addresses
-
     def connect(self, timeout_s):
-        connection = HTTPConnection(self.addresses[self.node], HTTP_PORT, timeout=timeout_s)
+        connection = HTTPConnection(self.address, HTTP_PORT, timeout=timeout_s)
         connection.connect()  # an error here means that the operation did not happen
         return connection
-
-    def disconnect(self, connection):
-        connection.close()
 
     def limit(self, connection, timeout_s):
         connection.sock.settimeout(timeout_s)
@@ -43,15 +37,12 @@ class Client(ConnectedClient):
         return Ok()
 
 
-class Dqlite:
-    name = "dqlite"
+class Dqlite(System):
     packages = ("go-dqlite",)  # installed before the run, if it is missing
     usual_nodes = 3
-    functions = frozenset({"read", "write"})
-    facts = {"failover_s": 8.0, "recovery_bound_s": 60.0}
-
-    def install(self, host, topology):
-        """Do nothing: the package has the programs, and they need no configuration file."""
+    client_class = Client
+    failover_s = 8.0
+    recovery_bound_s = 60.0
 
     def daemons(self, node, topology):
         """Let the first node found the cluster, and the others join it one after the other."""
@@ -90,9 +81,6 @@ class Dqlite:
         """Return the nodes that consider themselves leader, so that faults can aim at them."""
         leaders = ask_every_node(topology, lambda node: shell(topology, node, ".leader"))
         return tuple(node for node in leaders if leaders[node] == raft_address(topology, node))
-
-    def client(self, vocabulary, topology):
-        return lambda: Client(topology.addresses)
 
 
 def raft_address(topology, node):

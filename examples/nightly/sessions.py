@@ -1,16 +1,15 @@
 """A store for sessions: one Redis server that saves a snapshot every few seconds."""
 
-from splitbrain import DaemonSpec, RedisProtocol
+from splitbrain import DaemonSpec, RedisProtocol, System
 
 PORT = 6379
 DATA = "/var/lib/sessions"
 
 
-class Sessions:
-    name = "sessions"
+class Sessions(System):
     packages = ("redis-server",)
     usual_nodes = 1
-    facts = {"failover_s": 1.0}
+    failover_s = 1.0
     client = RedisProtocol(port=PORT)
 
     def __init__(self, *, durable=False):

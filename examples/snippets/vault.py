@@ -8,7 +8,7 @@ import tempfile
 from http.client import HTTPSConnection
 from pathlib import Path
 
-from splitbrain import ConnectedClient, DaemonSpec, Ok, Role
+from splitbrain import ConnectedClient, DaemonSpec, Ok, Role, System
 
 USER, PASSWORD = "tester", "only-for-this-test"
 DEFAULTS = "defaults\n retries 0\n timeout connect 1s\n timeout client 30s\n timeout server 30s\n"
@@ -29,9 +29,6 @@ class Client(ConnectedClient):
         connection.connect()
         return connection
 
-    def disconnect(self, connection):
-        connection.close()
-
     def post(self, connection, path, **fields):
         body = json.dumps({name: encoded(json.dumps(value)) for name, value in fields.items()})
         login = {"Authorization": "Basic " + encoded(f"{USER}:{PASSWORD}")}
@@ -50,8 +47,7 @@ class Client(ConnectedClient):
         return Ok()
 
 
-class Vault:
-    name, facts = "vault", {}
+class Vault(System):
     functions = frozenset({"read", "write"})
     packages = ("haproxy", "openssl")
 

@@ -1,7 +1,9 @@
 """The nemesis: cut a node off from its peers, while clients still reach it."""
 
+from splitbrain import Nemesis
 
-class Isolate:
+
+class Isolate(Nemesis):
     kind = "isolate"
 
     def unavailable(self, testbed):
@@ -12,6 +14,3 @@ class Isolate:
         others = frozenset(testbed.nodes) - victims
         drops = dict.fromkeys(victims, others) | dict.fromkeys(others, victims)
         return testbed.network.cut(resolved.fault.id, drops)
-
-    def heal(self, testbed, injection):
-        testbed.network.heal(injection.layer)

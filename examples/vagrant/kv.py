@@ -4,21 +4,18 @@ import json
 import socket
 from pathlib import Path
 
-from splitbrain import ConnectedClient, DaemonSpec, Info, Ok
+from splitbrain import ConnectedClient, DaemonSpec, Info, Ok, System
 
 SERVER = Path(__file__).with_name("server.py")
 DATA = "/data/kv"
 
 
 class Client(ConnectedClient):
-    def __init__(self, addresses, port):
-        self.addresses, self.port = addresses, port
+    def __init__(self, port):
+        self.port = port
 
     def connect(self, timeout_s):
-        return socket.create_connection((self.addresses[self.node], self.port), timeout_s)
-
-    def disconnect(self, connection):
-        connection.close()
+        return socket.create_connection((self.address, self.port), timeout_s)
 
     def limit(self, connection, timeout_s):
         connection.settimeout(timeout_s)
@@ -39,10 +36,10 @@ class Client(ConnectedClient):
         return Info(answer["error"]) if "error" in answer else Ok(answer["value"])
 
 
-class Kv:
-    name = "kv"
+class Kv(System):
     functions = frozenset({"read", "write"})
-    facts = {"recovery_bound_s": 20.0, "failover_s": 1.0}
+    recovery_bound_s = 20.0
+    failover_s = 1.0
 
     def __init__(self, *, fallback=False, port=7001):
         self.fallback, self.port = fallback, port
@@ -65,4 +62,4 @@ class Kv:
         return [daemon]
 
     def client(self, vocabulary, topology):
-        return lambda: Client(topology.addresses, self.port)
+        return lambda: Client(self.port)

@@ -2,9 +2,7 @@
 
 from collections import defaultdict
 
-from splitbrain import Anomaly
-from splitbrain.core.evidence import Need
-from splitbrain.core.verdict import invalid, unknown, valid
+from splitbrain import Anomaly, Checker, Verdict
 
 
 def ended_before(first, second):
@@ -21,10 +19,7 @@ def missed_write(read, writes):
     return None
 
 
-class NoOldValues:
-    name = "no-old-values"
-    needs = frozenset({Need.HISTORY})
-
+class NoOldValues(Checker):
     def check(self, evidence):
         reads, writes = [], defaultdict(list)
         for operation in evidence.history:
@@ -36,5 +31,5 @@ class NoOldValues:
             if write := missed_write(read, writes[read.key]):
                 text = f"key {read.key} returned {read.result} after {write.argument} was written"
                 anomaly = Anomaly(name="stale-read", explanation=text, operations=(write, read))
-                return invalid([anomaly])
-        return valid(reads=len(reads)) if reads else unknown("nothing was read")
+                return Verdict.of([anomaly])
+        return Verdict.of([], reads=len(reads)) if reads else Verdict.unknown("nothing was read")

@@ -26,8 +26,6 @@ class SystemAdapter(AdapterWithFacts, System):
 
     def __init__(self, plugin: object, source: str) -> None:
         super().__init__(plugin, source)
-        if not self.name:
-            raise ContractError(f"{source}: 'name' must be a string, not ''")
         limits: dict[str, Any] = {
             "recovery_bound_s": self.facts.get("recovery_bound_s", 1.0),
             "failover_s": self.facts.get("failover_s", 1.0),

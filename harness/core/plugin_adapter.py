@@ -100,6 +100,8 @@ class Adapter:
     def _fits(self, member: Member, value: object) -> bool:
         """Return whether a value can be used, and warn if not. Raises: ContractError if strict."""
         wanted, is_method = misfit(member, value), member.parameters is not None
+        if wanted is None and member.name == "name" and not value:
+            wanted = "a string"
         if wanted is None:
             return True
         if member.rules.strict or member.rules.required:

@@ -42,11 +42,9 @@ def __getattr__(name: str) -> type:
 
 
 def _protocol(name: str, base: object, members: list[str]) -> type:
-    defaults = {member: vars(base).get(member, _NO_DEFAULT) for member in members}
+    defaults = {member: getattr(base, member, _NO_DEFAULT) for member in members}
     body: dict[str, object] = {
-        member: default if callable(default) else getattr(base, member)
-        for member, default in defaults.items()
-        if default is not _NO_DEFAULT
+        member: default for member, default in defaults.items() if default is not _NO_DEFAULT
     }
     body |= {"__module__": __name__, "__annotations__": dict.fromkeys(members, Any)}
     keywords = {"metaclass": _FormerProtocol}

@@ -33,7 +33,7 @@ from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implemented
 from splitbrain.core.plugin_adapter import warnings_of
 from splitbrain.core.plugin_calls import is_users, with_timeout
-from splitbrain.core.role_systems import leading_roles
+from splitbrain.core.role_systems import leading_roles, parts_of
 from splitbrain.core.roles import ROLES, assigned, named, split_aim
 from splitbrain.core.run import ALL_DRAWINGS, CATCH_UP, DRAWINGS, FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.simulated import (
@@ -148,7 +148,7 @@ def _prepared(plan: Plan) -> Prepared:
     with plugin_code(f"{plan.workload}: setup"):
         workload.setup(load)  # reports invalid parameters before there are hosts
     warnings = (
-        *warnings_of(system, *nemeses.values(), *checkers),
+        *warnings_of(system, *parts_of(system).values(), *nemeses.values(), *checkers),
         *near_misses,
         *mounts_left_out(system, cluster).values(),
     )

@@ -1,20 +1,19 @@
 """The checker example: every value that is read was written before."""
 
-from splitbrain import Anomaly
-from splitbrain.core.evidence import Need
-from splitbrain.core.verdict import invalid, unknown, valid
+from splitbrain import Anomaly, Checker, Evidence, Operation, Value, Verdict, override
 
 
-def written(operation):
+def written(operation: Operation) -> Value:
     """Return the value that an operation writes; compare-and-set has the argument [old, new]."""
-    return operation.argument[1] if operation.f == "cas" else operation.argument
+    argument = operation.argument
+    return argument[1] if operation.f == "cas" and isinstance(argument, list) else argument
 
 
-class Example:
+class Example(Checker):
     name = "example"
-    needs = frozenset({Need.HISTORY})
 
-    def check(self, evidence):
+    @override
+    def check(self, evidence: Evidence) -> Verdict:
         known = {(op.key, written(op)) for op in evidence.history if op.f in ("write", "cas")}
         reads = [op for op in evidence.history if op.f == "read" and op.took_effect]
         anomalies = [
@@ -26,6 +25,6 @@ class Example:
             for op in reads
             if op.result is not None and (op.key, op.result) not in known
         ]
-        if anomalies:
-            return invalid(anomalies)
-        return valid(reads=len(reads)) if reads else unknown("nothing was read")
+        if not reads:
+            return Verdict.unknown("nothing was read")
+        return Verdict.of(anomalies, reads=len(reads))

@@ -5,16 +5,17 @@ from pathlib import Path
 import pandas as pd
 
 from splitbrain import History, judge
+from splitbrain.pytest_plugin import Runner
 
 CHECKER = str(Path(__file__).with_name("example.py"))
 
 
-def test_example_accepts_a_correct_system(splitbrain):
+def test_example_accepts_a_correct_system(splitbrain: Runner) -> None:
     run = splitbrain.run(system="raft", checkers=[CHECKER], nemeses="none", time_limit_s=5)
     assert run.valid, run.explanation
 
 
-def test_example_finds_a_value_that_was_never_written():
+def test_example_finds_a_value_that_was_never_written() -> None:
     read = {"process": 0, "f": "read", "key": "x", "result": 7, "outcome": "ok"}
     frame = pd.DataFrame([{**read, "invoke_index": 0, "complete_index": 1}])
     verdict = judge(History.from_frame(frame), CHECKER)

@@ -2,34 +2,30 @@
 
 import socket
 
-from splitbrain import ConnectedClient, Meaning, Ok
+from splitbrain import ConnectedClient, Meaning, Ok, System, Value, override
 
 PORT = 6379
 
 
-class Client(ConnectedClient):
+class Client(ConnectedClient[socket.SocketIO]):
     """GET KEY reads, SET KEY VALUE writes."""
 
     errors = {ValueError: Meaning.REFUSED}  # Redis refused the command: it had no effect
 
-    def __init__(self, address):
-        self.address = address
+    @override
+    def connect(self, timeout_s: float) -> socket.SocketIO:
+        primary = self.addresses["db1"]  # reads of a copy may return old values
+        return socket.create_connection((primary, PORT), timeout_s).makefile("rwb", 0)
 
-    def connect(self, timeout_s):
-        return socket.create_connection((self.address, PORT), timeout_s).makefile("rwb", 0)
-
-    def disconnect(self, connection):
-        connection.close()
-
-    def read(self, connection, key, argument):
+    def read(self, connection: socket.SocketIO, key: Value, argument: None) -> Ok:
         size = self.ask(connection, f"GET {key}")
         return Ok(None if size == "$-1" else int(connection.readline()))
 
-    def write(self, connection, key, value):
+    def write(self, connection: socket.SocketIO, key: Value, value: int) -> Ok:
         self.ask(connection, f"SET {key} {value}")
         return Ok()
 
-    def ask(self, connection, command):
+    def ask(self, connection: socket.SocketIO, command: str) -> str:
         connection.write(f"{command}\r\n".encode())
         answer = connection.readline().decode().strip()
         if answer.startswith("-"):
@@ -39,11 +35,7 @@ class Client(ConnectedClient):
         return answer
 
 
-class Example:
+class Example(System):
     name = "example"
-    functions = frozenset({"read", "write"})  # each is a method of the client
-    facts = {"recovery_bound_s": 15.0}  # time limit for recovery after faults
-
-    def client(self, vocabulary, topology):
-        primary = topology.addresses["db1"]  # reads of a copy may return old values
-        return lambda: Client(primary)
+    client_class = Client
+    recovery_bound_s = 15.0  # time limit for recovery after faults

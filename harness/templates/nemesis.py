@@ -1,20 +1,24 @@
 """The nemesis example: isolate nodes from all others."""
 
+from splitbrain import Nemesis, Proof, ResolvedFault, Testbed, override
 
-class Example:
+
+class Example(Nemesis):
     kind = "example"
     effects = ("cuts-messages",)  # hunts choose its situations by them
 
-    def unavailable(self, testbed):
+    @override
+    def unavailable(self, testbed: Testbed) -> str | None:
         return None if testbed.network else "this cluster has no network faults"
 
-    def inject(self, testbed, resolved):
-        """Inject the fault, and return the proof that it is in effect."""
+    @override
+    def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Proof:
+        """Inject the fault, and return the proof that it is in effect.
+
+        What facets such as `network` do is undone by default. For commands, override `heal`.
+        """
+        assert testbed.network
         victims = frozenset(resolved.nodes)
         others = frozenset(testbed.nodes) - victims
         deaf = dict.fromkeys(victims, others) | dict.fromkeys(others, victims)
         return testbed.network.cut(resolved.fault.id, deaf)
-
-    def heal(self, testbed, injection):
-        """Undo the fault; may be called more than once."""
-        testbed.network.heal(injection.layer)

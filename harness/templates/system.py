@@ -7,7 +7,18 @@ import json
 from http.client import HTTPException
 from pathlib import Path
 
-from splitbrain import ConnectedClient, DaemonSpec, HTTPConnection, Meaning, Ok
+from splitbrain import (
+    ConnectedClient,
+    DaemonSpec,
+    Host,
+    HTTPConnection,
+    Meaning,
+    Ok,
+    System,
+    Topology,
+    Value,
+    override,
+)
 
 PROGRAM = Path(__file__).with_name("example_server.py")
 PORT = 8000
@@ -15,63 +26,58 @@ DATA_DIRS = ("/var/lib/example",)  # faults damage what is in them, and each run
 EVERY_NODE_SERVES = False  # True for a replicated system: each client then talks to its own node
 
 
-class Client(ConnectedClient):
+class Client(ConnectedClient[HTTPConnection]):
     """GET /KEY reads, PUT /KEY writes, POST /KEY compares and sets."""
 
     errors = {ConnectionRefusedError: Meaning.MOVED}  # certainly not executed
 
-    def __init__(self, addresses):
-        self.addresses = addresses
-
-    def connect(self, timeout_s):
+    @override
+    def connect(self, timeout_s: float) -> HTTPConnection:
         node = self.node if EVERY_NODE_SERVES else next(iter(self.addresses))
         return HTTPConnection(self.addresses[node], PORT, timeout=timeout_s)
 
-    def disconnect(self, connection):
-        connection.close()
-
-    def limit(self, connection, timeout_s):
+    @override
+    def limit(self, connection: HTTPConnection, timeout_s: float) -> None:
         """Set the time limit of the next operation, which hunts and faults vary."""
         connection.timeout = timeout_s
         if connection.sock:
             connection.sock.settimeout(timeout_s)
 
-    def read(self, connection, key, argument):
-        found = self.ask(connection, "GET", f"/{key}")
-        return Ok(None if found is None else json.loads(found))
+    def read(self, connection: HTTPConnection, key: Value, argument: None) -> Ok:
+        return Ok(json.loads(self.ask(connection, "GET", f"/{key}")))
 
-    def write(self, connection, key, value):
+    def write(self, connection: HTTPConnection, key: Value, value: int) -> Ok:
         self.ask(connection, "PUT", f"/{key}", json.dumps(value))
         return Ok()
 
-    def cas(self, connection, key, argument):
+    def cas(self, connection: HTTPConnection, key: Value, argument: list[int]) -> Ok:
         """Write `new` only if the key holds `old`. If it does not, the result is still `Ok`."""
         old, new = argument
         matched = json.loads(self.ask(connection, "POST", f"/{key}", json.dumps([old, new])))
         return Ok(applied=matched)
 
-    def ask(self, connection, method, *rest):
-        connection.request(method, *rest)
+    def ask(self, connection: HTTPConnection, method: str, path: str, body: str = "") -> bytes:
+        connection.request(method, path, body or None)
         response = connection.getresponse()
-        body = response.read()
+        answer = response.read()
         if method == "GET" and response.status == 404:
-            return None  # the key was never written
+            return b"null"  # the key was never written
         if response.status >= 300:
             raise HTTPException(f"{response.status} {response.reason}")
-        return body
+        return answer
 
 
-class Example:
+class Example(System):
     name = "example"
+    client_class = Client
     functions = frozenset({"read", "write", "cas"})  # each is a method of the client
-    facts = {"recovery_bound_s": 10.0}  # time limit for recovery after faults
+    recovery_bound_s = 10.0  # time limit for recovery after faults
 
-    def install(self, host, topology):
+    @override
+    def install(self, host: Host, topology: Topology) -> None:
         host.put(PROGRAM.read_bytes(), "/opt/example/server", mode=0o755)
 
-    def daemons(self, node, topology):
+    @override
+    def daemons(self, node: str, topology: Topology) -> list[DaemonSpec]:
         argv = ("/opt/example/server", str(PORT))
         return [DaemonSpec(name="example", argv=argv, data_dirs=DATA_DIRS, ready_port=PORT)]
-
-    def client(self, vocabulary, topology):
-        return lambda: Client(topology.addresses)

@@ -103,11 +103,6 @@ class ResolveCrashes(Nemesis):
         return fault.nothing
 
 
-class NoName:
-    def check(self, evidence):
-        return None
-
-
 class NumberedName(Good):
     name = 5
 
@@ -236,14 +231,13 @@ NEMESES = {
     "makes_nothing": "is not a nemesis: it lacks inject, heal",
 }
 CHECKERS = {
-    "NoName": "broken.py:NoName is not a checker: it lacks name",
     "NumberedName": "'name' must be a string, not 5",
     "EmptyName": "'name' must be a string, not ''",
     "TakenName": "there is another checker named 'stats'",
-    "TakesNothing": "check must take 1 argument in addition to self",
-    "NoMethod": "check must be a method, not 3",
-    "NeedsText": "'needs' must be a set of Need.HISTORY, ",
-    "NeedsNumber": "'needs' must be a set of Need.HISTORY, ",
+    "TakesNothing": "'check' must be a method that takes (evidence)",
+    "NoMethod": "'check' must be a method that takes (evidence), not 3",
+    "NeedsText": "'needs' must be a list of Need.HISTORY, ",
+    "NeedsNumber": "'needs' must be a list of Need.HISTORY, ",
     "OddParameters": "the checker 'good': parameters: ValueError: object is not",
     "ParametersCrash": "ParametersCrash.parameters raised ZeroDivisionError",
     "makes_nothing": "broken.py:makes_nothing is not a checker: it lacks check",
@@ -251,9 +245,9 @@ CHECKERS = {
 CASES = [
     *(("nemeses", name, message) for name, message in NEMESES.items()),
     *(("checkers", name, message) for name, message in CHECKERS.items()),
-    ("system", "Empty", "is not a system: it lacks facts, install, daemons, client"),
-    ("system", "System", "install must be a method, not 1"),
-    ("system", "Soon", "'recovery_bound_s' of the facts must be a number of seconds, not 'soon'"),
+    ("system", "Empty", "is not a system: it lacks daemons, client"),
+    ("system", "System", "'install' must be a method that takes (host, topology), not 1"),
+    ("system", "Soon", "'recovery_bound_s' must be a number of seconds, not 'soon'"),
     ("system", "Patient", "'settle_limit_s' must be a number of seconds, not 0"),
     ("system", "Least", "'thresholds' must be a mapping of options to least values, not 5"),
     ("system", "LeastText", "least values, not {'snapshot_entries': '2'}"),
@@ -356,7 +350,7 @@ def test_a_file_offers_what_it_defines_and_not_what_it_imports(tmp_path: Path) -
 def test_of_a_file_alone_the_one_thing_of_its_role_is_taken(tmp_path: Path) -> None:
     file = tmp_path / "mine.py"
     file.write_text(f"import sys\n\nsys.path.append({str(MEMORY.parent)!r})\n{TWO_CLASSES}")
-    assert type(prepare(replace(PLAN, system=str(file))).experiment.system).__name__ == "Mine"
+    assert prepare(replace(PLAN, system=str(file))).experiment.system.__class__.__name__ == "Mine"
     with pytest.raises(UsageError, match="defines no workload, which has main, final"):
         prepare(replace(PLAN, workload=str(file)))
     with pytest.raises(UsageError, match=r"defines several systems; name one: .*\.py:Declared"):

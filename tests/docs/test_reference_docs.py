@@ -20,6 +20,7 @@ from splitbrain.catalog.builtins import PROTOCOLS
 from splitbrain.cli.main import run_command
 from splitbrain.core import operation, system
 from splitbrain.core.client import Ok
+from splitbrain.core.plugin import members_of
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.workload import Load
 
@@ -73,9 +74,7 @@ def test_examples_import_only_stable_names(repository: Path) -> None:
 
 def test_everything_that_a_system_can_have_is_documented(repository: Path) -> None:
     page = (repository / "docs/extend/system.md").read_text()
-    optional = [kind for kind in vars(system).values() if getattr(kind, "_is_runtime_protocol", 0)]
-    assert {kind.__name__ for kind in optional} <= listed("splitbrain.core.system")
-    members = {name for kind in optional for name in {**vars(kind), **kind.__annotations__}}
+    members = {*members_of(system.System)}
     members |= {item.name for kind in (DaemonSpec, Ok) for item in fields(kind)}
     members = {name for name in members if not name.startswith("_")}
     named = set(re.findall(r"\w+", " ".join(re.findall(r"`([^`\n]+)`", page))))

@@ -1,7 +1,9 @@
 """The nemesis `deaf`: a node can send to the others, but receives nothing from them."""
 
+from splitbrain import Nemesis
 
-class Deaf:
+
+class Deaf(Nemesis):
     """A one-way partition. A deaf leader's heartbeats may keep the others from replacing it."""
 
     kind = "deaf"
@@ -13,6 +15,3 @@ class Deaf:
     def inject(self, testbed, resolved):
         drops = {node: frozenset(testbed.nodes) - {node} for node in resolved.nodes}
         return testbed.network.cut(resolved.fault.id, drops)  # returns the proof
-
-    def heal(self, testbed, injection):
-        testbed.network.heal(injection.layer)

@@ -1,22 +1,17 @@
 """The checker `write-outage`: writes never keep failing for longer than a failover may take."""
 
-from splitbrain import Anomaly, Outcome
-from splitbrain.core.evidence import Need
-from splitbrain.core.verdict import invalid, unknown, valid
+from splitbrain import Anomaly, Checker, Outcome, Verdict
 
 LIMIT_S = 5.0
 
 
-class WriteOutage:
+class WriteOutage(Checker):
     """Writes never keep failing for over five seconds. For faults that leave a majority."""
-
-    name = "write-outage"
-    needs = frozenset({Need.HISTORY})
 
     def check(self, evidence):
         writes = [operation for operation in evidence.history if operation.f == "write"]
         if not any(write.end_ns for write in writes):
-            return unknown("the history has no completed write with a time")
+            return Verdict.unknown("the history has no completed write with a time")
         anomalies = []
         for first, last in outages(writes):
             seconds = (last.start_ns - first.start_ns) / 1e9
@@ -27,7 +22,7 @@ class WriteOutage:
                     operations=(first, last),  # the report shows them
                 )
                 anomalies.append(anomaly)
-        return invalid(anomalies) if anomalies else valid(writes=len(writes))
+        return Verdict.of(anomalies, writes=len(writes))
 
 
 def outages(writes):

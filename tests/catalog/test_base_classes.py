@@ -1,0 +1,233 @@
+"""Plug-ins that inherit get working defaults and typed promises; older ones keep their meaning."""
+
+from __future__ import annotations
+
+import pickle
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from splitbrain import (
+    Anomaly,
+    At,
+    Checker,
+    ConnectedClient,
+    Evidence,
+    Fault,
+    History,
+    Nemesis,
+    Ok,
+    Schedule,
+    Status,
+    System,
+    Topology,
+    Verdict,
+    judge,
+    override,
+)
+from splitbrain.catalog.system_adapter import SystemAdapter
+from splitbrain.checkers.shared.adapter import adapted
+from splitbrain.core import fault, system
+from splitbrain.core.errors import ContractError
+from splitbrain.core.operation import REGISTER
+from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin_adapter import warnings_of
+from splitbrain.core.run import Plan
+from splitbrain.references import passing
+from splitbrain.runs.simulate import simulate
+from splitbrain.system_under_test.databases.etcd.system import Etcd
+from splitbrain.system_under_test.protocols.etcd import EtcdProtocol
+from splitbrain.system_under_test.reference.raft.system import RaftSystem
+
+pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
+TOPOLOGY = Topology(addresses={"n1": "127.0.0.1"})
+
+
+def loaded(*bases, **members):
+    return SystemAdapter.of(type("MyDb", bases, {"daemons": lambda *_: [], **members})(), "my.py")
+
+
+class Client(ConnectedClient):
+    def connect(self, timeout_s):
+        return self.address
+
+    def read(self, connection, key, argument):
+        return Ok(connection)
+
+
+class CutAll(Nemesis):
+    @override
+    def inject(self, testbed, resolved):
+        drops = {node: frozenset(testbed.nodes) - {node} for node in testbed.nodes}
+        return testbed.network.cut(resolved.fault.id, drops)
+
+
+class NotEmpty(Checker):
+    def check(self, evidence):
+        anomalies = [] if len(evidence.history) else [Anomaly(name="empty", explanation="it is")]
+        return Verdict.of(anomalies, operations=len(evidence.history))
+
+
+def cut_for_a_while(tested, nemesis=CutAll, checker=NotEmpty):
+    cut = Fault(id="cut", kind="CutAll", start=At(1.0), duration_s=3.0)
+    with passing(to_children=False) as name_of:
+        plan = Plan(
+            system=name_of(tested),
+            workload="register",
+            nemeses=(name_of(nemesis),),
+            checkers=(name_of(checker),),
+            schedule=Schedule((cut,)),
+            cluster="sim",
+            node_count=3,
+            time_limit_s=6.0,
+            rate_hz=20.0,
+        )
+        return simulate(plan)
+
+
+def test_a_client_class_gives_clients_and_operations():
+    tested = loaded(System, client_class=Client)
+    assert (tested.name, tested.functions, tested.facts) == ("mydb", {"read"}, {})
+    client = tested.client(REGISTER, TOPOLOGY)()
+    client.open("n1", 0)
+    assert client.invoke("read", 1, None, 1.0) == Ok("127.0.0.1")
+    assert implemented(tested.primaries) is None
+
+
+def test_a_protocol_replaces_only_defaults():
+    protocol = EtcdProtocol()
+    protocol.default_workload = "set"
+    assert loaded(System, client=protocol).default_workload == "set"
+    assert (
+        loaded(System, client=protocol, default_workload="register").default_workload == "register"
+    )
+
+
+def test_the_default_heal_undoes_what_facets_did():
+    result = cut_for_a_while("raft")
+    assert result.verdicts["recovery"].valid
+    assert result.verdicts["not-empty"].valid
+
+
+def test_a_promised_availability_is_checked():
+    result = cut_for_a_while(type("Promising", (RaftSystem,), {"availability": 0.99}))
+    assert result.verdicts["availability"].status is Status.INVALID
+
+
+def test_a_run_warns_of_near_misses_in_every_kind_of_plugin():
+    result = cut_for_a_while(
+        type("Promising", (RaftSystem,), {"facts": {"availabilty": 0.99, "shards": 3}}),
+        type("CutAll", (CutAll,), {"effect": ["cuts-messages"]}),
+        type("NotEmpty", (NotEmpty,), {"need": ()}),
+    )
+    meant = re.findall(r"did you mean '(\w+)'", "".join(result.warnings))
+    assert meant == ["availability", "effects", "needs"]
+
+
+def test_a_method_that_the_class_calls_is_no_near_miss():
+    tested = loaded(System, leader=lambda self: "n1", after_start=lambda self, _: self.leader())
+    assert warnings_of(tested) == ()
+
+
+def test_a_checker_needs_a_history_by_default():
+    assert judge(Evidence(), NotEmpty()).reasons == ("there is no evidence of the kind 'history'",)
+    copy = pickle.loads(pickle.dumps(adapted(NotEmpty())))
+    assert copy.check(Evidence(history=History.of([]))).status is Status.INVALID
+
+
+@pytest.mark.parametrize(
+    ("base", "members", "facts"),
+    [
+        (System, {"initial": 0, "facts": {"own": 1}}, {"initial": 0, "own": 1}),
+        (System, {"consistency_levels": {"set": "eventual"}}, {"set": "eventual"}),
+        (System, {"__init__": lambda self: setattr(self, "failover_s", 2)}, {"failover_s": 2}),
+        (System, {"__init__": lambda self: setattr(self, "facts", {"own": 1})}, {"own": 1}),
+        (Etcd, {"failover_s": 2}, {"recovery_bound_s": 15.0, "failover_s": 2}),
+        (Etcd, {"facts": {**Etcd.facts, "own": 1}}, {"recovery_bound_s": 15.0, "own": 1}),
+        (Etcd, {"facts": {}}, {}),
+        (object, {"facts": {}, "initial": 100, "availability": "high"}, {}),
+    ],
+)
+def test_promises_are_stored_as_facts(base, members, facts):
+    assert loaded(base, **members).facts == facts
+
+
+def test_a_promise_that_does_not_count_is_named():
+    assert "inherits from splitbrain.System" in warnings_of(loaded(object, failover_s=2))[0]
+    assert "has 3 instead" in warnings_of(loaded(System, failover_s=2, facts={"failover_s": 3}))[0]
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("availability", 99), ("recovery_bound_s", "15"), ("failover_s", 0)]
+)
+def test_an_impossible_promise_is_refused(name, value):
+    with pytest.raises(ContractError, match=f"my.py: '{name}' must be"):
+        loaded(System, **{name: value})
+
+
+def test_former_protocols_can_be_inherited_in_any_order_and_asked_for():
+    class Leads(system.Primaries):
+        def primaries(self, topology):
+            return ("n1",)
+
+    for bases in ((System, Leads, system.DeclaresNodes), (Leads, system.Dump, System), (Leads,)):
+        tested = loaded(*bases)
+        assert (tested.primaries(TOPOLOGY), warnings_of(tested)) == (("n1",), ())
+        assert isinstance(tested, system.Primaries)
+        assert not isinstance(tested, system.Settled | system.RunsFromHome)
+    assert isinstance(Etcd(), system.RunsFromHome)
+    assert not isinstance(Etcd(), Leads)
+    assert not isinstance(System(), system.DeclaresOperations)
+    assert not isinstance(CutAll(), fault.Prepares | fault.DeclaresParams)
+    assert fault.Nemesis is Nemesis
+
+
+TYPED = """
+from splitbrain import Checker, Evidence, Nemesis, Program, RedisProtocol, ResolvedFault, System
+from splitbrain import Testbed, Topology, Verdict, override
+from splitbrain import Sytem  # wrong
+
+class Db(System):
+    recovery_bound_s = 15
+    failover_s = "5"  # wrong
+    client_class = int  # wrong
+    def __init__(self) -> None:
+        self.name = "db"
+    @override
+    def primary(self, topology: Topology) -> tuple[str, ...]: return ()  # wrong
+    def unsettled(self, topology: Topology) -> bool: return False  # wrong
+
+class Known(System):
+    client = RedisProtocol(port=1)
+
+class Foreign(System):
+    client = Program("./client")
+
+class Cut(Nemesis):
+    effects = ("cuts-messages",)
+    runs_alone = "yes"  # wrong
+    @override
+    def inject(self, testbed: Testbed, fault: ResolvedFault) -> dict[str, int]: return {}
+    @override
+    def heel(self) -> None: ...  # wrong
+
+class Books(Checker):
+    needs = ["history"]  # wrong
+    @override
+    def check(self, evidence: Evidence) -> Verdict:
+        evidence.history.frames()  # wrong
+        return Verdict.of([], operations=len(evidence.history))
+"""
+
+
+@pytest.mark.slow
+def test_mypy_reports_wrong_types_and_misspelt_overrides(repository: Path, tmp_path: Path):
+    (file := tmp_path / "typed.py").write_text(TYPED)
+    command = [sys.executable, "-m", "mypy", "--strict", str(file)]
+    output = subprocess.run(command, cwd=repository, capture_output=True, text=True).stdout
+    reported = {int(line) for line in re.findall(r"typed.py:(\d+): error", output)}
+    wrong = {number for number, line in enumerate(TYPED.splitlines(), 1) if "# wrong" in line}
+    assert reported == wrong, output
