@@ -60,7 +60,7 @@ class Patroni(Postgres):
 
     name = "patroni"
     documentation = "https://patroni.readthedocs.io/en/latest/replication_modes.html"
-    packages = ("patroni", "postgresql", "python3-etcd", *Etcd.packages)
+    packages = ["patroni", "postgresql", "python3-etcd", *Etcd.packages]
     packages_with_home = ("patroni", "python3-etcd", *Etcd.packages)
     recovery_bound_s = 45.0
     failover_s = 20.0

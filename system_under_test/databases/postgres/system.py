@@ -100,7 +100,7 @@ class Postgres(Database):
     name = "postgres"
     documentation = "https://www.postgresql.org/docs/current/transaction-iso.html"
     clients = DATA_TYPES
-    packages: Sequence[str] = ("postgresql",)
+    packages = ["postgresql"]
     refuses_root = True
     releases = CondaPackage("postgresql")
     recovery_bound_s = 20.0
