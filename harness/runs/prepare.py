@@ -25,7 +25,7 @@ from splitbrain.core.cluster import (
 from splitbrain.core.effects import STOPPING, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
 from splitbrain.core.errors import ESCAPES, ContractError, PluginError, UsageError
-from splitbrain.core.evidence import OLD_DATA, PLAN_WARNINGS, Evidence
+from splitbrain.core.evidence import OLD_DATA, OWN_READ, PLAN_WARNINGS, Evidence
 from splitbrain.core.fault import BRANCH, After, At, DrawContext, Fault, Schedule
 from splitbrain.core.guarantee import FACT, UNPROMISED
 from splitbrain.core.nemesis import Nemesis, by_kind
@@ -153,7 +153,7 @@ def _prepared(plan: Plan) -> Prepared:
         *mounts_left_out(system, cluster).values(),
     )
     facts: dict[str, Value] = {} if level is None else {FACT: level.to_value()}
-    facts |= {**contention, **_plan_facts(plan, cluster)}
+    facts |= {**contention, **_plan_facts(plan, workload, cluster)}
     if has_users_workload and isinstance(workload, NewKeys):
         facts[OLD_DATA] = True
     if unpromised is not None:
@@ -214,10 +214,12 @@ def _missing_keys(
     return keys_to_read_again(checkers, evidence, keys)
 
 
-def _plan_facts(plan: Plan, cluster: Cluster) -> Mapping[str, Value]:
+def _plan_facts(plan: Plan, workload: Workload, cluster: Cluster) -> Mapping[str, Value]:
     facts: dict[str, Value] = {}
     if plan.rate_hz and plan.operations is None:
         facts["rate_hz"] = plan.rate_hz
+    if workload.final_read != Workload.final_read:
+        facts[OWN_READ] = workload.final_read
     if cluster.topology.roles:
         facts[ROLES] = json.decode(json.encode(cluster.topology.roles))
     return facts

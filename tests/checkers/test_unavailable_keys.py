@@ -11,19 +11,20 @@ from scaling import scaled
 from timed_runs import NODES, fault, op, timed_run
 
 from splitbrain.checkers.every_run.recovery import Recovery
+from splitbrain.core.evidence import OWN_READ
 from splitbrain.core.gaps import Gap, GapKind
 
 HEALED, FINAL, BOUND = 10, 20, 5
 WRITTEN = [op(1, f="write", key=key) for key in ("a", "b", "good")]
 
 
-def judged(operations, faults=("kill",), f="read", unsettled=None, **fields):
+def judged(operations, faults=("kill",), f="read", unsettled=None, own_read=None, **fields):
     """Judge a run in which every node reads the key "good" after healing, and at the end."""
     good = [op(at, f=f, key="good", node=node) for node in NODES for at in (HEALED + 1, 40)]
     events = [
         fault(kind, HEALED - 2 * n - 1, HEALED - 2 * n) for n, kind in enumerate(faults[::-1])
     ]
-    phases, facts = {"main": 0, "final": FINAL}, {"recovery_bound_s": BOUND}
+    phases, facts = {"main": 0, "final": FINAL}, {"recovery_bound_s": BOUND, OWN_READ: own_read}
     run = timed_run([*WRITTEN, *good, *operations], events, phases, facts=facts, **fields)
     if unsettled:
         main, (index, final) = run.phases
@@ -106,6 +107,10 @@ def test_the_keys_of_a_daemon_that_is_down_are_not_reported_as_well():
 def test_a_users_own_operation_may_fail_as_an_answer(outcome, others, expected):
     verdict = judged([*others, *failing(outcome=outcome, f="take")], f="take")
     assert outcome_of(verdict) == expected
+
+
+def test_the_operation_that_a_workload_names_as_its_final_read_must_succeed():
+    assert outcome_of(judged(failing(f="audit"), f="audit", own_read="audit")) == ("invalid",)
 
 
 def test_a_dequeue_may_fail_at_an_empty_queue():

@@ -2,6 +2,7 @@
 
 SOURCES = (
     "checkers/every_run/*.py",
+    "harness/service/*.py",
     # What combines verdicts.
     "checkers/shared/compose.py",
     "harness/checking/judge.py",
@@ -22,6 +23,8 @@ SOURCES = (
 TESTS = (
     "tests/checkers/test_availability_and_messages.py",
     "tests/checkers/test_client_errors.py",
+    "tests/checkers/test_unavailable_keys.py",
+    "tests/runtime/test_service_watch.py",
     "tests/checkers/test_compose.py",
     "tests/checkers/test_crash_*.py",
     "tests/checkers/test_faults.py",
