@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import io
 import shutil
-import textwrap
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass
@@ -143,12 +142,9 @@ class Checked:
     @property
     def explanation(self) -> str:
         """The report as plain text. Its first line, which pytest's summary quotes, says why."""
-        from splitbrain.references import why_only_here  # noqa: PLC0415
         from splitbrain.report.console import show_result  # noqa: PLC0415 - only if a test fails
 
-        note = why_only_here(self.result.plan.names() if self.result.plan else ())
-        report = _printed(show_result, self.result, self.width)
-        return f"{self._verdict}\n{report}{textwrap.fill(note or '', self.width)}"
+        return f"{self._verdict}\n{_printed(show_result, self.result, self.width)}"
 
     @property
     def _verdict(self) -> str:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain import HarnessError, catalog
+from splitbrain import HarnessError, Role, catalog
 from splitbrain.cli import from_python
 from splitbrain.cli.hunt import hunt
 from splitbrain.cli.run import run
@@ -77,6 +77,54 @@ def test_an_instance_cannot_be_replayed_and_says_so(runner):
 def test_what_cannot_be_pickled_says_so(runner):
     with pytest.raises(pytest.fail.Exception, match=r"Counts cannot be sent to another .*lock"):
         runner.run(checker=Counts(held=threading.Lock()), **SHORT)
+
+
+DECLARING = """
+from splitbrain import Checker, Verdict, catalog
+
+class Sized(Checker):
+    def __init__(self, size):
+        self.size = size
+
+    def check(self, evidence):
+        return Verdict.of([], size=self.size)
+
+class Own(type(catalog.system("raft", {}, seed=0))):
+    def __init__(self, size):
+        super().__init__()
+
+        class Load(type(catalog.workload("register"))):
+            pass
+
+        self.default_workload, self.checkers = Load, [Sized(size)]
+"""
+
+
+@pytest.mark.usefixtures("apart")
+def test_what_a_system_declares_can_be_replayed_by_another_process(runner):
+    Path("own.py").write_text(DECLARING)
+    first = runner.run(system="own.py:Own", options={"size": 4}, **SHORT)
+    again = runner.run(replay=first.result.path)
+    assert again.result.label == "Own Load"
+    assert again.verdicts["sized"].stats == {"size": 4}
+
+
+def test_roles_take_classes_and_instances():
+    first, second = Raft(), Raft()
+
+    class Own(Raft):
+        roles = {"a": Role(1, first), "b": Role(1, second), "c": Role(1, Raft)}  # noqa: RUF012
+
+    with passing() as name_of:
+        system = catalog.system(name_of(Own), {}, seed=0)
+    assert system.parts["a"] is first
+    assert system.parts["b"] is second
+    assert system.roles["c"].system == catalog.SYSTEMS["raft"].reference
+
+
+def test_the_options_of_an_instance_are_not_dropped(runner):
+    with pytest.raises(pytest.fail.Exception, match="is an instance, and takes no 'size'"):
+        runner.run(system=Raft(), options={"size": 3})
 
 
 def test_a_class_can_aim_at_a_role():

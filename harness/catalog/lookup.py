@@ -51,6 +51,7 @@ from splitbrain.core.roles import split_aim
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
 from splitbrain.deprecated.forwarding import former_argument
+from splitbrain.references import names_object
 
 if TYPE_CHECKING:
     from splitbrain.core.cluster import Cluster
@@ -122,7 +123,7 @@ def system(name: str, options: Mapping[str, Value], *, seed: int) -> System:
     built = SystemAdapter.of(_build("system", name, {"seed": seed, **options}), name)
     roles = built.roles.items()
     if parts := {
-        at: system(role.system, role.options, seed=seed) for at, role in roles if role.system
+        at: system(str(role.system), role.options, seed=seed) for at, role in roles if role.system
     }:
         return cast("System", WithRoleSystems(built, parts))
     return built
@@ -312,6 +313,11 @@ def _build(role: str, name: str, arguments: Mapping[str, object]) -> object:
 
 def _created(role: str, name: str, found: object, arguments: Mapping[str, object]) -> object:
     if not callable(found):
+        if names_object(name) and (unused := sorted(arguments.keys() - {"seed", "node_count"})):
+            message = (
+                f"the {role} {type(found).__name__} is an instance, and takes no {unused[0]!r}"
+            )
+            raise UsageError(message, advice="give that to its constructor, or pass its class")
         return found
     factory = cast("Callable[..., object]", found)
     accepted = _accepted(role, name, factory, arguments)

@@ -11,6 +11,7 @@ from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS, WORKLOADS
 from splitbrain.core.errors import ContractError
 from splitbrain.core.plugin_adapter import AdapterWithFacts
 from splitbrain.core.system import System
+from splitbrain.references import declared_name, with_named_systems
 
 
 class SystemAdapter(AdapterWithFacts, System):
@@ -53,5 +54,12 @@ class SystemAdapter(AdapterWithFacts, System):
         return ("daemons", "client")
 
     def _completed(self, own: dict[str, Any]) -> dict[str, Any]:
+        if "default_workload" in own:
+            own["default_workload"] = declared_name(own["default_workload"], "workload")
+        if "checkers" in own:
+            numbered = enumerate(own["checkers"], 1)
+            own["checkers"] = tuple(declared_name(one, f"checker-{at}") for at, one in numbered)
+        if "roles" in own:
+            own["roles"] = with_named_systems(own["roles"])
         lend = getattr(getattr(self.__wrapped__, "client", None), "lend_members", None)
         return lend(own, self.facts) if lend else own

@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import islice
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import msgspec
 from msgspec import structs
@@ -15,6 +15,13 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.options import options_of
 from splitbrain.core.value import Value
+
+if TYPE_CHECKING:
+    from splitbrain.core.system import System
+
+    _System: TypeAlias = str | type | System
+else:
+    _System = str  # stored roles have names
 
 ROLES = "node_roles"
 """The name of the fact that records the roles of a run."""
@@ -25,8 +32,8 @@ class Role(msgspec.Struct, frozen=True, omit_defaults=True):
 
     count: int = 1
     """The number of its nodes."""
-    system: str | None = None
-    """A system that its nodes run instead of one's own daemons, named as for `--system`."""
+    system: _System | None = None
+    """A system that its nodes run instead of one's own daemons: a name, class or instance."""
     options: Mapping[str, Any] = {}
     """The options of that system."""
     spared: bool = False

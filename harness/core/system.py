@@ -118,6 +118,22 @@ def _operations(system: System) -> Collection[str] | None:
     return frozenset(name for name in names if callable(getattr(system.client_class, name))) or None
 
 
+def _is_name_or_has(method: str, value: object) -> bool:
+    return isinstance(value, str | Path) or hasattr(value, method)
+
+
+def _are_checkers(value: object) -> bool:
+    if isinstance(value, str) or not isinstance(value, Collection):
+        return False
+    return all(_is_name_or_has("check", item) for item in value)
+
+
+NameOrObject = str | type | Plugin
+"""A plug-in by its name, class or instance. Once a system is loaded, it has only names."""
+_WORKLOAD = Rules(check=("a workload or its name", lambda value: _is_name_or_has("main", value)))
+_CHECKERS = Rules(check=("a list of checkers or their names", _are_checkers))
+
+
 def _is_dump(result: object) -> bool:
     """Encode one node at a time, since a dump may be large."""
     try:
@@ -162,10 +178,10 @@ class System(Plugin):
     functions: Collection[str] | None = derived(_operations)
     """The names of the supported operations; clients are asked for no others. Default: the methods
     of `client_class`, or else any."""
-    default_workload: str = "register"
-    """The workload if `--workload` is not given."""
-    checkers: Sequence[str] = ()
-    """The names of further checkers, whatever the workload."""
+    default_workload: Annotated[NameOrObject, _WORKLOAD] = "register"
+    """The workload if `--workload` is not given: a name, a class or an instance."""
+    checkers: Annotated[Sequence[NameOrObject], _CHECKERS] = ()
+    """Further checkers, whatever the workload."""
 
     # Promises.
     recovery_bound_s: Annotated[float | None, PROMISE] = None

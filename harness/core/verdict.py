@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Annotated, NamedTuple
+from typing import Annotated, Any, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -31,6 +31,8 @@ class Status(StrEnum):
 
 
 _RANK = {Status.VALID: 0, Status.UNKNOWN: 1, Status.INVALID: 2}
+Data: TypeAlias = Any
+"""A JSON value, or one of numpy or pandas, which is converted when its checker returns."""
 LOST_WRITES = "lost_writes"
 """The figure in which a checker may list the `invoke_index` of every lost write."""
 GOALS = "goals"
@@ -73,7 +75,7 @@ class Anomaly:
     """A sentence for people."""
     operations: tuple[Operation, ...] = ()
     """The few that prove it, in the order of their invocation."""
-    evidence: tuple[Value, ...] = ()
+    evidence: tuple[Data, ...] = ()
     """Other proof (trace records, dump entries) as JSON objects."""
     cycle: tuple[tuple[int, str], ...] = ()
     """For operations that would all have to precede each other: the index of each in `operations`,
@@ -140,7 +142,7 @@ class Verdict:
         object.__setattr__(self, "anomalies", tuple(ordered))
 
     @staticmethod
-    def of(anomalies: Iterable[Anomaly], /, **stats: Value) -> Verdict:
+    def of(anomalies: Iterable[Anomaly], /, **stats: Data) -> Verdict:
         """Return a verdict with these figures: invalid if there are anomalies, or else valid."""
         found = tuple(anomalies)
         return Verdict(
@@ -148,12 +150,12 @@ class Verdict:
         )
 
     @staticmethod
-    def unknown(reason: str, /, **stats: Value) -> Verdict:
+    def unknown(reason: str, /, **stats: Data) -> Verdict:
         """Return the verdict for a promise that was never put to the test."""
         return unknown(reason, **stats)
 
     @staticmethod
-    def figures(**stats: Value) -> Verdict:
+    def figures(**stats: Data) -> Verdict:
         """Return only figures, which make a run neither valid nor invalid."""
         return figures(**stats)
 

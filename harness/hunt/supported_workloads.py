@@ -53,7 +53,7 @@ def supported_workloads(
     same name with other arguments is left out, as `accounts` is for a `bank`.
     """
     names = [name for name in catalog.WORKLOADS if supports(system, name, cluster, options)]
-    default = catalog.system(system, options or {}, seed=0).default_workload
+    default = str(catalog.system(system, options or {}, seed=0).default_workload)
     if default not in (*catalog.WORKLOADS, *MAELSTROM_WORKLOADS):
         return [default, *names]
     if default not in names:

@@ -151,7 +151,7 @@ def default_workload(
     system: str, seed: int, options: Mapping[str, Value] = MappingProxyType({})
 ) -> str:
     """Return the default workload of a system, which is created with its options for it."""
-    return catalog.system(system, options, seed=seed).default_workload
+    return str(catalog.system(system, options, seed=seed).default_workload)
 
 
 def _default_nodes(system: str, seed: int, options: PlanOptions) -> int | None:

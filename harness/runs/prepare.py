@@ -55,6 +55,7 @@ from splitbrain.nemeses.branch import Branch
 from splitbrain.nemeses.drawing import draw
 from splitbrain.nemeses.failover_schedule import FailoverEpisodes
 from splitbrain.nemeses.node_fault import NodeFault, clients_reason
+from splitbrain.references import why_only_here
 from splitbrain.runs import client_process
 from splitbrain.runs.contention import contention_facts
 from splitbrain.runs.fault_validation import naming_fault, require_faults, require_resolved
@@ -150,6 +151,7 @@ def _prepared(plan: Plan) -> Prepared:
     warnings = (
         *warnings_of(system, *parts_of(system).values(), *nemeses.values(), *checkers),
         *near_misses,
+        *filter(None, [why_only_here(plan.names())]),
         *mounts_left_out(system, cluster).values(),
     )
     facts: dict[str, Value] = {} if level is None else {FACT: level.to_value()}
@@ -622,7 +624,7 @@ def _checkers(
             if checker.name in checkers:
                 raise ContractError(f"{plan.workload}: two checkers are named {checker.name!r}")
             checkers[checker.name] = checker
-    own = [*system.checkers, *system.judged_by(plan.workload, plan.parameters)]
+    own = [*map(str, system.checkers), *system.judged_by(plan.workload, plan.parameters)]
     if system.availability is not None:
         own.append("availability")
     for name in dict.fromkeys((*always, *own, *plan.checkers)):
