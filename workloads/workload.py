@@ -63,7 +63,7 @@ class Workload(Plugin):
         """Do what one client does. It is called again when it returns, until the time is up."""
         raise NotImplementedError
 
-    @method(strict=True, accepts=Sequence[object])
+    @method(strict=True)
     def checkers(self, load: Load) -> Sequence[Checker]:
         """Return the checkers of the history; those of the system and of every run are added."""
         raise NotImplementedError

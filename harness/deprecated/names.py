@@ -197,6 +197,12 @@ _GENERATORS = {
 }
 
 FORMER_PROTOCOLS: Mapping[str, Mapping[str, str]] = {
+    "splitbrain.workloads.workload:Workload": {
+        "ChecksLevels": "level_parameter level",
+        "DeclaresDrawableParameters": "drawable_parameters",
+        "DoesWithout": "optional",
+        "BringsClients": "precheck before_up clients",
+    },
     "splitbrain.core.system:System": {
         "DeclaresOperations": "functions",
         "DeclaresNodes": "usual_nodes",
@@ -256,10 +262,7 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     },
     "splitbrain.core.workload": {
         "Workload": "splitbrain.workloads.workload:Workload",
-        **{
-            name: f"splitbrain.deprecated.workloads:{name}"
-            for name in ("ChecksLevels", "DeclaresDrawableParameters", "DoesWithout")
-        },
+        **_protocols("splitbrain.workloads.workload:Workload"),
     },
     "splitbrain.dealing": {
         "Crew": "splitbrain.executors:Executor",

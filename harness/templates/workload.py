@@ -1,12 +1,13 @@
 """The workload example: clients write one of a few keys, and read it back."""
 
-from splitbrain import Checker, Load, Process, Vocabulary, Workload
+from splitbrain import Checker, Load, Process, Vocabulary, Workload, override
 from splitbrain.checkers.registers.linearizable import Linearizable
 
 
 class Example(Workload):
     vocabulary = Vocabulary.of("read", "write")
 
+    @override
     async def process(self, client: Process) -> None:
         """Do what one client does; this is called again and again."""
         key = client.rng.choice(["a", "b", "c"])  # with `client.rng`, the seed repeats the run
@@ -14,5 +15,6 @@ class Example(Workload):
             await client.call("write", key, client.unique())
         await client.call("read", key)
 
+    @override
     def checkers(self, load: Load) -> list[Checker]:
         return [Linearizable()]
