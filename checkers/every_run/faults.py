@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from splitbrain.checkers.shared.checker import DataclassChecker
+from splitbrain.checking.rules import Rule
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.fault import BRANCH
 from splitbrain.core.fault_history import FaultLife, fault_lives
@@ -14,8 +15,6 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status, Verdict
 
 NS = 1_000_000_000
-MISSED_MINIMUM = 3
-"""Fewer missed faults never make a run unknown: one or two can be missed by chance."""
 REPORTED_SHARE = 0.25
 """Part of the planned faults that must be missed for `missed_faults` to report it."""
 _STATES = (FaultState.PLANNED, FaultState.ACTIVE, FaultState.MISSED, FaultState.HEALED)
@@ -40,19 +39,19 @@ class Faults(DataclassChecker):
         everything = fault_lives(evidence.faults)
         lives = [life for life in everything if life.state != FaultState.EXPIRED]
         has_enough = self.enough is not None and self.enough <= sum(one.took_hold for one in lives)
-        problems = [] if has_enough else [*_mostly_missed(evidence, lives)]
-        problems += [*self._never(lives), *_unhealed(lives)]
-        problems += [  # such as that of a test whose line a new build no longer has
+        lacking = [] if has_enough else [*_mostly_missed(evidence, lives)]
+        lacking += self._never(lives)
+        lacking += [  # such as that of a test whose line a new build no longer has
             f"{life.id} paused no thread at the place that it names"
             for life in lives
             if life.missed and life.names_places
         ]
-        problems += [
+        bypassed = [
             f"{life.id} did not hit the system: {life.unproved}"
             for life in lives
             if life.is_bypassed
         ]
-        problems += [
+        expired = [
             f"{life.id}: the lease ran out and the node healed itself: when its faults were active "
             "is unknown"
             for life in everything
@@ -68,12 +67,15 @@ class Faults(DataclassChecker):
             for life in lives
             if life.unproved is not None and not life.is_bypassed
         ]
-        return Verdict(
-            status=Status.UNKNOWN if problems else Status.VALID,
-            reasons=(*problems, *missed, *unproved),
+        verdict = Verdict(
+            status=Status.VALID,
+            reasons=(*missed, *unproved),
             stats=_stats(lives, evidence.phase_start_ns("main")),
-            judges=bool(problems),
+            judges=False,
         )
+        verdict = Rule.BYPASSED_FAULT.apply(verdict, *bypassed)
+        verdict = Rule.UNCERTAIN_HEALING.apply(verdict, *_unhealed(lives), *expired)
+        return Rule.MISSED_FAULTS.apply(verdict, *lacking)
 
     def _never(self, lives: Sequence[FaultLife]) -> Sequence[str]:
         planned = (life.kind for life in lives if life.kind != BRANCH)  # missing one harms nothing
@@ -104,7 +106,8 @@ def _mostly_missed(evidence: Evidence, lives: Sequence[FaultLife]) -> Sequence[s
     Runs of releases that did not record the expected faults are judged as they were then.
     """
     missed = sum(life.missed for life in lives)
-    if evidence.expected is None or missed < MISSED_MINIMUM or 2 * missed <= len(lives):
+    rule = Rule.MISSED_FAULTS  # one or two can be missed by chance
+    if evidence.expected is None or missed < rule["faults"] or missed <= rule["share"] * len(lives):
         return ()
     return (f"{missed} of {len(lives)} planned faults were missed",)
 

@@ -118,6 +118,24 @@ class Rule(Enum):
         Stage.CHECKER, Action.DOUBT, "The test commands declare goals, and reached none."
     )
 
+    # Faults:
+    MISSED_FAULTS = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "More than {share:.0%} of the planned faults were missed, and at least {faults}; or all "
+        "of a requested kind; or a pause at a place that it names.",
+        share=0.5,
+        faults=3,
+    )
+    BYPASSED_FAULT = Row(
+        Stage.CHECKER, Action.DOUBT, "A fault took hold, but did not hit the system."
+    )
+    UNCERTAIN_HEALING = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "A fault was not healed, or a node healed itself at an unknown time.",
+    )
+
     # Daemons and their logs:
     REPORTED_DAMAGE = Row(
         Stage.CHECKER,

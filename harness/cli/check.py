@@ -380,19 +380,11 @@ def _concerning(path: Path) -> Iterator[None]:
 
 def _refused(path: Path, error: HarnessError, *, as_json: bool) -> RunResult:
     """Report why a path was not checked, and return that as its result."""
-    from splitbrain.core.evidence import Evidence  # noqa: PLC0415
-    from splitbrain.core.run import RunResult  # noqa: PLC0415
-    from splitbrain.core.verdict import Status  # noqa: PLC0415
+    from splitbrain.checking.case import Case  # noqa: PLC0415
+    from splitbrain.checking.judge import judge_run  # noqa: PLC0415
 
-    result = RunResult(
-        label=str(path),
-        path=path,
-        status=Status.UNKNOWN,
-        verdicts={},
-        evidence=Evidence(),
-        failure=str(error),
-        refused=isinstance(error, UsageError),
-    )
+    refused = isinstance(error, UsageError)
+    result = judge_run(Case(label=str(path), path=path, failure=str(error), refused=refused))
     if as_json:
         value = {"path": str(path), "verdict": "unknown", "error": str(error), "checkers": {}}
         click.echo(json.dumps(value))

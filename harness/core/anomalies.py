@@ -36,7 +36,7 @@ class AnomalyKind(NamedTuple):
 ANOMALIES: Mapping[str, AnomalyKind] = {
     "total-loss": AnomalyKind(LOST, excused_by="lost-observation"),
     "lost-write": AnomalyKind(LOST, excused_by="lost-observation"),
-    "lost-update": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-update": AnomalyKind(LOST, excused_by="lost-observation", from_retries=True),
     "lost-item": AnomalyKind(LOST, excused_by="lost-observation"),
     "lost-element": AnomalyKind(LOST, excused_by="lost-observation"),
     "wrong-total": AnomalyKind(LOST, excused_by="lost-observation"),
@@ -93,7 +93,7 @@ ANOMALIES: Mapping[str, AnomalyKind] = {
     "future-read": AnomalyKind(ORDER),
     "broken-cas-chain": AnomalyKind(ORDER),
     "incompatible-order": AnomalyKind(ORDER),
-    "nonlinearizable": AnomalyKind(ORDER),
+    "nonlinearizable": AnomalyKind(ORDER, from_retries=True),
     "cyclic-coherence": AnomalyKind(ORDER),
     "no-sequential-order": AnomalyKind(ORDER),
     "cyclic-co": AnomalyKind(ORDER),
