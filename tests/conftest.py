@@ -18,7 +18,7 @@ from scaling import EXAMPLES, is_scaled
 from splitbrain.cluster.embedded import user_namespace
 from splitbrain.cluster.embedded.state import parent
 
-pytest_plugins = ["headless_browser", "installed_wheel", "same_verdicts"]
+pytest_plugins = ["headless_browser", "installed_wheel"]
 
 IN_CI = "SPLITBRAIN_CI" in os.environ
 REPOSITORY = Path(__file__).parent.parent

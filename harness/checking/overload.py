@@ -15,7 +15,6 @@ from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import Status, Verdict
 
 RULES = (Rule.OVERLOAD, Rule.OVERLOAD_IN_RECOVERY, Rule.OVERLOAD_IN_SETTLING)
-WITHDRAWN = "withdrawn"
 
 
 def unless_overloaded(
@@ -35,8 +34,6 @@ def unless_overloaded(
             )
             verdict = replace(verdict, reasons=(first.explanation, *verdict.reasons))
             verdict = rule.withdraw(verdict, reason, excused)
-            if not verdict.anomalies:
-                verdict = replace(verdict, stats={**verdict.stats, WITHDRAWN: first.name})
     return verdict
 
 
@@ -71,7 +68,7 @@ def _explained(rule: Rule, verdict: Verdict, evidence: Evidence, began_ns: int) 
         excused.add("no-recovery")  # it may precede the last fault
     if any(recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON)):
         excused.discard("no-recovery")  # a daemon that has exited is not just late
-    if "prompt_refusals" in verdict.stats or any(one.prompt_refusals for one in verdict.anomalies):
+    if any(one.prompt_refusals for one in verdict.anomalies):
         # Nor is a system that answers at once, with errors.
         return {name for name in excused if not anomaly_kind(name).is_outage}
     return excused

@@ -352,7 +352,7 @@ class Rule(Enum):
 
     # `judge.py` applies these last.
     ENDED_EARLY = Row(
-        Stage.RESULT, Action.DOUBT, "The run was interrupted, failed, or has not ended."
+        Stage.RESULT, Action.DOUBT, "The run or hunt was interrupted, failed, or has not ended."
     )
     NOTHING_CHECKED = Row(Stage.RESULT, Action.DOUBT, "No checker gave more than statistics.")
 

@@ -19,6 +19,7 @@ from statistics import median
 from typing import Protocol
 
 from splitbrain.checking.check import show_path
+from splitbrain.checking.rules import Rule
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
 from splitbrain.core.code_coverage import CodeCoverage
@@ -106,6 +107,8 @@ class Hunt(Search):
     unfit_service: UnfitService | None = None
     """Set once an attached service has not recovered; no run is made after that."""
     _open_outages: OpenOutages = field(default_factory=OpenOutages)
+    _rules: Counter[str] = field(default_factory=Counter)
+    """To how many runs each rule applied."""
     _warnings: RunWarnings = field(default_factory=RunWarnings)
     _is_repetition_due: bool = False
     """Whether the run that was taken last left an outage open."""
@@ -158,24 +161,33 @@ class Hunt(Search):
             return BAD_USAGE
         if self.failures:
             return INVALID
-        is_undecided = any(item.status is Status.UNKNOWN for item in self.rechecked)
-        return UNKNOWN if self.doubts or is_undecided or self.interrupted else VALID
+        return UNKNOWN if self.hunt_rules else VALID
+
+    @property
+    def hunt_rules(self) -> Sequence[Rule]:
+        """The rules by which the hunt proves too little."""
+        rules = [*dict.fromkeys(rule for rule, _ in self._doubts())]
+        if any(item.status is Status.UNKNOWN for item in self.rechecked):
+            rules.append(Rule.UNDECIDED_FINDING)
+        return [*rules, Rule.ENDED_EARLY] if self.interrupted else rules
 
     @property
     def doubts(self) -> Sequence[str]:
         """Why the hunt may have missed a failure, each in one line."""
+        return [line for _, line in self._doubts()]
+
+    def _doubts(self) -> Iterator[tuple[Rule, str]]:
         if self.mistake is not None:
-            return ()  # the line about its end says more
-        lines = [*self._open_outages.lines()]
+            return  # the line about its end says more
+        yield from ((Rule.OPEN_OUTAGE, line) for line in self._open_outages.lines())
         if self.has_lost_workers:
-            lines.append(f"the hunt lost its workers: {self.error}")
+            yield Rule.LOST_WORKERS, f"the hunt lost its workers: {self.error}"
         if not self.failures and (lack := lack_of_verdicts(self.counts)):
-            lines.append(lack)
+            yield Rule.FEW_VERDICTS, lack
         if self.no_faults:
-            lines.append(NO_FAULTS)
+            yield Rule.NO_FAULTS, NO_FAULTS
         if self.unfit_service is not None:
-            lines.append(f"the hunt has stopped, since {self.unfit_service}")
-        return lines
+            yield Rule.UNFIT_SERVICE, f"the hunt has stopped, since {self.unfit_service}"
 
     @property
     def no_faults(self) -> bool:
@@ -294,6 +306,7 @@ class Hunt(Search):
         elif result.run and result.run.refused and not result.mistake:
             result = self._not_started(result)
         self.count(result)
+        self._rules.update(result.rules)
         findings = [
             self.findings.add(Occurrence(incident, result.plan, result.path, result.log_forms))
             for incident in result.incidents
@@ -420,6 +433,8 @@ class Hunt(Search):
             warnings=self._warnings.groups(),
             no_faults=self.no_faults,
             doubts=self.doubts,
+            rules=dict(sorted(self._rules.items())),
+            hunt_rules=[str(rule) for rule in self.hunt_rules],
             tested=self.chooser.tested(),
             code=summary_of(self.code),
         )

@@ -117,6 +117,11 @@ class TrialResult:
     endings: frozenset[Ending] = frozenset()
     """How operations ended, if the run took place in an emulated machine."""
 
+    @property
+    def rules(self) -> Sequence[str]:
+        """The names of the rules that applied to the run."""
+        return sorted({record.rule for record in self.run.rules}) if self.run else ()
+
 
 def try_plan(
     plan: Plan, store: Path, goals: Sequence[Goal], accepted: Sequence[KnownFinding] = ()

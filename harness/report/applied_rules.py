@@ -1,8 +1,8 @@
-"""Names the rules that applied to a result, for all reports."""
+"""Names the rules that applied to a result or to many runs, for all reports."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import AppliedRule
@@ -31,4 +31,17 @@ def rule_lines(result: RunResult) -> Iterator[str]:
         else:
             others.append(rule)
     if others:
-        yield f"rules that applied: {', '.join(others)} (see `splitbrain manual rules`)"
+        yield _names_line(others)
+
+
+def summary_rule_lines(counts: Mapping[str, int], of_hunt: Sequence[str] = ()) -> Iterator[str]:
+    """Yield a line with the rules that applied to a hunt and to its runs, if any did."""
+    names = [*of_hunt]
+    for rule, runs in counts.items():
+        names.append(f"{rule} in {runs:,} {'run' if runs == 1 else 'runs'}")
+    if names:
+        yield _names_line(names)
+
+
+def _names_line(names: Sequence[str]) -> str:
+    return f"rules that applied: {', '.join(names)} (see `splitbrain manual rules`)"

@@ -8,6 +8,7 @@ from xml.etree import ElementTree as ET
 
 from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.verdict import Status
+from splitbrain.report.applied_rules import summary_rule_lines
 from splitbrain.report.ci_files import SIGNS, TEXT_LIMIT, as_code
 from splitbrain.report.durations import clock_text
 from splitbrain.report.findings import (
@@ -49,6 +50,7 @@ def _about(summary: HuntSummary) -> Sequence[str]:
     lines += [f"{runs}, with {count_text(sum(summary.faults.values()), 'fault')}; {summary.ended}"]
     lines += [line for _, line in recheck_lines(summary)]
     lines += [f"unknown in {len(it.seeds):,}: {it.reason}" for it in summary.unknown_reasons[:3]]
+    lines += summary_rule_lines(summary.rules, summary.hunt_rules)
     return [*lines, *design_lines(summary), *coverage_lines(summary)]
 
 

@@ -13,6 +13,7 @@ from rich.live import Live
 from rich.text import Text
 
 from splitbrain.core.verdict import Status
+from splitbrain.report.applied_rules import summary_rule_lines
 from splitbrain.report.checker_table import STATUS_STYLES
 from splitbrain.report.code_coverage import code_tables, code_text
 from splitbrain.report.commands import command_line
@@ -139,6 +140,7 @@ def _show_campaign(console: Console, summary: CampaignSummary) -> None:
         summary.counts, last - first + 1, summary.elapsed_s, interrupted=summary.interrupted
     )
     console.print(Text(line), soft_wrap=True)
+    _show_lines(console, [*summary_rule_lines(summary.rules)])
     again = f"again   {summary.command or 'splitbrain run'} --seed"
     for failure in summary.failures:
         _show_failure(console, failure, [f"{again} {seed}" for seed in failure.seeds[:1]])
@@ -171,7 +173,8 @@ def _show_hunt(
         if path is not None:
             tables = f"tables and advice: {command_line('show', path, glyphs=glyphs)}"
             console.print(Text(f"  {tables}", "dim"), soft_wrap=True)
-    for line in rare_error_lines(summary)[:UNKNOWN_SHOWN_HUNT]:
+    rules = summary_rule_lines(summary.rules, summary.hunt_rules)
+    for line in (*rules, *rare_error_lines(summary)[:UNKNOWN_SHOWN_HUNT]):
         console.print(Indented(Text(glyphs.text(line, TEXT_LIMIT), "dim")))
     for group in summary.unknown_reasons[:UNKNOWN_SHOWN_HUNT]:
         _show_unknown(console, group)

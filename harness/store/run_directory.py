@@ -416,10 +416,12 @@ def load_run(path: Path) -> StoredRun:
     dumps = long_dumps(path) or _read_json(path / DUMPS)
     schedule = _read_as(path / "schedule.json", Schedule.from_value)
     messages = path / "messages.jsonl"
+    logs = _read_logs(path / "logs")  # a run that collected none has no such folder
+    has_collected = evidence.expected is not None and evidence.phase_start_ns("collect") is not None
     evidence = dataclasses.replace(
         evidence,
         traces=_read_traces(path / "traces"),
-        logs=_read_logs(path / "logs"),
+        logs=() if logs is None and has_collected else logs,
         dumps=dumps if isinstance(dumps, Mapping) else None,
         messages=tuple(_read_lines(messages, "message", Message.from_value))
         if messages.is_file()

@@ -108,6 +108,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     failures: Sequence[FailureGroup]
     unknown_reasons: Sequence[UnknownGroup] = ()
     """The most frequent one first."""
+    rules: Mapping[str, int] = {}
+    """To how many runs each rule applied."""
     elapsed_s: float = 0.0
     coverage: CoverageSummary = CoverageSummary(runs=0)
 
@@ -147,6 +149,8 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     warnings: Sequence[WarningGroup] = ()
     no_faults: bool = False
     doubts: Sequence[str] = ()
+    hunt_rules: Sequence[str] = ()
+    """The rules that keep the hunt itself from exiting with 0."""
     tested: Tested | None = None
     code: CodeSummary | None = None
 

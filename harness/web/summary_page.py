@@ -16,6 +16,7 @@ from splitbrain.coverage.summary import Tested
 from splitbrain.findings.quoted import quoted_anomaly
 from splitbrain.report.account import Account
 from splitbrain.report.anomaly_card import Scene
+from splitbrain.report.applied_rules import summary_rule_lines
 from splitbrain.report.code_coverage import code_tables, code_text
 from splitbrain.report.commands import command_to_repeat
 from splitbrain.report.coverage import pace_text, reached_text
@@ -79,6 +80,7 @@ def campaign_page(file: Path, *, is_served: bool = True) -> str:
     hunt = summary if isinstance(summary, HuntSummary) else None
     tested = hunt.tested if hunt else None
     about = [runs_text(hunt), tested_text(hunt), *design_lines(hunt)] if hunt else []
+    about += summary_rule_lines(summary.rules, hunt.hunt_rules if hunt else ())
     return html(
         asset(_RUN_PAGE, "card.html") + asset(__package__, "assets/campaign.html"),
         style=asset(_RUN_PAGE, "style.css", "cards.css") + asset(__package__, "assets/store.css"),

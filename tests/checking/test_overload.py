@@ -89,7 +89,7 @@ def test_a_wrong_answer_is_never_excused_and_an_excused_run_is_unknown():
     assert left(evidence, "stale-read", "no-recovery") == ["stale-read"]
     late = [Anomaly(name=name, explanation=name) for name in ("no-leader", "unanswered-ask")]
     verdict = unless_overloaded(invalid(late, tried=3), evidence)
-    assert (verdict.status, verdict.stats["tried"]) == ("unknown", 3)
+    assert (verdict.status, verdict.stats) == ("unknown", {"tried": 3})
     assert {record.excused: record.rule for record in verdict.rules} == {
         "no-leader": "overload-in-recovery",
         "unanswered-ask": "overload",

@@ -9,14 +9,17 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from click.testing import CliRunner
 from same_verdicts import is_untouched, require_same_verdicts
 from timed_runs import fault, op, timed_run
 
+from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checking.case import Case
 from splitbrain.checking.check import CheckOptions, check_path, show_path
 from splitbrain.checking.judge import judge_all, judge_run
 from splitbrain.checking.rule_steps import RUN_STEPS, VERDICT_STEPS
 from splitbrain.checking.rules import Action, Rule, Stage
+from splitbrain.cli.main import main
 from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.controller_pause import overload_note
 from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, Need
@@ -155,3 +158,16 @@ def test_the_comparison_of_stored_runs_notices_a_difference(tmp_path):
     with pytest.raises(AssertionError, match="check and run differ"):
         require_same_verdicts(result.path)
     file.unlink()
+
+
+@pytest.mark.parametrize(
+    ("command", "named"),
+    [("run --test-count 2", "undecided in 2 runs"), ("hunt --runs 2", "few-verdicts, ")],
+)
+def test_the_summary_of_many_runs_names_their_rules(tmp_path, monkeypatch, command, named):
+    monkeypatch.setattr(Linearizable, "check", lambda *_: unknown("hard"))
+    options = "--system raft --workload register --cluster sim --workers 1 --seed 1"
+    words = [*command.split(), *options.split(), "--time-limit", "2", "--store", str(tmp_path)]
+    shown = " ".join(CliRunner().invoke(main, words).output.split())
+    assert f"rules that applied: {named}" in shown
+    assert "undecided in 2 runs" in shown
