@@ -9,17 +9,15 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from click.testing import CliRunner
 from same_verdicts import is_untouched, require_same_verdicts
 from timed_runs import fault, op, timed_run
 
-from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checking.case import Case
 from splitbrain.checking.check import CheckOptions, check_path, show_path
 from splitbrain.checking.judge import judge_all, judge_run
 from splitbrain.checking.rule_steps import RUN_STEPS, VERDICT_STEPS
 from splitbrain.checking.rules import Action, Rule, Stage
-from splitbrain.cli.main import main
+from splitbrain.cli.main import run_command
 from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.controller_pause import overload_note
 from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, Need
@@ -27,6 +25,9 @@ from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Anomaly, figures, invalid, unknown, valid
+from splitbrain.hunt.branches import Branches
+from splitbrain.hunt.hunt import Hunt
+from splitbrain.hunt.trial import trial_result
 from splitbrain.report.applied_rules import rule_lines
 from splitbrain.report.as_json import result_as_json
 from splitbrain.report.null_monitor import NullMonitor
@@ -160,14 +161,17 @@ def test_the_comparison_of_stored_runs_notices_a_difference(tmp_path):
     file.unlink()
 
 
-@pytest.mark.parametrize(
-    ("command", "named"),
-    [("run --test-count 2", "undecided in 2 runs"), ("hunt --runs 2", "few-verdicts, ")],
-)
-def test_the_summary_of_many_runs_names_their_rules(tmp_path, monkeypatch, command, named):
-    monkeypatch.setattr(Linearizable, "check", lambda *_: unknown("hard"))
-    options = "--system raft --workload register --cluster sim --workers 1 --seed 1"
-    words = [*command.split(), *options.split(), "--time-limit", "2", "--store", str(tmp_path)]
-    shown = " ".join(CliRunner().invoke(main, words).output.split())
-    assert f"rules that applied: {named}" in shown
-    assert "undecided in 2 runs" in shown
+@pytest.mark.thorough
+def test_the_summary_of_many_runs_names_their_rules(tmp_path, capsys):
+    command = "run --test-count 2 --system raft --cluster sim --workers 1 --seed 1 --time-limit 2"
+    run_command([*command.split(), "--rate", "1", "--store", str(tmp_path)])
+    assert "too-little-load in 2 runs" in " ".join(capsys.readouterr().out.split())
+
+
+def test_a_hunt_names_its_own_rules_and_those_of_its_runs(tmp_path):
+    plan = Plan(system="raft", workload="register", cluster="sim", nemeses=())
+    hunt = Hunt(chooser=Branches(lambda _: plan), first_seed=1, store=tmp_path)
+    hunt.take(trial_result(plan, judged(unknown("hard"))))
+    summary = hunt.summary()
+    assert (summary.hunt_rules, summary.rules) == (["few-verdicts"], {"undecided": 1})
+    assert summary.exit_code == 2

@@ -123,7 +123,7 @@ def test_the_listed_fields_are_those_of_the_output(
     verdict = found["checkers"]["linearizable"]
     anomaly = verdict["anomalies"][0]
     optional = {"version", "ready_s", "minimal", "failure", "error", "interrupted"}
-    optional |= {"gaps", "warnings", "notes", "repetitions", "known_findings"}
+    optional |= {"gaps", "rules", "warnings", "notes", "repetitions", "known_findings"}
     assert first_cells(page, "JSON output") == {*found, *optional}
     assert first_cells(page, "Verdicts") == set(verdict)
     assert first_cells(page, "Anomalies") == {*anomaly, "cycle", "order"}
