@@ -18,7 +18,7 @@ from scaling import EXAMPLES, is_scaled
 from splitbrain.cluster.embedded import user_namespace
 from splitbrain.cluster.embedded.state import parent
 
-pytest_plugins = ["headless_browser", "installed_wheel"]
+pytest_plugins = ["headless_browser", "installed_wheel", "same_verdicts"]
 
 IN_CI = "SPLITBRAIN_CI" in os.environ
 REPOSITORY = Path(__file__).parent.parent
