@@ -61,8 +61,8 @@ def run(tmp_path, monkeypatch):
     memory = Path(__file__).parents[1] / "testdata/plugins/memory.py"
     (tmp_path / "fragile.py").write_text(memory.read_text() + SYSTEM)
 
-    def run(fault, **options):
-        system, schedule = f"{tmp_path}/fragile.py:Fragile", Schedule((fault,))
+    def run(*faults, **options):
+        system, schedule = f"{tmp_path}/fragile.py:Fragile", Schedule(faults)
         plan = Plan(system=system, workload="register", options=options, schedule=schedule)
         plan = replace(plan, node_count=2, time_limit_s=3, rate_hz=100, nemeses=())
         return execute(plan, store=tmp_path / "store", monitor=NullMonitor())
@@ -87,3 +87,10 @@ def test_a_daemon_that_may_have_lacked_its_peers_is_started_once_more(run, fails
     assert result.verdicts["recovery"].status is status
     assert "n1 had exited under faults, and was started again" in " ".join(result.warnings)
     assert result.verdicts["logs"].status is Status.INVALID  # the traceback did end it
+
+
+def test_an_earlier_crash_is_no_reason_for_a_second_start(run):
+    later = replace(KILL, id="kill-2", start=At(1.0))
+    result = run(replace(KILL, duration_s=0.3), later, fails="[23]")
+    assert [anomaly.name for anomaly in result.verdicts["recovery"].anomalies] == ["daemon-down"]
+    assert "was started again" not in " ".join(result.warnings)
