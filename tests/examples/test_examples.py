@@ -19,6 +19,17 @@ def test_dqlite(example):
 
 
 @pytest.mark.wheel
+@pytest.mark.embedded
+def test_orders(example):
+    project = example("orders")
+    plugins = (project.folder / "orders.py").read_text()
+    assert len(plugins.splitlines()) <= 110
+    assert "splitbrain." not in plugins
+    assert "2 passed" in project.run("pytest").stdout
+    project.run("python", "-m", "mypy", "--strict", ".")
+
+
+@pytest.mark.wheel
 def test_plugin(example):
     project = example("plugin")
     assert "deaf" not in project.run("splitbrain", "list", "nemeses").stdout

@@ -1,0 +1,1 @@
+"""An order service on PostgreSQL, and its asyncio client."""
