@@ -159,7 +159,7 @@ def test_effects_are_those_of_the_calls_not_of_the_target():
 
 @pytest.mark.parametrize("effects", ["ends-process", ["kills"], 3])
 def test_wrong_effects_are_refused_with_the_right_ones(effects):
-    with pytest.raises(ContractError, match="`effects` must be a list of some of ends-process"):
+    with pytest.raises(ContractError, match="'effects' must be a list of some of ends-process"):
         own(inject=Mock(), effects=effects)
 
 

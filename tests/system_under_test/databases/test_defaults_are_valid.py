@@ -138,9 +138,7 @@ def test_every_isolation_level_is_valid(
 
 
 def has_commands(system: str) -> bool:
-    return system != "maelstrom" and hasattr(
-        type(catalog.system(system, {}, seed=1)), "admin_commands"
-    )
+    return bool(type(catalog.system(system, {}, seed=1)).admin_commands)
 
 
 @pytest.mark.embedded

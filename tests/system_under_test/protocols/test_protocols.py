@@ -10,8 +10,10 @@ import redis
 from psycopg import errors
 
 from splitbrain import Guarantee, Meaning, MySqlProtocol, PostgresProtocol, RedisProtocol, Role
+from splitbrain.catalog.system_adapter import SystemAdapter
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin_adapter import warnings_of
 from splitbrain.system_under_test.client.address import settings_at
 
 THREE = Topology(addresses={"n1": "127.0.0.1", "n2": "127.0.0.2", "n3": "127.0.0.3"})
@@ -98,14 +100,14 @@ def test_a_system_keeps_what_it_has_and_gets_the_rest():
         def primaries(self, topology):
             return ("n3",)
 
-    system = Own()
+    system = SystemAdapter(Own(), "own")
     system.after_start(THREE)
     assert Own.client.steps == ["user", "tables"]
     assert system.primaries(THREE) == ("n3",)
     assert {"txn", "enqueue"} <= set(system.functions)
     assert Own.client.guarantee("queue", THREE) == Guarantee("fifo-queue")
     assert system.guarantee("queue", THREE) is None  # so that the fact counts
-    assert system.warnings == ()
+    assert warnings_of(system) == ()
 
 
 def test_the_password_comes_from_the_environment_and_is_not_shown(monkeypatch):
