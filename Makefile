@@ -226,8 +226,8 @@ NO_HOSTS := not embedded and not browser and not wheel and $(NO_MACHINES)
 # The tests that need no hosts, in four parts.
 FAST := $(QUICK) -p no:cacheprovider -m 'not slow and $(NO_HOSTS)'
 JUDGING := tests/checkers tests/system_under_test
-COMMANDS := $(addprefix tests/,catalog checking cli demos docs executors hunt planner project releases runs shrinking)
-RUNNING := tests/cluster tests/runtime
+COMMANDS := $(addprefix tests/,catalog cli demos docs hunt parallel/calls planner project releases runs shrinking verdicts)
+RUNNING := tests/cluster tests/controller
 test-judging: install
 	$(PYTEST) $(FAST) $(JUDGING)
 
@@ -249,7 +249,7 @@ test-embedded: install
 	$(BRIEFLY_ON_HOSTS) $(if $(QUICK),$(QUICK) $(QUICK_HOSTS),$(ALL_HOSTS))
 
 # Tests that together use each part of what runs on nodes.
-OF_AGENT := $(addprefix tests/,cluster/test_agent.py runtime/test_observer.py nemeses/test_reset.py \
+OF_AGENT := $(addprefix tests/,cluster/test_agent.py controller/test_observer.py nemeses/test_reset.py \
     'cluster/test_inventory_hosts.py::test_all_facets_work_with_every_login[sudo]' \
     cluster/test_ownership.py::test_only_files_that_the_daemon_created_are_damaged_copied_and_removed \
     cluster/test_ownership.py::test_a_declared_directory_is_emptied_but_not_where_its_links_lead \

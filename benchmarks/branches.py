@@ -17,7 +17,7 @@ from splitbrain.coverage.coverage import Coverage
 from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.plans import SET_UP_RUNS, plan_in_turn, plans_of
 from splitbrain.hunt.trial import TrialResult, try_plan
-from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.preparation.plan import PlanOptions
 
 
 def main() -> None:

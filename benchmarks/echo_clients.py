@@ -8,10 +8,7 @@ import time
 
 import msgspec
 
-from splitbrain.core.client import Ok, Reply
-from splitbrain.core.journal import Complete, encode
-from splitbrain.core.value import Value
-from splitbrain.runtime.client_process import (
+from splitbrain.controller.clients.client_process import (
     RECEIVE_BYTES,
     Assignment,
     Ready,
@@ -20,6 +17,9 @@ from splitbrain.runtime.client_process import (
     serve_clients,
     split_tasks,
 )
+from splitbrain.core.client import Ok, Reply
+from splitbrain.core.journal import Complete, encode
+from splitbrain.core.value import Value
 
 
 class SocketClient:

@@ -26,8 +26,8 @@ from distributed.deploy.subprocess import SubprocessCluster
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.goals import Goal
-from splitbrain.executors import Executor, open_executor, run_calls
 from splitbrain.hunt.trial import try_plan
+from splitbrain.parallel.calls import Executor, open_executor, run_calls
 
 RUN = Plan(
     system="raft",

@@ -25,13 +25,13 @@ from pathlib import Path
 import psutil
 from echo_clients import SocketClient
 
+from splitbrain.controller.clients.client_process import Assignment
+from splitbrain.controller.clients.client_processes import ClientProgram
+from splitbrain.controller.clients.interpreter import Interpreter
+from splitbrain.controller.clients.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.core.operation import REGISTER
 from splitbrain.core.workload import Load
 from splitbrain.generators.timing import UNLIMITED_HZ
-from splitbrain.runtime.client_process import Assignment
-from splitbrain.runtime.client_processes import ClientProgram
-from splitbrain.runtime.interpreter import Interpreter
-from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.store.journal_file import JournalWriter
 from splitbrain.workloads.register import Register
 

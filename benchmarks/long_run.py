@@ -25,9 +25,9 @@ from pathlib import Path
 
 from tiled_run import tile
 
+from splitbrain.controller.experiment import RunOutcome
 from splitbrain.runs.execute import judged, keep
-from splitbrain.runs.prepare import prepare
-from splitbrain.runtime.experiment import RunOutcome
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.expected_files import disk_bytes
 from splitbrain.store.run_directory import RunDirectory, load_run
 

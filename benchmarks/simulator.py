@@ -17,18 +17,18 @@ import time
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from splitbrain.checking.judge import judge_all
+from splitbrain.controller.control import Control
+from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.executors import open_executor
 from splitbrain.hunt.campaign import Campaign
 from splitbrain.hunt.runner import ExecutorRunner
 from splitbrain.hunt.search import search
+from splitbrain.parallel.calls import open_executor
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.runs.prepare import prepare
-from splitbrain.runtime.control import Control
-from splitbrain.runtime.lifecycle import Lifecycle
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.run_directory import MemoryRun
+from splitbrain.verdicts.judge import judge_all
 
 PLAN = Plan(
     system="raft",

@@ -34,7 +34,7 @@ _PUBLIC = {
         "splitbrain.generators.processes": "Completion Process",
         "splitbrain.workloads.workload": "Workload",
         "splitbrain.recorder": "Recorder",
-        "splitbrain.checking.check": "judge",
+        "splitbrain.verdicts.check": "judge",
         "splitbrain.system_under_test.client.connected_client": "ConnectedClient Meaning",
         "splitbrain.system_under_test.client.every_node": "ask_every_node no_common_leader",
         "splitbrain.system_under_test.client.http_connection": "HTTPConnection",
@@ -139,7 +139,6 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from splitbrain.checking.check import judge
     from splitbrain.core.client import AsyncClient, Client, ClientFactory, Fail, Info, Ok, Reply
     from splitbrain.core.effects import Effect
     from splitbrain.core.errors import (
@@ -201,6 +200,7 @@ if TYPE_CHECKING:
     from splitbrain.system_under_test.protocols.mysql import MySqlProtocol as MySqlProtocol
     from splitbrain.system_under_test.protocols.postgres import PostgresProtocol as PostgresProtocol
     from splitbrain.system_under_test.protocols.redis import RedisProtocol as RedisProtocol
+    from splitbrain.verdicts.check import judge
     from splitbrain.workloads.workload import Workload
 
 

@@ -36,7 +36,7 @@ if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
     from splitbrain.core.run import Plan, RunResult
     from splitbrain.core.verdict import Status, Verdict
     from splitbrain.pytest_arguments import HuntArguments, RunArguments
-    from splitbrain.runs.kept_hosts import KeptHosts
+    from splitbrain.runs.hosts.kept_hosts import KeptHosts
     from splitbrain.shrinking.recheck import Recheck
     from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
@@ -306,7 +306,7 @@ class Runner:
 @pytest.fixture(scope="session")
 def _splitbrain_hosts() -> Iterator[KeptHosts]:
     """The Vagrant or SSH hosts of the session: set up once, and restored after the last test."""
-    from splitbrain.runs.kept_hosts import KeptHosts  # noqa: PLC0415 - keeps pytest quick
+    from splitbrain.runs.hosts.kept_hosts import KeptHosts  # noqa: PLC0415 - keeps pytest quick
 
     with closing(KeptHosts()) as hosts:
         yield hosts

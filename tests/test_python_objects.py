@@ -10,7 +10,7 @@ from splitbrain.cli import from_python
 from splitbrain.cli.hunt import hunt
 from splitbrain.cli.run import run
 from splitbrain.core.verdict import valid
-from splitbrain.executors.origin import origin_of
+from splitbrain.parallel.calls.origin import origin_of
 from splitbrain.pytest_arguments import HuntArguments, RunArguments
 from splitbrain.pytest_plugin import Runner
 from splitbrain.references import passing

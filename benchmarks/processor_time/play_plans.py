@@ -23,8 +23,8 @@ def main() -> None:
     gc.set_threshold(50_000)
     enter_program_network(for_good=False)  # before imports start threads
     from splitbrain.hunt.trial import call_of  # noqa: PLC0415
+    from splitbrain.parallel.clusters.pool import Pool  # noqa: PLC0415
     from splitbrain.store.run_directory import plan_from_value  # noqa: PLC0415
-    from splitbrain.workers.pool import Pool  # noqa: PLC0415
 
     store, workers = Path(sys.argv[1]), int(sys.argv[2])
     plans = [plan_from_value(json.loads(Path(name).read_text())) for name in sys.argv[3:]]

@@ -9,12 +9,12 @@ from splitbrain.checkers.every_run.damage_reports import damage_in_history
 from splitbrain.checkers.every_run.rare_errors import rare_errors
 from splitbrain.checkers.every_run.read_back import with_read_back
 from splitbrain.checkers.every_run.unreached_nodes import unreached_nodes
-from splitbrain.checking.rules import Rule
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Verdict
+from splitbrain.verdicts.rules import Rule
 
 
 def with_blind_spots(

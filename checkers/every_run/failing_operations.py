@@ -6,13 +6,13 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from splitbrain.checking.rules import Rule
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.gaps import GapKind
 from splitbrain.core.history import FAIL_CODE, OK_CODE, History
 from splitbrain.core.system import recovery_bound_s
+from splitbrain.verdicts.rules import Rule
 
 CONDITIONAL = frozenset({"cas", "acquire", "release", "dequeue", "transfer"})
 """A healthy system refuses these whenever their condition does not hold."""

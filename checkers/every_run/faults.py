@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.checking.rules import Rule
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.fault import BRANCH
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.journal import FaultState
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status, Verdict
+from splitbrain.verdicts.rules import Rule
 
 NS = 1_000_000_000
 REPORTED_SHARE = 0.25

@@ -35,7 +35,6 @@ from splitbrain.checkers.every_run.stack_traces import (
     NETWORK_ERRORS,
     StackTrace,
 )
-from splitbrain.checking.rules import Rule
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Log, Need
@@ -45,6 +44,7 @@ from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import FAIL_CODE, OK_CODE
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict, unknown
+from splitbrain.verdicts.rules import Rule
 
 MESSAGE_LINES = 5
 """Number of lines after an alarming one that may show that it is ordinary."""

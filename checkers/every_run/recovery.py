@@ -29,7 +29,6 @@ from splitbrain.checkers.every_run.unavailable_keys import judge_keys
 from splitbrain.checkers.protocols.raft_traces.leaderless import last_votes, leaderless
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import final_phase
-from splitbrain.checking.rules import Rule
 from splitbrain.core.columns import Integers
 from splitbrain.core.evidence import OWN_CLIENTS, Evidence, Need
 from splitbrain.core.fault_history import FaultLife, by_beginning
@@ -40,6 +39,7 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict, figures, invalid, valid, worst
 from splitbrain.service.kinds import ATTEMPTS
 from splitbrain.service.model import NS, Service, client_errors
+from splitbrain.verdicts.rules import Rule
 
 SHOWN = 3
 DEFAULT_NOTE = " (the default: the system has no recovery_bound_s)"

@@ -18,7 +18,6 @@ from splitbrain.checkers.every_run.blind_spots import with_blind_spots
 from splitbrain.checkers.every_run.failing_operations import failing_operations
 from splitbrain.checkers.every_run.overlaps import count_overlaps
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.checking.rules import Rule
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.controller_pause import paused_load_s
 from splitbrain.core.effects import STOPPING
@@ -33,6 +32,7 @@ from splitbrain.core.verdict import Status, Verdict, unknown
 from splitbrain.core.workload import CONTENTION, CONTENTION_EXPECTED, CONTENTION_REQUIRED
 from splitbrain.service.blocking import blocks_service, needed_groups
 from splitbrain.service.model import client_errors
+from splitbrain.verdicts.rules import Rule
 
 NS = 1_000_000_000
 _QUANTILES = {"p50": 50.0, "p95": 95.0, "p99": 99.0, "max": 100.0}

@@ -21,7 +21,6 @@ from splitbrain.checkers.every_run.refusals import (
     prompt_refusals,
     restart_hint,
 )
-from splitbrain.checking.rules import Rule
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import OWN_READ
@@ -33,6 +32,7 @@ from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 from splitbrain.service.keys import FailedRead, failed_reads, keys_of
 from splitbrain.service.kinds import READS
 from splitbrain.service.model import NS, Service
+from splitbrain.verdicts.rules import Rule
 
 UNAVAILABLE_KEY = "unavailable-key"
 SHOWN = 3

@@ -8,7 +8,6 @@ from functools import partial
 
 from splitbrain.checkers.shared.adapter import adapted
 from splitbrain.checkers.shared.plain_values import plain_text, plain_value, plain_values
-from splitbrain.checking.rules import Rule
 from splitbrain.core.crash import definition_location, located_error, own_frames
 from splitbrain.core.errors import CheckerError, PluginError
 from splitbrain.core.evidence import Evidence
@@ -24,6 +23,7 @@ from splitbrain.core.resource_limits import Limits, within
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Verdict, unknown, valid
 from splitbrain.signals import is_interruption
+from splitbrain.verdicts.rules import Rule
 
 
 def judging(

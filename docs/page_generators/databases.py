@@ -13,13 +13,13 @@ from typing import Literal, Union, get_args, get_origin, get_type_hints
 from page_generators.field_docs import described
 from page_generators.markers import filled
 from splitbrain import catalog
-from splitbrain.checking.checked_level import with_level
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
 from splitbrain.hunt.supported_workloads import supported_workloads
+from splitbrain.verdicts.checked_level import with_level
 from splitbrain.workloads.workload import Workload
 
 NAMES = tuple(dict.fromkeys(finding.system for finding in catalog.findings()))

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from splitbrain import catalog
+from splitbrain.controller.faults.testbed import make_testbed, why_not
 from splitbrain.core.simulated import SimulatedCluster, require_simulated
-from splitbrain.runtime.testbed import make_testbed, why_not
 
 INTRO = """\
 # Faults and clusters

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from page_generators.markers import filled
-from splitbrain.checking.rules import Rule, Stage
 from splitbrain.core.anomalies import ANOMALIES
+from splitbrain.verdicts.rules import Rule, Stage
 
 
 def page() -> str:

@@ -13,10 +13,10 @@ from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.passwords import passwords_in
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure
-from splitbrain.runs.attached_service import is_attached
 from splitbrain.runs.batch import started
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.execute import execute
+from splitbrain.runs.hosts.attached_service import is_attached
 from splitbrain.shrinking.attempts import attempt_of
 
 _OF_ACCESS = ("port", "user", "database", "tls", "emulated")

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from splitbrain import catalog
-from splitbrain.checking.check import show_path
 from splitbrain.claims.claim import Claim
 from splitbrain.claims.excerpts import log_excerpts, transcript
 from splitbrain.claims.passwords import mask_passwords
@@ -24,6 +23,7 @@ from splitbrain.report.page import PAGE
 from splitbrain.report.safe_text import escape_markdown, safe
 from splitbrain.report.what_happened import step_lines, what_happened
 from splitbrain.store.run_directory import RunDirectory
+from splitbrain.verdicts.check import show_path
 from splitbrain.version import __version__
 
 _MODELS = "https://jepsen.io/consistency/models"

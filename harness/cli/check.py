@@ -166,11 +166,11 @@ def check(
     as_json: bool,
 ) -> int:
     """Check stored runs, or histories from Jepsen, JSON, CSV and other files; - reads stdin."""
-    from splitbrain.checking.check import require_options  # noqa: PLC0415
-    from splitbrain.checking.check_many import check_paths  # noqa: PLC0415
-    from splitbrain.checking.options import CheckOptions  # noqa: PLC0415
     from splitbrain.core.resource_limits import Limits  # noqa: PLC0415
     from splitbrain.core.value import canonical  # noqa: PLC0415
+    from splitbrain.verdicts.check import require_options  # noqa: PLC0415
+    from splitbrain.verdicts.check_many import check_paths  # noqa: PLC0415
+    from splitbrain.verdicts.options import CheckOptions  # noqa: PLC0415
 
     if dask is not None:
         leave_program_network()
@@ -237,11 +237,11 @@ def export(
     memory_mb: int | None,
 ) -> int:
     """Convert the history of a stored run or a file, for other checkers and tools."""
-    from splitbrain.checking.check import export_history  # noqa: PLC0415
     from splitbrain.core.resource_limits import Limits  # noqa: PLC0415
+    from splitbrain.verdicts.check import export_history  # noqa: PLC0415
 
     if with_machine:
-        from splitbrain.runs.machine_export import export_machine  # noqa: PLC0415
+        from splitbrain.runs.emulator.machine_export import export_machine  # noqa: PLC0415
 
         if key is not None:
             raise click.UsageError("--with-machine writes the whole run: leave out --key")
@@ -293,12 +293,12 @@ def show(
     The history in a FILE is checked first, as by `splitbrain check`. The summary of a hunt is shown
     with its tables.
     """
-    from splitbrain.checking.check import check_path, show_path  # noqa: PLC0415
-    from splitbrain.checking.options import CheckOptions  # noqa: PLC0415
     from splitbrain.core.resource_limits import Limits  # noqa: PLC0415
     from splitbrain.report.console import show_result  # noqa: PLC0415
     from splitbrain.store.reading import readable  # noqa: PLC0415
     from splitbrain.store.run_directory import find_run  # noqa: PLC0415
+    from splitbrain.verdicts.check import check_path, show_path  # noqa: PLC0415
+    from splitbrain.verdicts.options import CheckOptions  # noqa: PLC0415
 
     files = sum(file is not None for file in (diagram, trace, plot))
     if as_json + html + files > 1:
@@ -380,8 +380,8 @@ def _concerning(path: Path) -> Iterator[None]:
 
 def _refused(path: Path, error: HarnessError, *, as_json: bool) -> RunResult:
     """Report why a path was not checked, and return that as its result."""
-    from splitbrain.checking.case import Case  # noqa: PLC0415
-    from splitbrain.checking.judge import judge_run  # noqa: PLC0415
+    from splitbrain.verdicts.case import Case  # noqa: PLC0415
+    from splitbrain.verdicts.judge import judge_run  # noqa: PLC0415
 
     refused = isinstance(error, UsageError)
     result = judge_run(Case(label=str(path), path=path, failure=str(error), refused=refused))

@@ -19,7 +19,6 @@ from pathlib import Path
 import click
 
 from splitbrain import catalog
-from splitbrain.checking.check import show_path
 from splitbrain.cli.main import usage_line
 from splitbrain.cli.options import PLAN_FIELDS
 from splitbrain.cli.output import Collected
@@ -34,6 +33,7 @@ from splitbrain.references import passing
 from splitbrain.runs.replay import load_replay
 from splitbrain.signals import end_despite_threads, note_interruptions
 from splitbrain.store.run_directory import find_run
+from splitbrain.verdicts.check import show_path
 
 _PLUGIN_OPTIONS = ("--system", "--workload", "--nemesis", "--checker", "--cluster")
 _HEALING_S = 60

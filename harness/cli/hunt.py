@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from splitbrain.findings.earlier import EarlierFinding
     from splitbrain.hunt.hunt import Hunt
     from splitbrain.hunt.runner import Runner
-    from splitbrain.runs.plan import PlanOptions
+    from splitbrain.runs.preparation.plan import PlanOptions
 
 _DRAWN = ("node_count", "time_limit_s", "rate_hz")
 """Options that vary from run to run unless they are given."""
@@ -206,7 +206,7 @@ def hunt(
     from splitbrain.hunt.hunt import Hunt  # noqa: PLC0415
     from splitbrain.planner.planner import Planner  # noqa: PLC0415
     from splitbrain.report.hunt_ci_files import write_ci_files  # noqa: PLC0415
-    from splitbrain.runs.plan import make_plan  # noqa: PLC0415
+    from splitbrain.runs.preparation.plan import make_plan  # noqa: PLC0415
 
     accepted_findings = _accepted_findings(accepted, system)
     for file in filter(None, (summary, junit)):  # not only after hours of hunting
@@ -290,10 +290,10 @@ def _to_recheck(
 def _runner(search: Hunt, plans: Sequence[Plan], workers: int | None, dask: str | None) -> Runner:
     """Return what performs the runs of a hunt on the cluster of its plans."""
     from splitbrain import catalog  # noqa: PLC0415
-    from splitbrain.executors import open_executor  # noqa: PLC0415
     from splitbrain.hunt.runner import ExecutorRunner, PoolRunner, in_this_process  # noqa: PLC0415
     from splitbrain.hunt.trial import call_of  # noqa: PLC0415
-    from splitbrain.workers.pool import Pool  # noqa: PLC0415
+    from splitbrain.parallel.calls import open_executor  # noqa: PLC0415
+    from splitbrain.parallel.clusters.pool import Pool  # noqa: PLC0415
 
     kind = catalog.cluster_kind(plans[0].cluster)
     every = (*plans, *(known.plan for known in search.known))

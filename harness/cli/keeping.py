@@ -14,14 +14,14 @@ from typing import NoReturn
 
 from splitbrain.cli.output import say
 from splitbrain.cluster.embedded.network_namespace import fork_program
+from splitbrain.controller.hosts import RunHosts
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status
 from splitbrain.report.durations import NS_PER_S, duration_text
-from splitbrain.runs.held import Held, hold, source_of
-from splitbrain.runs.lingering import LingeringHosts, is_done
-from splitbrain.runs.node_data import keep_data
-from splitbrain.runtime.hosts import RunHosts
+from splitbrain.runs.hosts.held import Held, hold, source_of
+from splitbrain.runs.hosts.lingering import LingeringHosts, is_done
+from splitbrain.runs.hosts.node_data import keep_data
 
 
 @dataclass(slots=True)

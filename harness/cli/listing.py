@@ -20,7 +20,7 @@ from splitbrain.core.exit_code import VALID
 from splitbrain.core.value import Value
 from splitbrain.releases.cache import has_release
 from splitbrain.report.listing import show_listing
-from splitbrain.runs.local_files import releases_of
+from splitbrain.runs.preparation.local_files import releases_of
 from splitbrain.store.run_directory import COVERAGE, is_under_way
 
 _ROLES = {
@@ -122,8 +122,8 @@ def _list_runs(store: Path, terms: Sequence[str], as_json: bool) -> int:
 
 def _add_coverage(runs: Sequence[Path]) -> bool:
     """Record the behaviours of runs of earlier releases; return whether there were any."""
-    from splitbrain.checking.check import show_path  # noqa: PLC0415 - slow to import
     from splitbrain.runs.execute import write_coverage  # noqa: PLC0415
+    from splitbrain.verdicts.check import show_path  # noqa: PLC0415 - slow to import
 
     if runs:
         click.echo(f"reading what happened in {len(runs):,} runs, once for each", err=True)

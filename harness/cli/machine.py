@@ -22,7 +22,7 @@ from splitbrain.linux import IS_LINUX, thread_count
 if TYPE_CHECKING:
     from splitbrain.core.cluster_kind import ClusterKind
     from splitbrain.core.run import Plan
-    from splitbrain.runs.plan import PlanOptions
+    from splitbrain.runs.preparation.plan import PlanOptions
 
 _say = partial(click.echo, err=True)
 
@@ -57,9 +57,9 @@ def prepare_machine(kind: ClusterKind, options: PlanOptions, base: Plan | None =
     from splitbrain import catalog  # noqa: PLC0415
     from splitbrain.cluster.packages import install_here, missing_here  # noqa: PLC0415
     from splitbrain.core.run import Plan  # noqa: PLC0415
-    from splitbrain.runs.local_files import with_release  # noqa: PLC0415
-    from splitbrain.runs.plan import with_faults, with_programs  # noqa: PLC0415
-    from splitbrain.runs.upgrade_releases import fetch_upgrades  # noqa: PLC0415
+    from splitbrain.runs.preparation.local_files import with_release  # noqa: PLC0415
+    from splitbrain.runs.preparation.plan import with_faults, with_programs  # noqa: PLC0415
+    from splitbrain.runs.preparation.upgrade_releases import fetch_upgrades  # noqa: PLC0415
 
     name = options.system or (None if base is None else base.system)
     if name is None:
@@ -80,8 +80,8 @@ def prepare_machine(kind: ClusterKind, options: PlanOptions, base: Plan | None =
 def fetch_releases(plan: Plan) -> None:
     """Fetch the releases of a plan now, so that messages are shown before the run begins."""
     from splitbrain import catalog  # noqa: PLC0415
-    from splitbrain.runs.local_files import with_release  # noqa: PLC0415
-    from splitbrain.runs.upgrade_releases import fetch_upgrades  # noqa: PLC0415
+    from splitbrain.runs.preparation.local_files import with_release  # noqa: PLC0415
+    from splitbrain.runs.preparation.upgrade_releases import fetch_upgrades  # noqa: PLC0415
 
     system = catalog.system(plan.system, plan.options, seed=plan.seed)
     fetch_upgrades(with_release(plan, system, _say), system, _say)

@@ -11,9 +11,9 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.runner import ExecutorRunner, PoolRunner, Runner
 from splitbrain.hunt.search import Search, search
+from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.report.many_runs import ProgressLine, show_many_runs
 from splitbrain.signals import collected_interrupts
-from splitbrain.workers.pool import Pool
 
 
 def show_search(

@@ -38,11 +38,11 @@ def new_test(
     except OSError as error:
         message = f"cannot create the directory {folder}: {error.strerror}"
         raise UsageError(message, advice="change --to") from error
-    from splitbrain.checking.check import show_path  # noqa: PLC0415 - after entering the network
     from splitbrain.report.null_monitor import NullMonitor  # noqa: PLC0415
     from splitbrain.shrinking.pytest_case import function_name, regression_test  # noqa: PLC0415
     from splitbrain.shrinking.stored_run import named_symptom, shrink  # noqa: PLC0415
     from splitbrain.store.needs_file import read_needs  # noqa: PLC0415
+    from splitbrain.verdicts.check import show_path  # noqa: PLC0415 - after entering the network
 
     result, measured = show_path(path), read_needs(path)
     symptom = None if anomaly is None else named_symptom(result, anomaly)

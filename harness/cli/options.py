@@ -19,7 +19,7 @@ from splitbrain.core.run import LIMITS
 from splitbrain.core.value import Value, require_value
 
 if TYPE_CHECKING:
-    from splitbrain.runs.plan import PlanOptions
+    from splitbrain.runs.preparation.plan import PlanOptions
 
 Decorator = Callable[[Callable[..., int]], Callable[..., int]]
 
@@ -267,7 +267,7 @@ PLAN_FIELDS = {
 
 def plan_options(cluster: str, given: Mapping[str, Any]) -> PlanOptions:
     """Return the options of a plan. given: the arguments of the command, by name."""
-    from splitbrain.runs.plan import PlanOptions  # noqa: PLC0415 - slow to import
+    from splitbrain.runs.preparation.plan import PlanOptions  # noqa: PLC0415 - slow to import
 
     values = {PLAN_FIELDS.get(name, name): value for name, value in given.items()}
     nemesis = values.pop("nemesis")

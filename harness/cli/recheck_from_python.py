@@ -16,8 +16,8 @@ from splitbrain.cli.shrink import print_line
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.findings import Symptom, Tally
 from splitbrain.core.run import Plan
-from splitbrain.runs.plan import PlanOptions
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.plan import PlanOptions
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.signals import note_interruptions
 
 if TYPE_CHECKING:

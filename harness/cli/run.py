@@ -52,7 +52,7 @@ from splitbrain.core.run import ALL_DRAWINGS
 
 if TYPE_CHECKING:
     from splitbrain.core.run import Plan, RunResult
-    from splitbrain.runs.plan import PlanOptions
+    from splitbrain.runs.preparation.plan import PlanOptions
     from splitbrain.runs.replay import RepeatedRun
 
 _HELD_S = 3600.0
@@ -275,7 +275,7 @@ def run(
     prepare_machine(kind, options, base)
     enter_network(kind, dask)
     from splitbrain.cli.keeping import Keeping  # noqa: PLC0415
-    from splitbrain.runs.plan import make_plan  # noqa: PLC0415
+    from splitbrain.runs.preparation.plan import make_plan  # noqa: PLC0415
 
     keeping = Keeping(keep_data, hold_s)
     if hold_s and is_own:
@@ -333,7 +333,7 @@ def _repeated(source: Path, store: Path, *, trust: bool) -> RepeatedRun:
     from splitbrain.store.run_directory import find_run  # noqa: PLC0415
 
     if source.is_file():
-        from splitbrain.runs.machine_export import import_machine, require_export  # noqa: PLC0415
+        from splitbrain.runs.emulator.machine_export import import_machine, require_export  # noqa: PLC0415
 
         require_export(source)
         trust_machine(source, trust=trust)
@@ -346,7 +346,7 @@ def _repeated(source: Path, store: Path, *, trust: bool) -> RepeatedRun:
 def _is_exact(repeated: RepeatedRun, options: PlanOptions, *, trust: bool) -> bool:
     """Return whether a run can be repeated in its own emulated machine; if not, say why."""
     from splitbrain.cluster.replay.own_machine import OwnMachine  # noqa: PLC0415
-    from splitbrain.runs.plan import PlanOptions  # noqa: PLC0415
+    from splitbrain.runs.preparation.plan import PlanOptions  # noqa: PLC0415
     from splitbrain.store.seal import is_sealed  # noqa: PLC0415
 
     own = OwnMachine.of(repeated.path)
@@ -367,8 +367,8 @@ def _is_exact(repeated: RepeatedRun, options: PlanOptions, *, trust: bool) -> bo
 def _replay_exactly(repeated: RepeatedRun, store: Path, results: Results, repetitions: int) -> int:
     from splitbrain.report.live import LiveReport  # noqa: PLC0415
     from splitbrain.report.null_monitor import NullMonitor  # noqa: PLC0415
+    from splitbrain.runs.emulator.time_travel import replay_exactly  # noqa: PLC0415
     from splitbrain.runs.repeat import with_repetitions  # noqa: PLC0415
-    from splitbrain.runs.time_travel import replay_exactly  # noqa: PLC0415
 
     with LiveReport(console(stderr=results.as_json), quiet=results.as_json) as report:
         result = repeated.compared(replay_exactly(repeated, store, report))
@@ -413,11 +413,11 @@ def _run_seeds(  # noqa: PLR0917 - the options of `run`
 ) -> int:
     """Simulate consecutive seeds, and show failures with commands to reproduce them."""
     from splitbrain.cli.many_runs import show_search  # noqa: PLC0415
-    from splitbrain.executors import open_executor  # noqa: PLC0415
     from splitbrain.hunt.campaign import Campaign  # noqa: PLC0415
     from splitbrain.hunt.runner import ExecutorRunner  # noqa: PLC0415
+    from splitbrain.parallel.calls import open_executor  # noqa: PLC0415
     from splitbrain.runs.early_stop import require_streamed  # noqa: PLC0415
-    from splitbrain.runs.prepare import prepare  # noqa: PLC0415
+    from splitbrain.runs.preparation.prepare import prepare  # noqa: PLC0415
 
     prepared = prepare(plan)  # reports errors once, before anything is started
     for warning in prepared.warnings:

@@ -20,12 +20,12 @@ from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.exit_code import FAILED, UNKNOWN, code_after_mistake, worst_code
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.report.live import LiveReport
-from splitbrain.runs.attached_service import unfit_service
 from splitbrain.runs.batch import Pending, started
 from splitbrain.runs.execute import execute
-from splitbrain.runs.kept_hosts import keeping_hosts, on_kept_hosts, release_hosts
-from splitbrain.runs.lingering import LingeringHosts
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.hosts.attached_service import unfit_service
+from splitbrain.runs.hosts.kept_hosts import keeping_hosts, on_kept_hosts, release_hosts
+from splitbrain.runs.hosts.lingering import LingeringHosts
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.repeat import with_repetitions
 from splitbrain.runs.replay import RepeatedRun
 
@@ -106,10 +106,10 @@ class RunSeries:
         self, plans: Sequence[Plan], workers: int | None, dask: str | None, *, quiet: bool
     ) -> Iterator[Sequence[_Run]]:
         from splitbrain.cli.many_runs import show_clusters  # noqa: PLC0415 - slow for a single run
-        from splitbrain.executors import ExecutorLostError, WorkerDiedError  # noqa: PLC0415
+        from splitbrain.parallel.calls import ExecutorLostError, WorkerDiedError  # noqa: PLC0415
+        from splitbrain.parallel.clusters.call import NoHostsError  # noqa: PLC0415
+        from splitbrain.parallel.clusters.pool import Pool  # noqa: PLC0415
         from splitbrain.report.many_runs import ProgressLine  # noqa: PLC0415
-        from splitbrain.workers.call import NoHostsError  # noqa: PLC0415
-        from splitbrain.workers.pool import Pool  # noqa: PLC0415
 
         def wait(pool: Pool, done: int, pending: Pending, _: ExitStack) -> _Performed | _Lost:
             try:

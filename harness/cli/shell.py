@@ -65,7 +65,7 @@ def shell(
     """
     from splitbrain.cli.trust import trust_machine  # noqa: PLC0415
     from splitbrain.cluster.shell import Request, attach  # noqa: PLC0415
-    from splitbrain.runs.held import holders  # noqa: PLC0415
+    from splitbrain.runs.hosts.held import holders  # noqa: PLC0415
     from splitbrain.store.run_directory import OWN_MACHINE, find_run  # noqa: PLC0415
 
     at_s = None if at is None else seconds_of(at)
@@ -90,7 +90,7 @@ def shell(
         message = f"{path} has no emulated machine, and {lack}"
         raise UsageError(message, advice="run it with --keep, or with --cluster replay")
     trust_machine(path, trust=trust)
-    from splitbrain.runs.time_travel import stopped_at  # noqa: PLC0415 - slow to import
+    from splitbrain.runs.emulator.time_travel import stopped_at  # noqa: PLC0415 - slow to import
 
     with stopped_at(path, node, at_s, partial(say, code=0)) as line:
         return attach(line, Request(node, command, terminal))

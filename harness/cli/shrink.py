@@ -74,7 +74,6 @@ def shrink(
     below the store.
     """
     path, plan = open_run(store, run, trust=trust, cluster="embedded" if try_embedded else None)
-    from splitbrain.checking.check import show_path  # noqa: PLC0415
     from splitbrain.report.console import show_result  # noqa: PLC0415
     from splitbrain.report.null_monitor import NullMonitor  # noqa: PLC0415
     from splitbrain.report.shrunk import show_shrunk, shrunk_as_json  # noqa: PLC0415
@@ -84,6 +83,7 @@ def shrink(
         require_hosts,
     )
     from splitbrain.shrinking.stored_run import shrink as shrink_run  # noqa: PLC0415
+    from splitbrain.verdicts.check import show_path  # noqa: PLC0415
 
     if try_embedded:
         require_hosts(path)

@@ -98,7 +98,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
     needs_lease = True
     """False only for hosts that die with their controller, and are removed if it loses them."""
     is_kept = False
-    """Whether further runs may follow on these hosts; see `runs/kept_hosts.py`."""
+    """Whether further runs may follow on these hosts; see `runs/hosts/kept_hosts.py`."""
     keeps_daemons = False
     """Whether `stop` leaves the daemons running for another run."""
     _undeclared: Sequence[str] = ()

@@ -11,7 +11,7 @@ A target is a list of nodes, or one of these names:
 - "one-follower": any node that does not claim to be leader.
 
 If there is no leader, the last three match no node: the fault waits for one for `PATIENCE_S`
-(`runtime/fault_scheduler.py`) and is then missed. It never hits another node instead.
+(`controller/faults/fault_scheduler.py`) and is then missed. It never hits another node instead.
 
 {"same": ID} is the nodes that another fault of the schedule hits. {"others": ID, "size": N} is N of
 the nodes that it does not hit, or all of them without a size.

@@ -29,7 +29,30 @@ GROUPS: Mapping[str, Mapping[str, str]] = {
 }
 """By package: the groups into which its modules were put."""
 
+REGROUPED: Mapping[tuple[str, str], str] = {
+    ("runtime", "controller.clients"): "cancellations client_process client_processes "
+    "client_thread completion event_interpreter interpreter multiprocess_interpreter "
+    "virtual_interpreter virtual_listener wake_up",
+    ("runtime", "controller.faults"): "conditions data_needs effect_recorder episode_player "
+    "fault_scheduler outage_probe pacer scenario_player scheduler testbed upgrade",
+    ("runtime", "controller.evidence"): "collection daemon_watch fetcher leader_watch observer "
+    "own_logs replica_reader stall_detector thread_watch",
+    ("checking", "verdicts.files"): "choose_checker delete_answers dropped_answers final_reads "
+    "history_file initial_value jepsen_store meanings minimize misfit other_readings reading "
+    "stated_levels weaker_levels",
+    ("runs", "runs.preparation"): "plan prepare contention fault_validation local_files "
+    "upgrade_releases",
+    ("runs", "runs.hosts"): "attached_service held kept_hosts lingering node_data",
+    ("runs", "runs.emulator"): "emulated guest machine_export time_travel",
+}
+"""By former and present package: the modules that moved from one to the other."""
+
 MOVED: Mapping[str, str] = {
+    **{
+        f"splitbrain.{former}.{name}": f"splitbrain.{now}.{name}"
+        for (former, now), names in REGROUPED.items()
+        for name in names.split()
+    },
     **{
         f"{package}.{name}": f"{package.removesuffix('.systems')}.{group}.{name}"
         for package, groups in GROUPS.items()
@@ -39,6 +62,10 @@ MOVED: Mapping[str, str] = {
     "splitbrain.foreign": "splitbrain.formats",
     f"{_SYSTEMS}.reference": _REFERENCE,
     f"{_TESTED}.node": f"{_REFERENCE}.node",
+    "splitbrain.runtime": "splitbrain.controller",
+    "splitbrain.checking": "splitbrain.verdicts",
+    "splitbrain.executors": "splitbrain.parallel.calls",
+    "splitbrain.workers": "splitbrain.parallel.clusters",
 }
 """Modules and packages that moved with all that they hold."""
 
@@ -126,16 +153,16 @@ MODULES: Mapping[str, tuple[str, ...]] = {
         ),
         ("splitbrain.checkers.registers.session_guarantees",),
     ),
-    "splitbrain.check": ("splitbrain.checking.check", "splitbrain.catalog.lookup"),
+    "splitbrain.check": ("splitbrain.verdicts.check", "splitbrain.catalog.lookup"),
     "splitbrain.execute": (
         "splitbrain.runs.execute",
-        "splitbrain.runs.prepare",
-        "splitbrain.checking.judge",
+        "splitbrain.runs.preparation.prepare",
+        "splitbrain.verdicts.judge",
         "splitbrain.store.result_file",
     ),
     "splitbrain.replay": ("splitbrain.runs.replay",),
     "splitbrain.simulation": ("splitbrain.runs.simulate",),
-    "splitbrain.dealing": ("splitbrain.executors",),
+    "splitbrain.dealing": ("splitbrain.parallel.calls",),
     "splitbrain.foreign": (
         "splitbrain.formats.read",
         "splitbrain.formats.export",
@@ -265,10 +292,10 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         **_protocols("splitbrain.workloads.workload:Workload"),
     },
     "splitbrain.dealing": {
-        "Crew": "splitbrain.executors:Executor",
-        "CrewLostError": "splitbrain.executors:ExecutorLostError",
-        "crew": "splitbrain.executors:open_executor",
-        "deal": "splitbrain.executors:run_calls",
+        "Crew": "splitbrain.parallel.calls:Executor",
+        "CrewLostError": "splitbrain.parallel.calls:ExecutorLostError",
+        "crew": "splitbrain.parallel.calls:open_executor",
+        "deal": "splitbrain.parallel.calls:run_calls",
     },
     "splitbrain.core.cluster": {
         "Bed": "splitbrain.core.facets:Testbed",

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 
 from splitbrain import catalog
 from splitbrain.core.errors import UsageError
-from splitbrain.runs.kept_hosts import has_keys
-from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.hosts.kept_hosts import has_keys
+from splitbrain.runs.preparation.plan import PlanOptions
 
 HARMLESS = (
     *("partition", "packets", "dns", "reset", "cancel"),

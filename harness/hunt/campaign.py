@@ -16,11 +16,11 @@ from tempfile import TemporaryDirectory
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.summary import of_goals
-from splitbrain.executors import Job
 from splitbrain.findings.failures import UnknownReason, by_reason
 from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.search import Search
 from splitbrain.hunt.trial import TrialResult, trial_result
+from splitbrain.parallel.calls import Job
 from splitbrain.report.many_runs import seeds_line
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute

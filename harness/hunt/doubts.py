@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from splitbrain.checking.rules import Rule
-from splitbrain.checking.undecided import UndecidedOutage
 from splitbrain.core.findings import OUTAGES
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.report.headline import count_text
+from splitbrain.verdicts.rules import Rule
+from splitbrain.verdicts.undecided import UndecidedOutage
 
 SHOWN = 3
 

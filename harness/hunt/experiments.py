@@ -20,7 +20,7 @@ from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.state import HuntState
 from splitbrain.hunt.trial import TrialResult, record, shrink_stored
 from splitbrain.hunt.write_up import recording_errors, remember_finding
-from splitbrain.runs.attached_service import UnfitServiceError
+from splitbrain.runs.hosts.attached_service import UnfitServiceError
 from splitbrain.shrinking.excerpts import LEAD_S, TAIL_S
 from splitbrain.shrinking.fault_search import DECIDING_RUNS
 

@@ -18,8 +18,6 @@ from pathlib import Path
 from statistics import median
 from typing import Protocol
 
-from splitbrain.checking.check import show_path
-from splitbrain.checking.rules import Rule
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
 from splitbrain.core.code_coverage import CodeCoverage
@@ -42,15 +40,17 @@ from splitbrain.hunt.runner import PoolRunner, Runner
 from splitbrain.hunt.search import Search
 from splitbrain.hunt.trial import TrialResult, try_plan
 from splitbrain.hunt.write_up import forget_absorbed, remember_finding, write_up
+from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.report.durations import clock_text
 from splitbrain.report.headline import count_text
 from splitbrain.report.situations import observed_text
-from splitbrain.runs.attached_service import UnfitService
 from splitbrain.runs.deadline import time_is_up
+from splitbrain.runs.hosts.attached_service import UnfitService
 from splitbrain.store.run_copy import keep_summary
 from splitbrain.store.run_directory import RunDirectory
 from splitbrain.store.summary_file import NO_FAULTS, HuntSummary, Rechecked, lcov_of
-from splitbrain.workers.pool import Pool
+from splitbrain.verdicts.check import show_path
+from splitbrain.verdicts.rules import Rule
 
 LATE_SHARE = 1.04
 """After this share of a hunt's time, a run on real nodes is stopped; healing takes a while too."""

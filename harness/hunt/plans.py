@@ -12,8 +12,8 @@ from splitbrain.core.run import DRAWINGS, Plan
 from splitbrain.hunt.attached_hunt import harmless_kinds, with_new_keys
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
-from splitbrain.runs.plan import PlanOptions, make_plan, nodes_of_roles
-from splitbrain.runs.prepare import prepare, share_memory
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan, nodes_of_roles
+from splitbrain.runs.preparation.prepare import prepare, share_memory
 
 FIXED = ("node_count", "concurrency", "options", "parameters", "drawing")
 """Fields of a plan that do not vary in emulated machines: systems take long to set up there, and

@@ -7,15 +7,15 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
+from splitbrain.controller.background import repeating
 from splitbrain.core.errors import HarnessError, InterruptedRunError
 from splitbrain.core.run import Plan
-from splitbrain.executors import Executor, Job, WorkerDiedError
-from splitbrain.executors.executor import POLL_S, SerialExecutor, Workers
 from splitbrain.hunt.trial import TrialResult, died, not_started
+from splitbrain.parallel.calls import Executor, Job, WorkerDiedError
+from splitbrain.parallel.calls.executor import POLL_S, SerialExecutor, Workers
+from splitbrain.parallel.clusters.call import Call
+from splitbrain.parallel.clusters.pool import Pool, Run
 from splitbrain.runs.deadline import time_is_up
-from splitbrain.runtime.background import repeating
-from splitbrain.workers.call import Call
-from splitbrain.workers.pool import Pool, Run
 
 T = TypeVar("T")
 

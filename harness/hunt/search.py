@@ -17,13 +17,13 @@ from splitbrain.core.errors import HarnessError, StoreError, UsageError
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
-from splitbrain.executors.executor import keep_busy
-from splitbrain.executors.job import ExecutorLostError
 from splitbrain.findings.failures import UnknownReason
 from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.trial import TrialResult
+from splitbrain.parallel.calls.executor import keep_busy
+from splitbrain.parallel.calls.job import ExecutorLostError
 from splitbrain.runs.deadline import interrupting_runs_when, stopping_runs_when
-from splitbrain.runs.kept_hosts import keeping_hosts
+from splitbrain.runs.hosts.kept_hosts import keeping_hosts
 from splitbrain.store.run_directory import require_store
 from splitbrain.store.summary_file import Summary, SummaryFile
 

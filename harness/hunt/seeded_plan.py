@@ -16,7 +16,7 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS, LIMITS, Plan
 from splitbrain.core.value import Value
-from splitbrain.runs.plan import nodes_of_roles, with_two_clients_per_node
+from splitbrain.runs.preparation.plan import nodes_of_roles, with_two_clients_per_node
 
 _TIMES: Mapping[str, tuple[float, float]] = {
     "time_limit_s": (0.5, 1.5),

@@ -11,8 +11,8 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.findings.grouping import Finding, Findings
 from splitbrain.findings.incidents import Incident
-from splitbrain.runs.attached_service import UnfitService
-from splitbrain.workers.pool import Pool
+from splitbrain.parallel.clusters.pool import Pool
+from splitbrain.runs.hosts.attached_service import UnfitService
 
 
 class HuntState(Protocol):

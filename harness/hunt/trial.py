@@ -13,10 +13,6 @@ from typing import TypeAlias
 import msgspec
 
 from splitbrain import catalog
-from splitbrain.checking.case import Case
-from splitbrain.checking.judge import judge_run
-from splitbrain.checking.undecided import UndecidedOutage, undecided_outage
-from splitbrain.checking.warnings import settling_warning
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
 from splitbrain.core.code_coverage import CodeCoverage
@@ -40,18 +36,22 @@ from splitbrain.findings.failures import UnknownReason, failures_of, reasons_of,
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.matching import shows_again
 from splitbrain.findings.stored_failure import StoredFailure
+from splitbrain.parallel.clusters.call import Call
+from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.runs.attached_service import UnfitService, unfit_service
 from splitbrain.runs.execute import execute
-from splitbrain.runs.kept_hosts import KeptHosts, on_kept_hosts
-from splitbrain.runs.prepare import Prepared, prepare
+from splitbrain.runs.hosts.attached_service import UnfitService, unfit_service
+from splitbrain.runs.hosts.kept_hosts import KeptHosts, on_kept_hosts
+from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.stored_run import shrink
 from splitbrain.store.places_files import read_coverage
 from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.run_directory import COVERAGE
-from splitbrain.workers.call import Call
-from splitbrain.workers.pool import Pool
+from splitbrain.verdicts.case import Case
+from splitbrain.verdicts.judge import judge_run
+from splitbrain.verdicts.undecided import UndecidedOutage, undecided_outage
+from splitbrain.verdicts.warnings import settling_warning
 
 SEARCH_S = 10.0
 """For how long a checker may search in a hunt; `splitbrain check` gives it its usual time."""

@@ -9,7 +9,6 @@ from itertools import chain, count
 from pathlib import Path
 
 from splitbrain import catalog
-from splitbrain.checking.check import show_path
 from splitbrain.claims.claim import Claim, control_of
 from splitbrain.claims.claim_page import write_claim
 from splitbrain.core.clues import LogForms, OtherRuns
@@ -23,6 +22,7 @@ from splitbrain.report.clues import clues_of
 from splitbrain.report.what_happened import step_lines, what_happened
 from splitbrain.shrinking.stored_run import plan_to_repeat
 from splitbrain.store.other_runs_file import add_other_runs
+from splitbrain.verdicts.check import show_path
 
 
 def remember_finding(finding: Finding, store: Path) -> None:

@@ -7,6 +7,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from splitbrain import catalog
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.faults.testbed import make_testbed, why_forbidden
 from splitbrain.core.effects import EFFECTS, TRANSIENT, Effect, declared_effects, gravest
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import At, DrawContext, Fault, Schedule, in_role
@@ -21,9 +23,7 @@ from splitbrain.nemeses.by_role import contexts_for
 from splitbrain.nemeses.corruption import Corruption
 from splitbrain.nemeses.even_schedule import checked
 from splitbrain.planner.design import Design
-from splitbrain.runs.prepare import draw_context, prepare
-from splitbrain.runtime.experiment import Experiment
-from splitbrain.runtime.testbed import make_testbed, why_forbidden
+from splitbrain.runs.preparation.prepare import draw_context, prepare
 
 # Whom a fault hits. Stores keep these values, and those of the effects below.
 LEADER, FOLLOWER, ALL = "leader", "follower", "all"

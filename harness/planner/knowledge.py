@@ -14,6 +14,7 @@ from pathlib import Path
 
 from msgspec import structs
 
+from splitbrain.controller.experiment import Experiment
 from splitbrain.core.effects import Effect
 from splitbrain.core.observed import FileOperation
 from splitbrain.core.role_systems import reports_leader
@@ -35,7 +36,6 @@ from splitbrain.planner.fault_kinds import (
 )
 from splitbrain.planner.situations import Situation, State
 from splitbrain.planner.times import Times, times_of
-from splitbrain.runtime.experiment import Experiment
 
 CRASH_POINT_ATTEMPTS = 2
 """A crash point that has missed so often, and never sprung, is dropped: each miss costs seconds."""

@@ -12,7 +12,7 @@ from splitbrain.core.role_systems import reports_leader
 from splitbrain.core.run import Plan
 from splitbrain.planner.design import Leadership, majority_of
 from splitbrain.planner.experience import Experience, file_of
-from splitbrain.runs.prepare import failover_of
+from splitbrain.runs.preparation.prepare import failover_of
 
 
 def with_learned(plan: Plan, store: Path) -> tuple[Plan, list[str]]:

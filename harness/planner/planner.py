@@ -32,7 +32,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from splitbrain import catalog
-from splitbrain.checking.client_fit import unfit_reason
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import UsageError
 from splitbrain.core.randomness import Keyed
@@ -72,7 +71,8 @@ from splitbrain.planner.tested import tested
 from splitbrain.planner.times import RunCosts, Times
 from splitbrain.planner.weights import USUAL_WEIGHTS, Weights
 from splitbrain.planner.workload_turns import ACCUMULATING, REGISTER, TRANSACTIONS, WorkloadTurns
-from splitbrain.runs.prepare import failover_of
+from splitbrain.runs.preparation.prepare import failover_of
+from splitbrain.verdicts.client_fit import unfit_reason
 
 LIGHT_RATE_HZ = 150.0
 """At this rate a fault usually meets an operation, and several clusters fit on a core."""

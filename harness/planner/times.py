@@ -11,7 +11,7 @@ from splitbrain.core.observed import FileOperation
 from splitbrain.core.system import System, recovery_bound_s
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.planner.experience import Experience
-from splitbrain.runs.prepare import failover_of
+from splitbrain.runs.preparation.prepare import failover_of
 
 LEAST_FAILOVER_S, LEAST_RESTART_S = 0.3, 0.1
 """Shorter times are below what faults over SSH can be timed to."""

@@ -1,1 +1,1 @@
-"""Operations on plans: prepare, execute, simulate, repeat over many seeds."""
+"""One run from its plan to its stored result. Start reading at `execute.execute`."""

@@ -8,18 +8,18 @@ from socket import socket
 import msgspec
 
 from splitbrain import catalog
-from splitbrain.core.client import with_addresses
-from splitbrain.core.errors import ESCAPES, HarnessError
-from splitbrain.core.journal import encode
-from splitbrain.runs.local_files import use_home
-from splitbrain.runtime.client_process import (
+from splitbrain.controller.clients.client_process import (
     Assignment,
     Ready,
     end_process,
     ignore_signals,
     serve_clients,
 )
-from splitbrain.runtime.completion import raised
+from splitbrain.controller.clients.completion import raised
+from splitbrain.core.client import with_addresses
+from splitbrain.core.errors import ESCAPES, HarnessError
+from splitbrain.core.journal import encode
+from splitbrain.runs.preparation.local_files import use_home
 
 
 def main() -> None:

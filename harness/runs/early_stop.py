@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from splitbrain.checkers.registers.linearizability.stream import RegisterStream
-from splitbrain.checking.judge import STREAMED
+from splitbrain.controller.control import Control
+from splitbrain.controller.experiment import Experiment
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import operation_of
@@ -14,9 +15,8 @@ from splitbrain.core.journal import Complete, Invoke, JournalSource, Record
 from splitbrain.core.operation import Operation
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import known_facts
-from splitbrain.runtime.control import Control
-from splitbrain.runtime.experiment import Experiment
 from splitbrain.store.run_directory import MemoryRun, RunDirectory
+from splitbrain.verdicts.judge import STREAMED
 
 _CALLS = 32
 """How often a run in virtual time calls `stopped` before its journal is read again."""

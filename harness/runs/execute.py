@@ -15,8 +15,12 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.checking.case import Case
-from splitbrain.checking.judge import failed_later, judge_run
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.control import SIGNALLED, Control
+from splitbrain.controller.evidence.stall_detector import reporting_stalls
+from splitbrain.controller.experiment import Experiment, RunOutcome
+from splitbrain.controller.hosts import FreshHosts, RunHosts
+from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.crash import located_error
 from splitbrain.core.errors import HarnessError, StoreError, UsageError
 from splitbrain.core.evidence import MACHINE, Evidence
@@ -31,16 +35,10 @@ from splitbrain.coverage.goals import goals_in, reached
 from splitbrain.report.page import PAGE
 from splitbrain.runs.deadline import is_interrupted, time_is_up
 from splitbrain.runs.early_stop import early_stop, require_streamed
-from splitbrain.runs.kept_hosts import on_kept_hosts
+from splitbrain.runs.hosts.kept_hosts import on_kept_hosts
 from splitbrain.runs.late_stop import LateStop
-from splitbrain.runs.prepare import Prepared, prepare
+from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.runs.run_log import logging_to
-from splitbrain.runtime.completion import one_line
-from splitbrain.runtime.control import SIGNALLED, Control
-from splitbrain.runtime.experiment import Experiment, RunOutcome
-from splitbrain.runtime.hosts import FreshHosts, RunHosts
-from splitbrain.runtime.lifecycle import Lifecycle
-from splitbrain.runtime.stall_detector import reporting_stalls
 from splitbrain.signals import collected_interrupts, raise_noted
 from splitbrain.store.dump_file import long_dumps
 from splitbrain.store.journal_file import append_to_finished
@@ -52,6 +50,8 @@ from splitbrain.store.run_directory import (
     create_run,
     resolved_of,
 )
+from splitbrain.verdicts.case import Case
+from splitbrain.verdicts.judge import failed_later, judge_run
 
 logger = logging.getLogger(__name__)
 
@@ -146,7 +146,7 @@ def _live(
 ) -> RunOutcome:
     """Perform the run in its own thread, and answer Ctrl-C in this one."""
     if experiment.cluster.cluster_kind.emulated:
-        from splitbrain.runs.emulated import EmulatedLifecycle  # noqa: PLC0415 - loads SSH
+        from splitbrain.runs.emulator.emulated import EmulatedLifecycle  # noqa: PLC0415 - loads SSH
 
         perform = EmulatedLifecycle(experiment, run, monitor, control).perform
     else:

@@ -11,9 +11,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from splitbrain.checking.undecided import SUSPICIOUS_SHARE
 from splitbrain.core.journal import JournalSource
 from splitbrain.service.watch import ServiceWatch
+from splitbrain.verdicts.undecided import SUSPICIOUS_SHARE
 
 _LONGEST_S, _LONGEST_BOUNDS = 60.0, 2
 """The longest wait is the sum of these seconds and recovery bounds."""

@@ -13,7 +13,7 @@ from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute, keep
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.run_directory import RunDirectory
 
 REPETITIONS = 2

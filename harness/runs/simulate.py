@@ -11,6 +11,10 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 from splitbrain import catalog
+from splitbrain.controller.control import Control
+from splitbrain.controller.evidence.stall_detector import reporting_stalls
+from splitbrain.controller.experiment import RunOutcome
+from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.crash import located_error
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
@@ -21,14 +25,10 @@ from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import lateness
 from splitbrain.runs.early_stop import early_stop, require_streamed
 from splitbrain.runs.execute import judged
-from splitbrain.runs.prepare import Prepared, prepare
-from splitbrain.runtime.control import Control
-from splitbrain.runtime.experiment import RunOutcome
-from splitbrain.runtime.lifecycle import Lifecycle
-from splitbrain.runtime.stall_detector import reporting_stalls
+from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.store.run_directory import MemoryRun
 
-logging.getLogger("splitbrain.runtime").addHandler(logging.NullHandler())
+logging.getLogger("splitbrain.controller").addHandler(logging.NullHandler())
 """A run without a directory has no log: its failure is reported only in its result."""
 
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checkers.every_run.stats import Stats
+from splitbrain.controller.control import Control
 from splitbrain.core.clues import LogForms
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.fault_history import by_beginning, fault_lives
@@ -33,18 +34,17 @@ from splitbrain.core.verdict import Anomaly, Status, found_anomalies
 from splitbrain.coverage.unusual_lines import log_forms
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.matching import shows_again, similar_symptoms
+from splitbrain.parallel.clusters.call import Call
+from splitbrain.parallel.clusters.pool import Pool, Run
 from splitbrain.report.account import Account
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.runs.attached_service import UnfitService, unfit_service
 from splitbrain.runs.deadline import stopping_runs_when, time_is_up
 from splitbrain.runs.execute import execute
-from splitbrain.runs.kept_hosts import keeping_hosts
-from splitbrain.runs.prepare import prepare
-from splitbrain.runtime.control import Control
+from splitbrain.runs.hosts.attached_service import UnfitService, unfit_service
+from splitbrain.runs.hosts.kept_hosts import keeping_hosts
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.shrinking.excerpts import MOST_COMPANIONS, id_in_first_round
 from splitbrain.signals import collected_interrupts
-from splitbrain.workers.call import Call
-from splitbrain.workers.pool import Pool, Run
 
 STOPPING_S = 3.0
 """Runs are stopped this long before the deadline, since healing and tearing down take time."""

@@ -22,6 +22,7 @@ from splitbrain.core.effects import LASTING
 from splitbrain.core.findings import Tally, is_decisive
 from splitbrain.core.places import place_text
 from splitbrain.core.run import Plan
+from splitbrain.parallel.clusters.pool import Run
 from splitbrain.shrinking.attempts import Attempt, Attempts, tally_of
 from splitbrain.shrinking.excerpts import (
     KILLS,
@@ -31,7 +32,6 @@ from splitbrain.shrinking.excerpts import (
     without_faults,
 )
 from splitbrain.shrinking.place_search import fewer_places, outdoes, rival_places
-from splitbrain.workers.pool import Run
 
 EXPERIMENT_RUNS = 4
 """With the faults, and again without: chance gives 4 of 4 against 0 of 4 once in 70 times."""

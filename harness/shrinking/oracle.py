@@ -11,14 +11,14 @@ from functools import partial
 from pathlib import Path
 
 from splitbrain.checkers.shared.phrases import counted
+from splitbrain.controller.control import Control
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.runs.batch import Pending, started
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import Prepared, prepare
+from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
-from splitbrain.runtime.control import Control
 
 
 def target_of(result: RunResult, checker: str | None, anomaly: str | None = None) -> Failure:

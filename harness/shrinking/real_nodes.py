@@ -10,14 +10,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from splitbrain.checkers.shared.phrases import counted
-from splitbrain.checking.check import show_path
 from splitbrain.core.clues import LogForms, OtherRuns
 from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.run import Plan, RunResult, Shrunk
 from splitbrain.findings.incidents import incidents_of
-from splitbrain.runs.attached_service import UnfitServiceError
-from splitbrain.runs.prepare import prepare
+from splitbrain.parallel.clusters.pool import Pool
+from splitbrain.runs.hosts.attached_service import UnfitServiceError
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.shrinking.attempts import (
     Attempt,
     attempting,
@@ -34,7 +34,7 @@ from splitbrain.store.needs_file import write_needs
 from splitbrain.store.other_runs_file import add_other_runs, read_other_runs
 from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.run_directory import require_store
-from splitbrain.workers.pool import Pool
+from splitbrain.verdicts.check import show_path
 
 
 def shrink_on_real_nodes(

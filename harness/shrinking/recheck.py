@@ -20,10 +20,10 @@ from splitbrain import catalog
 from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.findings import Symptom, Tally, Trigger
 from splitbrain.core.run import Plan
-from splitbrain.runs.attached_service import UnfitService
+from splitbrain.parallel.clusters.pool import Pool
+from splitbrain.runs.hosts.attached_service import UnfitService
 from splitbrain.shrinking.attempts import Attempt, Attempts, attempting, tally_of
 from splitbrain.shrinking.excerpts import TAIL_S
-from splitbrain.workers.pool import Pool
 
 MISS_CHANCE = 0.02
 """The accepted probability that a finding is called gone while it is still there."""

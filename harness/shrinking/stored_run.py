@@ -9,7 +9,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from splitbrain import catalog
-from splitbrain.checking.check import show_path
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import OVERTIME
 from splitbrain.core.fault import BRANCH, Schedule
@@ -20,10 +19,11 @@ from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.simulated import OnlySimulated, require_hosted
 from splitbrain.core.system import System
 from splitbrain.core.verdict import Anomaly, Failure
+from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.batch import started
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.replay import differs
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.attempts import attempt_of, faults_of, suspects_in, tally_of
@@ -35,7 +35,7 @@ from splitbrain.shrinking.shrinker import Shrinker
 from splitbrain.signals import collected_interrupts
 from splitbrain.store.needs_file import read_needs, write_needs
 from splitbrain.store.run_directory import load_run, resolved_of
-from splitbrain.workers.pool import Pool
+from splitbrain.verdicts.check import show_path
 
 TIME_LIMIT_S = 50.0
 BUSY = 3.0

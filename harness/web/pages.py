@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from splitbrain.checking.check import show_path, watch_path
 from splitbrain.core.history import OUTCOMES
 from splitbrain.core.run import RunResult
 from splitbrain.report.checker_table import FIGURE_TABLES, FigureTable, checker_lines
@@ -15,6 +14,7 @@ from splitbrain.report.html import asset, html
 from splitbrain.report.operation_text import OUTCOME_WORDS
 from splitbrain.report.page.document import page
 from splitbrain.store.run_directory import plan_to_value
+from splitbrain.verdicts.check import show_path, watch_path
 
 VALUE_LIMIT = 200
 STYLE = asset("splitbrain.report.page", "style.css") + asset(__package__, "assets/store.css")

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote
 
-from splitbrain.checking.check import show_path
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.suspects import SUSPECTS
 from splitbrain.coverage.code_summary import CodeSummary
@@ -48,6 +47,7 @@ from splitbrain.store.summary_file import (
     page_of,
     read_summary,
 )
+from splitbrain.verdicts.check import show_path
 
 NAME_LIMIT = 200
 REASON_LIMIT = 1000

@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 PLAN = Plan(

@@ -19,8 +19,6 @@ from splitbrain import Checker, History, Nemesis, Operation, Outcome, System, Wo
 from splitbrain.catalog.plugins import load_reference
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checkers.shared.compose import judge_one
-from splitbrain.checking.check import check_path
-from splitbrain.checking.options import CheckOptions
 from splitbrain.core import fault
 from splitbrain.core.errors import PluginError, UsageError
 from splitbrain.core.evidence import from_history
@@ -32,6 +30,8 @@ from splitbrain.core.run import Plan, RunResult
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.simulate import simulate
+from splitbrain.verdicts.check import check_path
+from splitbrain.verdicts.options import CheckOptions
 
 ROOT = Path(__file__).parents[2]
 FILE = ROOT / "tests" / "testdata" / "plugins" / "misbehaving.py"

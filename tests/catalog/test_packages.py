@@ -16,7 +16,7 @@ from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.run_directory import plan_from_value, plan_to_value
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"

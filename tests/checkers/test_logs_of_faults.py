@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from splitbrain.checkers.every_run.logs import Logs
-from splitbrain.checking.warnings import warnings_of
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, Log
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
+from splitbrain.verdicts.warnings import warnings_of
 
 PYTHON = 'Traceback (most recent call last):\n  File "kv.py", line 3, in f\n    f(timed_out)\n{}\n'
 TRACES = {

@@ -10,8 +10,6 @@ import pytest
 
 from splitbrain.checkers.registers.linearizability.longest_order import searched
 from splitbrain.checkers.registers.models import CasRegister
-from splitbrain.checking.check import check_path, judge
-from splitbrain.checking.options import CheckOptions
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import verdict_to_value
@@ -19,6 +17,8 @@ from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.legal_order import order_lines
 from splitbrain.report.page.document import page
 from splitbrain.store.result_file import result_from_value
+from splitbrain.verdicts.check import check_path, judge
+from splitbrain.verdicts.options import CheckOptions
 
 SPECIMENS = Path(__file__).parents[1] / "testdata" / "linearizable"
 MODEL = CasRegister()

@@ -13,12 +13,12 @@ from timed_runs import NODES, fault, ns, op, timed_run
 
 from splitbrain.checkers.every_run.outages import CHANCE, UNLIKELY, judge_nodes, node_outages
 from splitbrain.checkers.every_run.recovery import _together
-from splitbrain.checking.failing_nodes import not_asked_again
 from splitbrain.core.evidence import CLIENTS, Log
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.verdict import valid
 from splitbrain.service.model import Service, chance_of_series
+from splitbrain.verdicts.failing_nodes import not_asked_again
 
 BOUND, END = 10, 90
 PARTITION = fault("partition", 40, 45)

@@ -11,11 +11,11 @@ from session_histories import sessions
 
 from splitbrain import History, catalog, judge
 from splitbrain.checkers.registers.causal import Causal
-from splitbrain.checking.check import CheckOptions, check_path, require_options
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import from_history
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
+from splitbrain.verdicts.check import CheckOptions, check_path, require_options
 
 BROKEN = {
     "sequential": ("w x 1, r y - \n w y 1, r x -", "no-sequential-order"),

@@ -11,13 +11,13 @@ from scaling import scaled
 
 from splitbrain.checkers.every_run.outages import CHANCE
 from splitbrain.checkers.every_run.recovery import Recovery
-from splitbrain.checking.overload import unless_overloaded
 from splitbrain.core.controller_pause import overload_note
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.history import History
 from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
+from splitbrain.verdicts.overload import unless_overloaded
 
 TICK = 100_000_000
 TICKS, BOUND = 200, 30

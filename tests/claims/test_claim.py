@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from splitbrain import catalog
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.claims.claim import Claim, control_of, with_default_options
 from splitbrain.claims.claim_page import _promise, write_claim
 from splitbrain.claims.excerpts import log_excerpts
@@ -18,6 +17,7 @@ from splitbrain.core.verdict import Anomaly, Failure
 from splitbrain.report.account import Account
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 
 @pytest.fixture(scope="module")

@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 from command_line import run_cli
 
-from splitbrain.checking import history_file
 from splitbrain.cli import main
 from splitbrain.core import exit_code
 from splitbrain.core.bug import PlantedBug
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.formats import Imported, read_history
+from splitbrain.verdicts.files import history_file
 
 VALID = """\
 {"process":0,"type":"invoke","f":"write","key":"x","value":1,"time":1}

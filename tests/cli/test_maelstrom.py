@@ -12,7 +12,7 @@ from command_line import run_cli
 from splitbrain.cli.run_series import RunSeries
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.system_under_test.maelstrom.controller import NODE_LOGS
 from splitbrain.system_under_test.maelstrom.program import (
     copied_files,

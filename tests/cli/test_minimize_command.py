@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checking.minimize import with_minimal_histories
 from splitbrain.cli.main import run_command
 from splitbrain.core.errors import StoreError
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.formats import Header, read_history, write_judged
+from splitbrain.verdicts.files.minimize import with_minimal_histories
 
 SPECIMENS = Path(__file__).parents[1] / "testdata" / "linearizable"
 
@@ -82,8 +82,8 @@ def test_the_parameters_of_the_checker_stay_with_the_file(tmp_path, capsys):
 
 def test_where_nothing_can_be_written_the_verdict_stands(tmp_path, monkeypatch):
     from splitbrain.checkers.registers.linearizable import Linearizable
-    from splitbrain.checking import minimize
-    from splitbrain.checking.check import CheckOptions, check_path
+    from splitbrain.verdicts.check import CheckOptions, check_path
+    from splitbrain.verdicts.files import minimize
 
     def refuse(path, history, header):
         raise StoreError(f"cannot write {path}: no room")

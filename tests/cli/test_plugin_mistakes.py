@@ -11,12 +11,12 @@ from unittest.mock import Mock
 import pytest
 
 from splitbrain import catalog
+from splitbrain.controller.control import Control
+from splitbrain.controller.start_up import StartUp
 from splitbrain.core.errors import DaemonStartError, UsageError
 from splitbrain.core.plugin_calls import with_timeout
 from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec
-from splitbrain.runtime.control import Control
-from splitbrain.runtime.start_up import StartUp
 
 DEADLINE_S = 180
 OWN = """

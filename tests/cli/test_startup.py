@@ -61,7 +61,7 @@ def test_check_of_a_small_file_imports_no_runtime_and_no_other_large_library(
     packages = {".".join(name.split(".")[:2]) for name in modules if "." in name}
     assert packages.isdisjoint(
         f"splitbrain.{name}"
-        for name in ("coverage", "generators", "nemeses", "runtime", "workloads")
+        for name in ("coverage", "generators", "nemeses", "controller", "workloads")
     )
 
 

@@ -15,9 +15,9 @@ from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
 from splitbrain.core.system import DaemonSpec
 from splitbrain.hunt.plans import plans_of
 from splitbrain.planner.planner import Planner
-from splitbrain.runs.node_data import keep_data
-from splitbrain.runs.plan import PlanOptions
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.hosts.node_data import keep_data
+from splitbrain.runs.preparation.plan import PlanOptions
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.run_directory import load_run
 
 TOKENS = Path(__file__).parents[1] / "testdata" / "plugins" / "tokens.py"

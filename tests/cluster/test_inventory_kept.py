@@ -10,7 +10,7 @@ from splitbrain.cluster.inventory.cluster import Inventory
 from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.core.system import DaemonSpec
 from splitbrain.pytest_plugin import Runner
-from splitbrain.runs.kept_hosts import KeptHosts
+from splitbrain.runs.hosts.kept_hosts import KeptHosts
 
 pytestmark = pytest.mark.embedded
 

@@ -13,7 +13,7 @@ from splitbrain import catalog
 from splitbrain.cli.main import run_command
 from splitbrain.core.cluster_kind import Lazy
 from splitbrain.hunt.plans import plans_of
-from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.preparation.plan import PlanOptions
 
 PLUGIN = """
 from pathlib import Path

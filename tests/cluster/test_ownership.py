@@ -16,7 +16,7 @@ from splitbrain.cluster.ssh_cluster import clean
 from splitbrain.core.errors import HarnessError, SetupError
 from splitbrain.core.facets import DiskFault, FileCorruption, FileTrap
 from splitbrain.core.system import DaemonSpec
-from splitbrain.runs.node_data import keep_data
+from splitbrain.runs.hosts.node_data import keep_data
 
 pytestmark = pytest.mark.embedded
 

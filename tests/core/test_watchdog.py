@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
+from splitbrain.controller.background import in_background
 from splitbrain.core import system
 from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.plugin import members_of
 from splitbrain.core.plugin_calls import LONG_S, USUAL_S, Supervision, guard, supervised
 from splitbrain.core.watchdog import OverdueError, Step, TimeLimits, watched
-from splitbrain.runtime.background import in_background
 
 MEMBERS = members_of(system.System)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checking.check import show_path
+from splitbrain.verdicts.check import show_path
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/invalid-run.md").read_text()
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from jsonschema import Draft202012Validator, ValidationError
 
-from splitbrain.checking.check import show_path
 from splitbrain.cli.main import run_command
 from splitbrain.core.run import MatchedFinding
 from splitbrain.report.as_json import result_as_json
+from splitbrain.verdicts.check import show_path
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
 SCHEMA = json.loads((REFERENCE / "json-output.schema.json").read_text())

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from splitbrain import catalog, generators
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.core.workload import Load
 from splitbrain.runs.simulate import simulate
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 BLOCK = re.compile(r"Put this into `([^`]+)`:\n\n```python\n(.*?)```", re.DOTALL)
 PLAN = Plan(

@@ -17,7 +17,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.stored_run import require_hosts
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.formats import read_history
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 
 def event(process, kind, f, value):

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from scaling import scaled
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.verdict import Status
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 NAMES: dict[str, Callable[[int], object]] = {
     "numbers": lambda number: number,

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 
 class Row(NamedTuple):

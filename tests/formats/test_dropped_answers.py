@@ -7,8 +7,8 @@ from itertools import combinations, permutations
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.errors import MalformedHistoryError
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 
 @pytest.fixture

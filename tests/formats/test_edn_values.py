@@ -9,7 +9,6 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
@@ -17,6 +16,7 @@ from splitbrain.formats import edn_value as reader
 from splitbrain.formats import read_history
 from splitbrain.formats.edn import edn_value
 from splitbrain.formats.edn_value import read_edn, write_edn
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 odd_texts = st.sampled_from(
     [

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 Step = tuple[str, Value, Value]
 

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from splitbrain import History, judge
-from splitbrain.checking.check import CheckOptions, check_path, require_options
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
 from splitbrain.core.workload import known_facts
+from splitbrain.verdicts.check import CheckOptions, check_path, require_options
 from splitbrain.workloads.register import Register
 
 Step = tuple[str, Value, Value]

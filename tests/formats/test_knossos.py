@@ -11,13 +11,13 @@ from knossos_rules import knossos_accepts
 from scaling import scaled
 from small_histories import KEYS_ALIKE, small_histories
 
-from splitbrain.checking.check import export_history, judge
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import from_history
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import canonical
 from splitbrain.formats import read_history, write_history
+from splitbrain.verdicts.check import export_history, judge
 
 
 def refused(history):

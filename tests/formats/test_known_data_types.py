@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 from public_histories import DATA, MISSING
 
-from splitbrain.checking.check import CheckOptions, check_path, judge
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import from_history
 from splitbrain.core.verdict import Status
 from splitbrain.formats import read_history, write_history
+from splitbrain.verdicts.check import CheckOptions, check_path, judge
 
 KNOWN = {
     "bank.edn": ("bank", []),

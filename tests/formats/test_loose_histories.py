@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.errors import UsageError
 from splitbrain.formats import read_history
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 
 @pytest.fixture

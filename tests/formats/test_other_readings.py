@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.cli.main import run_command
 from splitbrain.core.verdict import Status
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 
 def write(path: Path, *steps: tuple) -> Path:

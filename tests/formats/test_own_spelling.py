@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checking.check import check_path
-from splitbrain.checking.options import CheckOptions
+from splitbrain.verdicts.check import check_path
+from splitbrain.verdicts.options import CheckOptions
 
 CHECKER = """
 from splitbrain.core.evidence import Need

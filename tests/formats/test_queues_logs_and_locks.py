@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status
 from splitbrain.formats import read_history, write_history
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 QUEUE = """
 {:process 0, :type :invoke, :f :enqueue, :value 1}

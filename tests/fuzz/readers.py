@@ -13,12 +13,12 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from zlib import crc32
 
-from splitbrain.checking.check import CheckOptions, check_path, show_path
 from splitbrain.core.errors import UsageError
 from splitbrain.core.journal import FRAME, MAGIC, MARK
 from splitbrain.core.resource_limits import Limits, within
 from splitbrain.formats import read_history
 from splitbrain.store.run_directory import read_resolved, read_schedule
+from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 
 LIMITS = Limits(time_s=20, memory_mb=1024)
 CORPUS = Path(__file__).parent.parent / "testdata/corpus"

@@ -13,7 +13,7 @@ from splitbrain.core.fault import Schedule
 from splitbrain.core.verdict import Status
 from splitbrain.gate.outcome import run_once
 from splitbrain.hunt.supported_workloads import is_simulated
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 BUGS = [bug for bug in catalog.bugs() if is_simulated(bug.system)]
 each_bug = pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)

@@ -20,7 +20,7 @@ from splitbrain.gate.findings import (
     update,
 )
 from splitbrain.gate.outcome import Outcome
-from splitbrain.runs.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 
 LOST = catalog.finding("redis-lost-writes")
 CONTROL = catalog.finding("redis-control")

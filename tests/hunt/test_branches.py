@@ -12,7 +12,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.hunt.branches import LEARNING_RUNS, Branches
 from splitbrain.hunt.plans import FIXED, SET_UP_RUNS, plan_in_turn
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 PLAN = Plan(
     system="redis", workload="register", nemeses=("kill",), cluster="embedded", time_limit_s=5.0

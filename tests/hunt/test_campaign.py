@@ -367,8 +367,8 @@ def workers_of(pid: int) -> list[str]:
 
 @pytest.mark.thorough
 def test_messages_are_recorded_on_request(tmp_path: Path) -> None:
-    from splitbrain.checking.check import show_path
     from splitbrain.store.run_directory import find_run, load_run
+    from splitbrain.verdicts.check import show_path
 
     done = run_cli("run", *QUIET_WORDS, "--messages", "--seed", "3", "--store", str(tmp_path))
     assert done.returncode == 0, done.stderr

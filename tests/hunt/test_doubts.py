@@ -10,7 +10,6 @@ from types import SimpleNamespace
 import pytest
 from sickly_store import BOUND_S, sickly_plan
 
-from splitbrain.checking.undecided import UndecidedOutage, undecided_outage
 from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.findings import Symptom
@@ -18,22 +17,23 @@ from splitbrain.core.history import History
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, Phase
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status, unknown
-from splitbrain.executors.job import ExecutorLostError, executed, packed
 from splitbrain.findings.incidents import Incident
 from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.runner import PoolRunner, in_this_process
 from splitbrain.hunt.search import search
 from splitbrain.hunt.trial import TrialResult
+from splitbrain.parallel.calls.job import ExecutorLostError, executed, packed
+from splitbrain.parallel.clusters import pool
+from splitbrain.parallel.clusters.call import Call
+from splitbrain.parallel.clusters.machine import Report
 from splitbrain.pytest_plugin import Hunted
 from splitbrain.report.hunt_ci_files import write_ci_files
 from splitbrain.runs.deadline import stopping_runs_when
 from splitbrain.runs.late_stop import LateStop
 from splitbrain.runs.simulate import simulate
 from splitbrain.store.summary_file import NO_FAULTS
-from splitbrain.workers import pool
-from splitbrain.workers.call import Call
-from splitbrain.workers.machine import Report
+from splitbrain.verdicts.undecided import UndecidedOutage, undecided_outage
 
 PLAN = Plan(system="raft", workload="register", cluster="embedded", nemeses=())
 DOWN = Failure("recovery", "no-recovery")

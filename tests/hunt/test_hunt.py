@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from splitbrain.checking.rules import Rule
 from splitbrain.cli.main import run_command
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
@@ -35,6 +34,7 @@ from splitbrain.report.many_runs import show_many_runs
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.shrinking.recheck import Presence, Recheck
 from splitbrain.store.summary_file import SummaryFile
+from splitbrain.verdicts.rules import Rule
 from splitbrain.web.summary_page import campaign_page
 
 PLAN = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=3.0)

@@ -15,7 +15,7 @@ from splitbrain.core.run import DRAWINGS, Plan
 from splitbrain.findings.earlier import EarlierFinding, folder_of, remember
 from splitbrain.hunt.plans import plan_in_turn, plans_of
 from splitbrain.hunt.supported_workloads import supported_workloads
-from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.preparation.plan import PlanOptions
 
 SMALL = ("--cluster", "sim", "--nodes", "3", "--time-limit", "4", "--rate", "40")
 

@@ -15,7 +15,7 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.run import DRAWINGS, Plan
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.run_directory import plan_from_value, plan_to_value
 from splitbrain.workloads.register import Register
 

@@ -16,7 +16,7 @@ from splitbrain.core.schedule_validation import require_startable
 from splitbrain.nemeses.drawing import draw
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 OWN = f"""

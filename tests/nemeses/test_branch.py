@@ -13,8 +13,8 @@ from splitbrain.core.fault import After, At, ClusterView, Fault, Schedule, refer
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS, Plan
 from splitbrain.nemeses.branch import Branch
-from splitbrain.runs.emulated import saved_steps
-from splitbrain.runs.prepare import drawn_later, prepare
+from splitbrain.runs.emulator.emulated import saved_steps
+from splitbrain.runs.preparation.prepare import drawn_later, prepare
 
 RARE = Fault(id="rare", kind="branch", start=At(1.0), params={"seed": 3})
 

@@ -11,6 +11,10 @@ import pytest
 from only_clients import SYSTEM, assignment
 
 from splitbrain import catalog
+from splitbrain.controller.clients.cancellations import LATE_S, Cancellations
+from splitbrain.controller.clients.client_processes import ClientProgram
+from splitbrain.controller.clients.interpreter import Interpreter
+from splitbrain.controller.clients.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.core.errors import NotInjectedYetError
 from splitbrain.core.evidence import from_journal
 from splitbrain.core.facets import Testbed
@@ -20,10 +24,6 @@ from splitbrain.core.operation import REGISTER, Operation, Outcome
 from splitbrain.generators import limit, once, repeat
 from splitbrain.pytest_plugin import Runner
 from splitbrain.runs import client_process
-from splitbrain.runtime.cancellations import LATE_S, Cancellations
-from splitbrain.runtime.client_processes import ClientProgram
-from splitbrain.runtime.interpreter import Interpreter
-from splitbrain.runtime.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.store.journal_file import JournalWriter, read_journal
 
 SLOW = """

@@ -12,10 +12,10 @@ from one_daemon import output, running, under
 from splitbrain.cluster.agent.name_patterns import NamePatterns
 from splitbrain.cluster.agent.open_files import MAPPED, POLLED
 from splitbrain.cluster.embedded.cluster import Embedded
+from splitbrain.controller.evidence.observer import Observer
 from splitbrain.core.observed import Observed
 from splitbrain.core.polling import tries
 from splitbrain.core.run import Plan
-from splitbrain.runtime.observer import Observer
 
 PRELUDE = """
 import ctypes, itertools, mmap, os, struct, sys, time, uuid

@@ -15,6 +15,7 @@ from splitbrain import catalog
 from splitbrain.catalog.builtins import NEMESES
 from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.checkers.protocols.members.outages import Outages
+from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
 from splitbrain.core.effects import OF_OLDER_RUNS, Effect, declared_effects
 from splitbrain.core.errors import ContractError
 from splitbrain.core.evidence import Evidence, Log
@@ -23,7 +24,6 @@ from splitbrain.core.fault_history import fault_lives
 from splitbrain.nemeses.adapter import NemesisAdapter
 from splitbrain.nemeses.varied_faults import only_ends_daemons
 from splitbrain.pytest_plugin import Runner
-from splitbrain.runtime.fault_scheduler import ActiveSchedule
 from splitbrain.system_under_test.schedules import fault, schedule
 
 NODES = ("n1", "n2", "n3")

@@ -12,7 +12,7 @@ from splitbrain.core.fault import After, At, DrawContext
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.nemeses.drawing import draw
 from splitbrain.nemeses.failover_schedule import FailoverEpisodes, least_load_s
-from splitbrain.runs.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.store.run_directory import plan_from_value
 
 NEMESES = [catalog.nemesis("partition"), catalog.nemesis("kill")]

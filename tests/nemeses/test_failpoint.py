@@ -9,11 +9,11 @@ import pytest
 from one_daemon import FAILPOINT_PORT, output, running, under
 
 from splitbrain import catalog
+from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.errors import HarnessError, NotInjectedYetError, UsageError
 from splitbrain.core.fault import At, Fault, Injection, ResolvedFault
 from splitbrain.core.polling import tries
 from splitbrain.core.system import System
-from splitbrain.runtime.testbed import make_testbed
 
 GOFAIL = f"""
 import http.server

@@ -13,6 +13,8 @@ from msgspec import structs
 
 import splitbrain
 from splitbrain.cluster.embedded import disk
+from splitbrain.controller.faults.outage_probe import OutageProbe
+from splitbrain.controller.faults.pacer import Pacer
 from splitbrain.core.effects import Effect
 from splitbrain.core.findings import Symptom, Trigger
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke
@@ -37,10 +39,8 @@ from splitbrain.planner.learned import with_learned
 from splitbrain.planner.planner import Planner
 from splitbrain.planner.repeats import Repeats
 from splitbrain.planner.weights import Weights
-from splitbrain.runs.plan import PlanOptions, make_plan
-from splitbrain.runs.prepare import prepare
-from splitbrain.runtime.outage_probe import OutageProbe
-from splitbrain.runtime.pacer import Pacer
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.service.watch import ServiceWatch
 
 NODES = ("n1", "n2", "n3")

@@ -14,8 +14,8 @@ from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.trial import TrialResult, try_plan
 from splitbrain.planner.fault_kinds import CRASH, experiment_of, kinds_of, plainest
 from splitbrain.planner.planner import Planner
-from splitbrain.runs.plan import PlanOptions, make_plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.prepare import prepare
 
 NEMESES = """
 from splitbrain.core.fault import After, At, Fault

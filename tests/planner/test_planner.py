@@ -26,8 +26,8 @@ from splitbrain.hunt.trial import SEARCH_S, TrialResult, prepare_for_hosts
 from splitbrain.planner.planner import Planner
 from splitbrain.planner.repeats import Repeats
 from splitbrain.planner.weights import Weights
-from splitbrain.runs.plan import PlanOptions
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.plan import PlanOptions
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.run_directory import plan_from_value, plan_to_value
 
 TEMPLATES = Path(splitbrain.hunt.__file__).parents[1] / "templates"

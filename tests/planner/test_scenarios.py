@@ -31,7 +31,7 @@ from splitbrain.planner.scenario_writer import ScenarioWriter
 from splitbrain.planner.situations import Situation, State, situations_of
 from splitbrain.planner.times import Times
 from splitbrain.planner.weights import USUAL_WEIGHTS
-from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.preparation.plan import PlanOptions
 
 GOLDEN = Path(__file__).parents[1] / "testdata/scenario_steps.txt"
 TIMES = Times(failover_s=1.0, failover_limit_s=4.0, recovery_bound_s=10.0, restart_s=0.5)

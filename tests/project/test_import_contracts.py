@@ -16,7 +16,7 @@ BROKEN = {
         ("core/value.py", "import splitbrain.store.run_directory"),
         ("core/value.py", "import splitbrain.deprecated.names"),
         ("generators/__init__.py", "import splitbrain.report"),
-        ("runtime/control.py", "import splitbrain.cluster"),
+        ("controller/control.py", "import splitbrain.cluster"),
         ("nemeses/partition.py", "import splitbrain.checkers"),
         ("checkers/every_run/stats.py", "import splitbrain.workloads"),
         ("report/console.py", "import splitbrain.catalog"),

@@ -6,8 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from splitbrain.checkers.every_run.stats import Stats
-from splitbrain.checking.check import judge
-from splitbrain.checking.warnings import warnings_of
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
@@ -20,6 +18,8 @@ from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import verdict_reasons
 from splitbrain.report.told_operations import told_operations
 from splitbrain.report.what_happened import step_lines, what_happened
+from splitbrain.verdicts.check import judge
+from splitbrain.verdicts.warnings import warnings_of
 
 MS = 1_000_000
 

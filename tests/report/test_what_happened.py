@@ -10,7 +10,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from splitbrain import catalog
-from splitbrain.checking.check import show_path
 from splitbrain.core.evidence import Evidence, Log, Trace
 from splitbrain.core.fault_history import FaultLife, by_beginning
 from splitbrain.core.history import History
@@ -22,6 +21,7 @@ from splitbrain.report.account import Account
 from splitbrain.report.fault_effect import effect_on, hit_text
 from splitbrain.report.what_happened import STEPS_SHOWN, StepKind, step_lines, what_happened
 from splitbrain.runs.simulate import simulate
+from splitbrain.verdicts.check import show_path
 
 MS = 1_000_000
 RELEASES = Path(__file__).parents[1] / "releases"

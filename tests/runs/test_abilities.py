@@ -13,8 +13,8 @@ from splitbrain.core.errors import ContractError
 from splitbrain.core.plugin import implemented
 from splitbrain.core.plugin_adapter import warnings_of
 from splitbrain.core.run import Plan
-from splitbrain.runs.plan import PlanOptions, make_plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.system_under_test.databases.etcd.system import Etcd
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 WORKLOAD = """
 from splitbrain.checkers.registers.linearizable import Linearizable

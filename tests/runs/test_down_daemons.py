@@ -8,13 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
+from splitbrain.controller import settler
+from splitbrain.controller.evidence import daemon_watch
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runtime import daemon_watch, settler
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 pytestmark = [pytest.mark.embedded, pytest.mark.thorough]
 

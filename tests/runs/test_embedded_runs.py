@@ -18,16 +18,16 @@ from pathlib import Path
 import pytest
 
 from splitbrain import catalog
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.cluster.embedded.state import parent
+from splitbrain.controller.evidence import fetcher
+from splitbrain.controller.evidence.fetcher import Fetcher
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runtime import fetcher
-from splitbrain.runtime.fetcher import Fetcher
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 pytestmark = pytest.mark.embedded
 

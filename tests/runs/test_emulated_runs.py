@@ -20,9 +20,11 @@ from typing import Any
 import pytest
 
 from splitbrain import catalog
-from splitbrain.checking.check import show_path
 from splitbrain.cli.main import run_command
 from splitbrain.cluster.replay.guest_files import NOT_NEEDED
+from splitbrain.controller.control import Control
+from splitbrain.controller.experiment import Experiment, RunOutcome
+from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.evidence import MACHINE
 from splitbrain.core.fault import BRANCH, At, Fault, Schedule
 from splitbrain.core.findings import Symptom
@@ -31,12 +33,10 @@ from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.value import Value
 from splitbrain.hunt.trial import shrink_stored
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.runs.emulated import as_stored, set_up_plan
-from splitbrain.runs.prepare import prepare
-from splitbrain.runtime.control import Control
-from splitbrain.runtime.experiment import Experiment, RunOutcome
-from splitbrain.runtime.lifecycle import Lifecycle
+from splitbrain.runs.emulator.emulated import as_stored, set_up_plan
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.run_directory import OWN_MACHINE, RunDirectory
+from splitbrain.verdicts.check import show_path
 
 BUG = ["--bug", "stale-read", "--seed", "0", "--cluster", "replay"]
 
@@ -74,7 +74,7 @@ class Machine:
 @pytest.fixture
 def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     found = Machine()
-    monkeypatch.setattr("splitbrain.runs.emulated.EmulatedLifecycle", found)
+    monkeypatch.setattr("splitbrain.runs.emulator.emulated.EmulatedLifecycle", found)
     monkeypatch.setattr("splitbrain.cluster.replay.preflight.require_programs", lambda *_: None)
     return found
 
@@ -230,7 +230,7 @@ PREPARE = """
 import sys
 from pathlib import Path
 from splitbrain import catalog
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 sys.path.append(sys.argv[1])
 from empty_releases import use_empty_releases

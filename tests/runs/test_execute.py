@@ -15,7 +15,6 @@ from types import ModuleType
 import pytest
 
 from splitbrain.catalog.plugins import load_reference
-from splitbrain.checking.check import CheckOptions, check_path, show_path
 from splitbrain.core.errors import HarnessError, SetupError, StoreError, UsageError
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan, RunResult
@@ -25,9 +24,10 @@ from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import about, verdict_reasons
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.plan import PlanOptions, make_plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.run_directory import RunDirectory
+from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 PLAN = Plan(
@@ -296,7 +296,7 @@ def test_a_system_that_refuses_everything_after_healing_is_dead_and_not_unknown(
 ) -> None:
     monkeypatch.setattr(memory.MemorySystem, "facts", {"recovery_bound_s": 1.0, "initial": None})
     # A refused connection after a kill may be a slow start, which overload would excuse.
-    monkeypatch.setattr("splitbrain.checking.overload.starved_s", lambda *_: 0.0)
+    monkeypatch.setattr("splitbrain.verdicts.overload.starved_s", lambda *_: 0.0)
 
     def die() -> None:
         if "kill" in memory.CONTROL.steps:

@@ -14,6 +14,8 @@ import pytest
 
 from splitbrain.cluster.local_agent import LocalAgent
 from splitbrain.cluster.ssh.control import SshHost
+from splitbrain.controller import stuck_agents
+from splitbrain.controller.background import in_background
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.polling import tries
@@ -21,8 +23,6 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runtime import stuck_agents
-from splitbrain.runtime.background import in_background
 
 DURABLE = f"{Path(__file__).parents[1]}/testdata/plugins/durable.py:Durable"
 DEADLINE_S = 120

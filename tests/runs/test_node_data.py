@@ -9,7 +9,7 @@ import pytest
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.cluster.embedded.user_namespace import has_one_id
 from splitbrain.core.system import DaemonSpec
-from splitbrain.runs.node_data import keep_data
+from splitbrain.runs.hosts.node_data import keep_data
 
 pytestmark = pytest.mark.embedded
 FILES = """

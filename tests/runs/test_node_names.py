@@ -15,7 +15,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 PLAN = Plan(

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 pytestmark = [pytest.mark.embedded, pytest.mark.thorough]
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from splitbrain import DaemonSpec
-from splitbrain.runs.python_files import python_files
+from splitbrain.runs.preparation.python_files import python_files
 
 PYTHON = {"app/.venv", "local/bin", "pythons/3.12", "pythons/3.12.1", "one/src", "an other"}
 

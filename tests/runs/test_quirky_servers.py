@@ -11,7 +11,7 @@ from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 pytestmark = pytest.mark.embedded
 

@@ -12,7 +12,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.early_stop import require_streamed
 from splitbrain.runs.execute import execute
-from splitbrain.runs.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 
 LIMIT_S = 8.0
 

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.controller.control import Control
 from splitbrain.core.run import Plan
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runtime.control import Control
 
 LIMIT_S = 100.0
 

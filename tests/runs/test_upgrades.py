@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
+from splitbrain.controller.faults.upgrade import Upgrades
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import prepare
-from splitbrain.runtime.upgrade import Upgrades
+from splitbrain.runs.preparation.prepare import prepare
 
 SYSTEM = f"{Path(__file__).parents[1]}/testdata/plugins/released.py:Released"
 PLAN = Plan(system=SYSTEM, workload="register", node_count=2, time_limit_s=8.0, release="1.0")

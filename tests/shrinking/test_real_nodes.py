@@ -30,12 +30,12 @@ from splitbrain.core.scenario import (
 )
 from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown, valid
 from splitbrain.findings.incidents import Incident
+from splitbrain.parallel.clusters.pool import Run
 from splitbrain.shrinking.attempts import Attempt, Attempts, attempt_of
 from splitbrain.shrinking.excerpts import Candidate, excerpts_of
 from splitbrain.shrinking.fault_search import NO_FAULTS, FaultSearch, Tried
 from splitbrain.shrinking.other_failures import OtherFailures
 from splitbrain.shrinking.recheck import MISS_CHANCE, Presence, repeat, required_runs
-from splitbrain.workers.pool import Run
 
 LOST = Symptom("linearizable", "lost-write")
 OVERHEAD_S = 4.0

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from splitbrain.core.run import Plan
-from splitbrain.executors import open_executor
 from splitbrain.hunt.campaign import Campaign
 from splitbrain.hunt.runner import ExecutorRunner
 from splitbrain.hunt.search import search
+from splitbrain.parallel.calls import open_executor
 from splitbrain.signals import collected_interrupts
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from splitbrain.runs import local_files
+from splitbrain.runs.preparation import local_files
 
 _FILES = (
     *("bin/mongod", "bin/mysqld", "bin/valkey-server"),

@@ -15,7 +15,7 @@ from splitbrain.cluster.packages import missing_here
 from splitbrain.core.host import Topology
 from splitbrain.core.run import Plan
 from splitbrain.releases.cache import has_release
-from splitbrain.runs.local_files import mount_files, use_home, with_release
+from splitbrain.runs.preparation.local_files import mount_files, use_home, with_release
 
 
 @contextlib.contextmanager

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from splitbrain.controller.clients.client_process import Assignment
 from splitbrain.core.operation import REGISTER
-from splitbrain.runtime.client_process import Assignment
 
 SYSTEM = """
 class OnlyClients:

@@ -8,8 +8,8 @@ from contextlib import closing
 import pytest
 
 from splitbrain import ConnectedClient, Fail, Info, Meaning, Ok
+from splitbrain.controller.clients.client_thread import call_client, open_client
 from splitbrain.core.client import with_addresses
-from splitbrain.runtime.client_thread import call_client, open_client
 
 ADDRESSES = {"n1": "127.0.0.1", "n2": "127.0.0.2"}
 

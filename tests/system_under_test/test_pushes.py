@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from splitbrain.cluster.sim.simulator import Simulator
+from splitbrain.controller.clients.virtual_listener import VirtualListener
 from splitbrain.core.client import (
     Answer,
     NoReply,
@@ -26,7 +27,6 @@ from splitbrain.core.client import (
     Unreachable,
 )
 from splitbrain.core.simulated import OnlySimulated
-from splitbrain.runtime.virtual_listener import VirtualListener
 from splitbrain.system_under_test.reference.connection import Connection
 from splitbrain.system_under_test.reference.node import bundle
 from splitbrain.system_under_test.reference.node.effects import (

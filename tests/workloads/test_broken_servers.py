@@ -13,7 +13,7 @@ from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS, WORKLOADS
 from splitbrain.cli.main import run_command
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status, found_anomalies
-from splitbrain.runs.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.simulate import simulate
 
 SERVER = f"{Path(__file__).with_name('racy_server.py')}:RacyServer"

@@ -22,7 +22,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.core.workload import Load
 from splitbrain.generators import simulate
 from splitbrain.hunt.seeded_plan import plan_of_seed
-from splitbrain.runs.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.simulate import simulate as simulate_run
 from splitbrain.store.run_directory import plan_from_value, plan_to_value
 

@@ -16,8 +16,8 @@ from splitbrain.planner.planner import Planner
 from splitbrain.report.clues import clue_sections, clues_of
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.plan import PlanOptions, make_plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.replay import load_replay
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.stored_run import shrink

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 
 @pytest.mark.parametrize(

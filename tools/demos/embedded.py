@@ -25,7 +25,6 @@ from rich.table import Table
 from rich.text import Text
 
 from splitbrain import catalog
-from splitbrain.checking.check import show_path
 from splitbrain.cluster.embedded import cluster as embedded
 from splitbrain.core.bug import PlantedBug
 from splitbrain.core.exit_code import FAILED, INVALID, VALID
@@ -33,6 +32,7 @@ from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status, found_anomalies
 from splitbrain.demos import run_demo
 from splitbrain.store.run_directory import find_run
+from splitbrain.verdicts.check import show_path
 
 SEED = 7
 BUGS = ("stale-read", "forgotten-vote", "unverified-commit")

@@ -8,11 +8,11 @@ from dataclasses import replace
 from itertools import takewhile
 from statistics import fmean
 
-from splitbrain.executors import Executor, open_executor, run_calls
-from splitbrain.executors.executor import SerialExecutor
 from splitbrain.gate.outcome import Outcome
 from splitbrain.gate.results import StoredOutcomes
 from splitbrain.gate.task import Kind, Task
+from splitbrain.parallel.calls import Executor, open_executor, run_calls
+from splitbrain.parallel.calls.executor import SerialExecutor
 from splitbrain.signals import collected_interrupts
 
 ROUND = 5

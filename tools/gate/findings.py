@@ -22,7 +22,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.gate.arguments import Parser, count, names, run_command
 from splitbrain.gate.outcome import Outcome, run_once
-from splitbrain.runs.local_files import with_release
+from splitbrain.runs.preparation.local_files import with_release
 
 PAGE = Path("benchmarks/findings.md")
 BEGIN = "<!-- `make findings` writes from here -->"

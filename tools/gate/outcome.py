@@ -20,7 +20,7 @@ from splitbrain.hunt.runner import in_this_process
 from splitbrain.hunt.search import search
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.preparation.plan import PlanOptions
 from splitbrain.shrinking.stored_run import processor_s
 
 LONGEST_S = 256.0

@@ -24,7 +24,6 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.run import Plan
-from splitbrain.executors import open_executor, run_calls
 from splitbrain.findings.grouping import Finding
 from splitbrain.gate.arguments import Parser, count, names, run_command
 from splitbrain.gate.outcome import seed_of_run
@@ -34,9 +33,10 @@ from splitbrain.hunt.plans import plan_in_turn, plans_of
 from splitbrain.hunt.runner import in_this_process
 from splitbrain.hunt.search import search
 from splitbrain.hunt.trial import TrialResult
+from splitbrain.parallel.calls import open_executor, run_calls
 from splitbrain.planner.planner import Planner
 from splitbrain.planner.weights import RULES, USUAL_WEIGHTS
-from splitbrain.runs.plan import PlanOptions
+from splitbrain.runs.preparation.plan import PlanOptions
 
 PLANNER, RANDOM, CORRECT = "planner", "random", "correct"
 

@@ -20,7 +20,6 @@ from threading import Event
 
 import msgspec
 
-from splitbrain.checking.check import show_path
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.verdict import Status
@@ -30,6 +29,7 @@ from splitbrain.gate.released_bugs import BUGS, DEBIAN, ReleasedBug
 from splitbrain.report.durations import clock_text
 from splitbrain.store.result_file import result_from_value
 from splitbrain.store.summary_file import HuntSummary
+from splitbrain.verdicts.check import show_path
 
 BEGIN, END = "<!-- `make recall` writes from here -->", "<!-- to here -->"
 _HEADINGS = ("", "bug", "release", "found after", "repaired release", "why it was missed")

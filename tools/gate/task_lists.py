@@ -7,6 +7,7 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from splitbrain import catalog
+from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.bug import PlantedBug
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
@@ -15,7 +16,6 @@ from splitbrain.core.simulated import Simulated, SimulatedCluster
 from splitbrain.core.value import Value
 from splitbrain.gate.task import Kind, Task
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
-from splitbrain.runtime.testbed import make_testbed
 
 SIM = "sim"
 LOAD = Plan(

@@ -15,7 +15,7 @@ class Replay(Embedded):
     """A cluster whose runs take place as a whole in an emulated machine.
 
     This object only describes it: the hosts exist in the machine, where the program
-    `splitbrain.runs.guest` brings them up.
+    `splitbrain.runs.emulator.guest` brings them up.
     """
 
     name = "replay"

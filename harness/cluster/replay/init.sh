@@ -24,7 +24,7 @@ stty -F /dev/ttyS1 raw -echo
 chrt --idle 0 idle &
 # shellcheck disable=SC1091 # written when the image is made
 . /etc/splitbrain-python
-"$PYTHON" -m splitbrain.runs.guest
+"$PYTHON" -m splitbrain.runs.emulator.guest
 echo "ended with status $?"
 echo b >/proc/sysrq-trigger # with QEMU's -no-reboot: off
 sleep 60

@@ -5,7 +5,7 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 SHORTEST = """
 class Client:

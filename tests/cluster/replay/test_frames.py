@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.runs import guest
-from splitbrain.runs.emulated import EmulatedLifecycle
-from splitbrain.runtime.control import Control
+from splitbrain.controller.control import Control
+from splitbrain.runs.emulator import guest
+from splitbrain.runs.emulator.emulated import EmulatedLifecycle
 
 _SENT = [(guest.SAID, b"two\nlines"), (guest.FILES, bytes(range(256))), (guest.OUTCOME, b"")]
 

@@ -126,7 +126,7 @@ def test_slow_systems_are_announced_before_the_machine_is_made(
 
     monkeypatch.setattr(preflight, "require_programs", lambda *_: None)
     monkeypatch.setattr(Replay, "require_packages", lambda *_: None)
-    monkeypatch.setattr("splitbrain.runs.emulated.ensure_image", make_no_image)
+    monkeypatch.setattr("splitbrain.runs.emulator.emulated.ensure_image", make_no_image)
     run_command(["run", "--cluster", "replay", "--system", system, "--store", str(tmp_path)])
     captured = capsys.readouterr()
     output = " ".join((captured.out + captured.err).split())

@@ -17,7 +17,7 @@ from splitbrain.core.operation import Operation
 from splitbrain.core.run import RunResult
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 
 
 def _run(store: Path, seed: int, *faults: Fault) -> RunResult:

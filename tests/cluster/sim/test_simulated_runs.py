@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from splitbrain import catalog
-from splitbrain.checking.check import CheckOptions, check_path
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan, RunResult
@@ -21,8 +20,9 @@ from splitbrain.core.simulated import Simulated, SimulatedCluster
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate
+from splitbrain.verdicts.check import CheckOptions, check_path
 
 KINDS = ("partition", "packets", "kill", "pause", "clock", "restart", "reboot", "power", "disk")
 PLAN = Plan(

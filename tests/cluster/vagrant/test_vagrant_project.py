@@ -21,12 +21,12 @@ from splitbrain.cluster.vagrant import private_network
 from splitbrain.cluster.vagrant.box import packaged_file
 from splitbrain.cluster.vagrant.private_network import parse_addresses, peer_addresses
 from splitbrain.cluster.vagrant.project import open_project, selected_machines
+from splitbrain.controller.faults.episode_player import without_time_limit
 from splitbrain.core.errors import HarnessError, SetupError, UsageError
 from splitbrain.hunt.plans import plans_of
 from splitbrain.hunt.seeded_plan import plan_of_seed
-from splitbrain.runs.plan import PlanOptions, make_plan
-from splitbrain.runs.prepare import prepare
-from splitbrain.runtime.episode_player import without_time_limit
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.prepare import prepare
 
 STATES = {"db1": "running", "db2": "poweroff", "web": "not_created"}
 # It answers with the file that is named like the command, in the folder where it runs.

@@ -29,7 +29,7 @@ from splitbrain.core.polling import tries
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.workload import Load
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.system_under_test.commands.assertions import DaemonOutput
 
 LOAD = Load(seed=1, nodes=("n1",), concurrency=4, time_limit_s=10, rate_hz=1e6)

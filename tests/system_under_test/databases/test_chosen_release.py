@@ -8,7 +8,7 @@ from splitbrain import catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
 from splitbrain.releases.debian import is_packaged
-from splitbrain.runs import upgrade_releases
+from splitbrain.runs.preparation import upgrade_releases
 from splitbrain.system_under_test.databases.redis.system import Redis
 
 VERSIONS = {

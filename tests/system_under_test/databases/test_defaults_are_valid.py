@@ -15,7 +15,6 @@ import pytest
 from one_node import require_packages
 
 from splitbrain import catalog
-from splitbrain.checking.checked_level import with_level
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.fault_history import fault_lives
@@ -25,8 +24,9 @@ from splitbrain.core.verdict import found_anomalies
 from splitbrain.core.workload import Load
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.plan import PlanOptions, make_plan
-from splitbrain.runs.prepare import prepare, vocabulary_of
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.prepare import prepare, vocabulary_of
+from splitbrain.verdicts.checked_level import with_level
 
 VARIANTS = {"quorum-register", "causal-chains", "long-fork", "monotonic"}
 """These use the same clients as other workloads, so only systems that start at once run them."""

@@ -9,7 +9,7 @@ from splitbrain import catalog
 from splitbrain.core.verdict import found_anomalies
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 
 pytestmark = pytest.mark.embedded
 

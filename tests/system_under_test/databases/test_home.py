@@ -15,8 +15,8 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.run import Plan
 from splitbrain.releases.cache import fetch_release, has_release, release_path
-from splitbrain.runs.local_files import with_release
-from splitbrain.runs.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.local_files import with_release
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.system_under_test.client.home import program, program_directory
 from splitbrain.system_under_test.databases.etcd.system import Etcd
 

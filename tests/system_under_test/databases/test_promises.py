@@ -7,7 +7,7 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.guarantee import UNPROMISED, CheckedLevel
 from splitbrain.core.run import Plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.replay import load_replay
 from splitbrain.store.run_directory import create_run
 from splitbrain.version import __version__

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.core.guarantee import CheckedLevel, Source
 from splitbrain.core.run import Plan
-from splitbrain.runs.prepare import prepare
+from splitbrain.runs.preparation.prepare import prepare
 
 pytestmark = pytest.mark.usefixtures("empty_releases")
 

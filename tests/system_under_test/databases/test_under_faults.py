@@ -19,7 +19,7 @@ from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status, found_anomalies
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
-from splitbrain.runs.plan import PlanOptions, make_plan
+from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 
 DATABASES = sorted({finding.system for finding in catalog.findings()})
 CONTROLS = {

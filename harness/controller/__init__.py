@@ -1,0 +1,1 @@
+"""What the controller does while the nodes are up. `lifecycle` leads through the phases."""

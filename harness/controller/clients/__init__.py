@@ -1,0 +1,1 @@
+"""Performs the operations of a generator: in threads, in processes or in virtual time."""

@@ -1,0 +1,195 @@
+"""A client process: an operating-system process that hosts part of a run's clients.
+
+It receives the Invoke records of operations that are already in the journal, performs each client's
+operations in a thread of its own, and returns records that are ready for the journal. It writes no
+files and exits with its parent.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import struct
+import sys
+import threading
+from collections import deque
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from socket import socket
+from typing import Any, NoReturn
+
+import msgspec
+
+from splitbrain.controller.clients.client_thread import ClientThreads
+from splitbrain.core.client import ClientFactory
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.host import Topology
+from splitbrain.core.journal import FRAME, Complete, Invoke, Note, Observe, encode
+from splitbrain.core.operation import Vocabulary
+from splitbrain.core.roles import Role
+from splitbrain.linux import children_of, keep_to_one_processor
+
+RECEIVE_BYTES = 64 * 1024
+
+TASK = struct.Struct("<QQdI")
+"""Header of an Invoke record: its index, process, short timeout (see `Task`) and bytes."""
+
+
+class Assignment(msgspec.Struct, frozen=True, kw_only=True):
+    """The clients that a client process creates, and their limits."""
+
+    system: str
+    options: Mapping[str, Any]
+    home: str | None = None
+    seed: int
+    vocabulary: Vocabulary
+    addresses: Mapping[str, str]
+    pace: float
+    loses_unsynced: bool
+    concurrency: int
+    """Number of workers in the run; process numbers that are equal modulo it belong to one worker.
+    """
+    timeout_s: float
+    limit_s: float
+    """Time after which an operation is given up."""
+    roles: Mapping[str, Role] = {}
+    index: int = 0
+    """Index of this client process, from 0."""
+
+    @property
+    def topology(self) -> Topology:
+        """Return the addresses of the nodes; client processes cannot control hosts."""
+        return Topology(
+            addresses=self.addresses,
+            pace=self.pace,
+            loses_unsynced=self.loses_unsynced,
+            roles=self.roles,
+        )
+
+
+class Ready(msgspec.Struct, tag="ready", frozen=True):
+    """Clients can be created from now on, or, if `error` is set, no more can be."""
+
+    error: str | None = None
+
+
+class Opened(msgspec.Struct, tag="opened", frozen=True):
+    """Whether a client could be opened for an operation, named by the index of its Invoke."""
+
+    invoke: int
+    is_open: bool
+
+
+ProcessMessage = Complete | Observe | Note | Opened | Ready
+"""Messages from a client process; those that are journal records are written unchanged."""
+
+_decode_message = msgspec.json.Decoder(ProcessMessage).decode
+_decode_invoke = msgspec.json.Decoder(Invoke).decode
+
+
+def split_messages(data: bytes) -> tuple[list[tuple[ProcessMessage, bytes]], bytes]:
+    """Return the complete messages, each with its bytes, and the bytes of an incomplete one."""
+    messages = []
+    at, end, head = 0, len(data), FRAME.size
+    while (payload := at + head) <= end:
+        after = payload + FRAME.unpack_from(data, at)[1]
+        if after > end:
+            break
+        messages.append((_decode_message(data[payload:after]), data[at:after]))
+        at = after
+    return messages, data[at:]
+
+
+def split_tasks(data: bytes) -> tuple[list[tuple[int, int, float, bytes]], bytes]:
+    """Return header and Invoke record of each operation, and any incomplete bytes."""
+    tasks = []
+    at = 0
+    while at + TASK.size <= len(data):
+        index, process, short_s, length = TASK.unpack_from(data, at)
+        begin = at + TASK.size
+        if begin + length > len(data):
+            break
+        at = begin + length
+        tasks.append((index, process, short_s, data[begin:at]))
+    return tasks, data[at:]
+
+
+def serve_clients(connection: socket, factory: ClientFactory, assignment: Assignment) -> None:
+    """Perform operations until the parent sends no more, then close all clients."""
+    keep_to_one_processor(assignment.index)
+    outbox = Outbox(connection)
+    outbox.put(encode(Ready()))
+    clients = ClientThreads(factory, assignment.concurrency, assignment.timeout_s, outbox)
+    limit_ns = int(assignment.limit_s * 1e9)
+    with suppress(ConnectionError):
+        for index, process, short_s, frame in _received_tasks(connection):
+            invoke = _decode_invoke(frame[FRAME.size :])
+            assert invoke.node is not None
+            deadline_ns = invoke.time_ns + limit_ns
+            task = (index, invoke.f, invoke.key, invoke.argument, deadline_ns, short_s)
+            clients.perform(process, invoke.node, task)
+            try:
+                clients.start()
+            except HarnessError as error:
+                outbox.put(encode(Ready(error=str(error))))
+                break
+    clients.close()
+
+
+def _received_tasks(connection: socket) -> Iterator[tuple[int, int, float, bytes]]:
+    data = b""
+    while more := connection.recv(RECEIVE_BYTES):
+        tasks, data = split_tasks(data + more)
+        yield from tasks
+
+
+class Outbox:
+    """Sends the messages of several threads in order; one thread at a time sends for all."""
+
+    def __init__(self, connection: socket) -> None:
+        self._connection = connection
+        self._waiting: deque[bytes] = deque()
+        self._sending = threading.Lock()
+
+    def put(self, frame: bytes) -> None:
+        """Send a frame, or queue it for the thread that is sending; ignore a closed connection."""
+        self._waiting.append(frame)
+        while self._waiting and self._sending.acquire(blocking=False):
+            try:
+                frames = [self._waiting.popleft() for _ in range(len(self._waiting))]
+                self._connection.sendall(b"".join(frames))
+            except OSError:
+                return
+            finally:
+                self._sending.release()
+
+    def opened(self, index: int, is_open: bool) -> None:
+        self.put(encode(Opened(index, is_open)))
+
+    def completed(self, record: Complete, frame: bytes) -> None:
+        self.put(frame)
+
+    def pushed(self, record: Observe | Note, frame: bytes) -> None:
+        self.put(frame)
+
+
+def ignore_signals() -> None:
+    """Ignore Ctrl-C, SIGTERM and SIGHUP, which the parent handles; children get them as usual."""
+    signals = (signal.SIGINT, signal.SIGHUP, signal.SIGTERM)
+    for number in signals:
+        signal.signal(number, lambda _number, _frame: None)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, signals)
+
+
+def end_process() -> NoReturn:
+    """Exit at once, even if clients are busy, and kill the programs that they started."""
+    for child in children_of("self"):
+        with suppress(OSError):
+            if os.getpgid(child) == child:  # its descendants share the group and would survive
+                os.killpg(child, signal.SIGKILL)
+            else:
+                os.kill(child, signal.SIGKILL)
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(OSError, ValueError):
+            stream.flush()
+    os._exit(0)

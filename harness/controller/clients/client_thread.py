@@ -1,0 +1,199 @@
+"""Client threads: each calls the client of one process of a run, and contains its exceptions."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from pathlib import Path
+from queue import SimpleQueue
+from typing import Protocol
+
+from splitbrain.controller.clients.awaited_client import blocking
+from splitbrain.controller.clients.completion import completion, observation, raised
+from splitbrain.controller.clients.wake_up import WakeUp
+from splitbrain.core.client import Client, ClientFactory, Fail, Info, Ok, Reply, Sink, Streaming
+from splitbrain.core.crash import BAD_REPLY
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.journal import Complete, Note, Observe
+from splitbrain.core.value import Value
+
+CLOSE_LIMIT_S = 5.0
+
+Task = tuple[int, str, Value, Value, int, float]
+"""An operation: the index of its Invoke, function, key and argument, when it is given up, and a
+timeout in place of the usual one, or 0."""
+
+Alarm = tuple[float, Callable[[], None]]
+"""What a client's thread is to call after so many seconds, unless it has an operation by then."""
+
+_now = time.monotonic_ns
+
+
+class ClientEvents(Protocol):
+    """Receives what the clients of several threads do."""
+
+    def opened(self, index: int, is_open: bool) -> None:
+        """A client was opened, or could not be, for the operation with this index."""
+
+    def completed(self, record: Complete, frame: bytes) -> Alarm | None:
+        """An operation has completed. frame: the record's bytes."""
+
+    def pushed(self, record: Observe | Note, frame: bytes) -> None:
+        """A client received a push."""
+
+
+class ClientThread(threading.Thread):
+    """Performs the operations of one process; an unknown outcome ends it."""
+
+    def __init__(
+        self,
+        process: int,
+        node: str,
+        factory: ClientFactory,
+        timeout_s: float,
+        results: ClientEvents,
+    ) -> None:
+        super().__init__(name=f"process-{process}", daemon=True)
+        self.process = process
+        self._tasks: SimpleQueue[Task | None] = SimpleQueue()
+        self._wake_up = WakeUp()
+        self._awaits_alarm = False
+        self._node = node
+        self._factory = factory
+        self._timeout_s = timeout_s
+        self._results = results
+        self._client: Client | None = None
+
+    def give(self, task: Task | None) -> None:
+        """Add an operation; None ends the thread."""
+        self._tasks.put(task)
+        if self._awaits_alarm:
+            self._wake_up.set()
+
+    def run(self) -> None:
+        completed, next_task, timeout_s = self._results.completed, self._tasks.get, self._timeout_s
+        while (task := next_task()) is not None:
+            index, f, key, argument, deadline_ns, short_s = task
+            client = self._client or self._open(index, deadline_ns)
+            if isinstance(client, Fail):
+                reply: Reply = client
+            else:
+                reply = call_client(client, f, key, argument, short_s or timeout_s)
+            record, frame = completion(index, reply, _now())
+            alarm = completed(record, frame)
+            if record.outcome == "info":
+                break
+            if alarm is not None:
+                self._await_alarm(*alarm)
+        if self._client is not None:
+            close_client(self._client)
+
+    def _await_alarm(self, delay_s: float, ring: Callable[[], None]) -> None:
+        """Wait and call `ring`. That may be early, after a wake-up that came late for the last."""
+        self._awaits_alarm = True
+        if self._tasks.empty():
+            self._wake_up.wait(delay_s)
+        self._awaits_alarm = False
+        if self._tasks.empty():
+            ring()
+
+    def _open(self, index: int, deadline_ns: int) -> Client | Fail:
+        opened = open_client(self._factory, self._node, self.process, self._sink)
+        self._results.opened(index, not isinstance(opened, Fail))
+        if isinstance(opened, Fail):
+            return opened
+        self._client = opened
+        return opened if _now() <= deadline_ns else Fail("given up before it was sent")
+
+    def _sink(self, f: str, key: Value, value: Value) -> None:
+        self._results.pushed(*observation(self.process, f, key, value, _now()))
+
+
+class ClientThreads:
+    """The client threads of a run's workers, one for each; a worker's next process has a new one.
+
+    concurrency: the number of workers; process numbers that are equal modulo it belong to one.
+    """
+
+    def __init__(
+        self, factory: ClientFactory, concurrency: int, timeout_s: float, results: ClientEvents
+    ) -> None:
+        self._factory = factory
+        self._concurrency = concurrency
+        self._timeout_s = timeout_s
+        self._results = results
+        self._threads: dict[int, ClientThread] = {}
+        self._new: list[ClientThread] = []
+
+    def perform(self, process: int, node: str, task: Task) -> None:
+        """Let the thread of a process perform an operation; `start` starts a new one."""
+        worker = process % self._concurrency
+        thread = self._threads.get(worker)
+        if thread is None or thread.process != process:
+            if thread is not None:
+                thread.give(None)
+            thread = ClientThread(process, node, self._factory, self._timeout_s, self._results)
+            self._threads[worker] = thread
+            self._new.append(thread)
+        thread.give(task)
+
+    def start(self) -> None:
+        """Start new threads, in the caller's network namespace.
+
+        Raises: HarnessError when there can be no more.
+        """
+        while self._new:
+            try:
+                self._new.pop().start()
+            except RuntimeError as error:
+                message = f"the system gives no thread for a client: {error}"
+                raise HarnessError(message, advice="use a lower --concurrency") from error
+
+    def close(self, processes: Collection[int] | None = None) -> None:
+        """Close all clients; wait only for those of `processes`, by default for all."""
+        deadline_s = time.monotonic() + CLOSE_LIMIT_S
+        for thread in self._threads.values():
+            thread.give(None)
+        for thread in self._threads.values():
+            if thread.is_alive() and (processes is None or thread.process in processes):
+                thread.join(max(0.0, deadline_s - time.monotonic()))
+
+
+def open_client(factory: ClientFactory, node: str, session: int, sink: Sink) -> Client | Fail:
+    """Return an open client, or a Fail with the reason: nothing was sent in that case."""
+    client: Client | None = None
+    try:
+        client = blocking(factory())
+        client.open(node, session)
+        if isinstance(client, Streaming):
+            client.listen(sink)
+    except BaseException as error:  # noqa: BLE001 - the next operation tries again
+        if client is not None:
+            close_client(client)
+        return Fail(f"cannot open: {raised(error)}")
+    return client
+
+
+def call_client(client: Client, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:
+    """Invoke an operation; an exception that escapes leaves its outcome unknown."""
+    try:
+        reply = client.invoke(f, key, argument, timeout_s)
+        return reply if isinstance(reply, (Ok, Fail, Info)) else _no_reply(client, reply)
+    except BaseException as error:  # noqa: BLE001 - whatever it was, it may have happened
+        return Info(raised(error))
+
+
+def _no_reply(client: Client, reply: object) -> Info:
+    """Return an Info that names the invalid reply's type and where `invoke` is defined."""
+    error = f"{BAD_REPLY}{type(reply).__name__} is not Ok, Fail or Info"
+    code = getattr(getattr(client, "__wrapped__", client).invoke, "__code__", None)
+    location = f" ({Path(code.co_filename).name}, line {code.co_firstlineno})" if code else ""
+    return Info(f"{error}{location}")
+
+
+def close_client(client: Client) -> None:
+    """Close a client and ignore any exception."""
+    with suppress(BaseException):
+        client.close()

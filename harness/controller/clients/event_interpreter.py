@@ -1,0 +1,465 @@
+"""Schedules workers: each takes its next step from the generator when that is due.
+
+Nothing here waits or locks. A clock, real or simulated, calls back; subclasses send operations to
+clients, and call `_complete` when one has ended. So all interpreters decide alike in the same
+situation.
+"""
+
+from __future__ import annotations
+
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, cast
+
+from splitbrain.controller.clients.completion import one_line, unknown
+from splitbrain.core.client import ABSENT, READS
+from splitbrain.core.crash import definition_location, located_error
+from splitbrain.core.errors import ESCAPES, ContractError, HarnessError, PluginError, UsageError
+from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
+from splitbrain.core.journal import LATE_REPLY, Complete, Invoke, Note, encode
+from splitbrain.core.operation import Outcome
+from splitbrain.core.value import Value, canonical, require_value
+from splitbrain.store.journal_file import Journal
+
+FIRST_PAUSE_S = 0.001
+LONGEST_PAUSE_S = 0.064
+OPEN_PAUSE_S = 0.05
+GOES_ON_NS = 100_000_000
+
+_SCALARS: Final = (type(None), bool, int, str)
+_thread: Final = threading.get_ident
+_OUTCOMES: Final = {outcome.value: outcome for outcome in Outcome}
+
+
+class Worker:
+    """One process at a time, its current operation, and what it waits for.
+
+    held: operation taken from the generator and not completed yet.
+    invoke_index: index of its Invoke in the journal; None before that is written.
+    deadline_ns: when its operation is given up.
+    failures: number of consecutive operations that were not OK.
+    invoked_ns: when its operation was invoked.
+    succeeded_in_s: how long its last operation took in real time; 0 if that was not OK.
+    cannot_open: the last attempt to open a client failed.
+    key: the key of its last operation.
+    turn: number of the current wait; callbacks scheduled for an earlier one are stale.
+    waits, waits_fixed: it waits for an event or for a moment, which is fixed or not.
+    alarm_ns: when it takes its next step at the latest, by the clock.
+    left: it has left the phase.
+    """
+
+    __slots__ = (
+        "alarm_ns",
+        "cannot_open",
+        "deadline_ns",
+        "failures",
+        "held",
+        "invoke_index",
+        "invoked_ns",
+        "key",
+        "left",
+        "node",
+        "number",
+        "process",
+        "succeeded_in_s",
+        "turn",
+        "waits",
+        "waits_fixed",
+    )
+
+    def __init__(self, number: int, node: str) -> None:
+        self.number = self.process = number
+        self.node = node
+        self.held: Invocation | None = None
+        self.invoke_index: int | None = None
+        self.key: Value = None
+        self.deadline_ns = self.invoked_ns = self.failures = self.turn = 0
+        self.succeeded_in_s = 0.0
+        self.cannot_open = self.waits = self.waits_fixed = False
+        self.alarm_ns: int | None = None
+        self.left = True
+
+    @property
+    def pause_s(self) -> float:
+        """Pause after a failure, which grows with the number of consecutive failures."""
+        pause_s: float = min(FIRST_PAUSE_S * 2 ** min(self.failures - 1, 16), LONGEST_PAUSE_S)
+        return max(pause_s, OPEN_PAUSE_S) if self.cannot_open else pause_s
+
+
+class EventInterpreter(ABC):
+    """All workers of a run, and the generator that they step.
+
+    Worker w talks to nodes[w mod n]. It starts as process w; after an operation with an unknown
+    outcome it continues as a process with a new number, the old one plus the concurrency.
+
+    now: returns the time.
+    after: calls a function after a delay in nanoseconds, ordered by time, then by request.
+    limit_s: total time limit of an operation.
+    fixed_ns: delay after which workers that wait for a fixed moment learn of an event.
+    """
+
+    def __init__(
+        self,
+        *,
+        now: Callable[[], int],
+        after: Callable[..., None],
+        journal: Journal,
+        nodes: Sequence[str],
+        concurrency: int,
+        limit_s: float,
+        fixed_ns: int,
+    ) -> None:
+        if concurrency < 1 or not nodes:
+            raise UsageError(
+                f"{concurrency} workers at {len(nodes)} nodes can do nothing: one is the least"
+            )
+        self._now = now
+        self._after = after
+        self._journal = journal
+        self._concurrency = concurrency
+        self._limit_ns = int(limit_s * 1e9)
+        self._fixed_ns = fixed_ns
+        self._workers = [
+            Worker(number, nodes[number % len(nodes)]) for number in range(concurrency)
+        ]
+        self.placement: Value = {"concurrency": concurrency, "nodes": [*nodes]}
+        """The fact `CLIENTS`."""
+        self._counts = {"ok": 0, "fail": 0, "info": 0}
+        self._keys: dict[object, Value] = {}
+        self._generator: Generator | None = None
+        self._asking: tuple[int, Context] | None = None
+        """The thread that is in the generator now, and what it has asked."""
+        self._is_abandoned = False
+        """Whether that thread was given up. It has lost the journal's lock, and must not go on."""
+        self._is_cut = True
+        self._began_ns = 0
+        self._phase = 0
+        self._holding = 0
+        self._working = 0
+        self._waiting = 0
+        self._event_waiters = 0
+        self._closed = False
+        self._wake_due = False
+        self._fixed_due = False
+        self._written: set[str] = set()
+        self._absent_at: dict[str, set[str]] = {}
+        self.has_lost_key = False
+        """Whether every node has said in this phase that a written key does not exist."""
+        self.has_failed = False
+        """Whether an operation of this phase did not succeed."""
+        self.goes_on: Callable[[], bool] | None = None
+        """Asked when the time of a phase is up, and again and again while it returns True."""
+
+    @abstractmethod
+    def _perform(self, worker: Worker, frame: bytes) -> None:
+        """Send a worker's operation, which is already journaled. frame: its Invoke record."""
+
+    def counts(self) -> Mapping[str, int]:
+        """Return the number of completed operations so far, by outcome."""
+        return dict(self._counts)
+
+    def keys_used(self) -> tuple[Value, ...]:
+        """Return the keys of all operations so far, in the order of their first use."""
+        with self._journal.lock:
+            return tuple(self._keys.values())
+
+    def failing_nodes(self, since_ns: int) -> Sequence[str]:
+        """Return the nodes whose latest operation began after a time, and did not succeed."""
+        latest = {one.node: one for one in sorted(self._workers, key=lambda one: one.invoked_ns)}
+        return [node for node, one in latest.items() if one.failures and one.invoked_ns >= since_ns]
+
+    def renew_clients(self, numbers: Sequence[int] = ()) -> None:
+        """Let these workers, by default all, continue with new clients. Call it between phases."""
+        with self._journal.lock:
+            for number in numbers or range(self._concurrency):
+                self._retire(self._workers[number])
+
+    def _retire(self, worker: Worker) -> None:
+        worker.process += self._concurrency
+
+    # The phase.
+
+    def _begin(self, generator: Generator, limit_s: float | None) -> None:
+        """Start a phase, which ends after `limit_s` at the latest."""
+        self._phase += 1
+        self._absent_at, self.has_lost_key, self.has_failed = {}, False, False
+        self._generator, self._is_cut = generator, False
+        self._began_ns = self._now()
+        self._working = len(self._workers)
+        for worker in self._workers:
+            worker.left = False
+            self._plan(worker, 0)
+        if limit_s is not None:
+            self._after(int(limit_s * 1e9), self._time_up, self._phase)
+
+    def _time_up(self, phase: int) -> None:
+        if phase != self._phase:
+            return
+        if self._generator is not None and self.goes_on is not None and self.goes_on():
+            self._after(GOES_ON_NS, self._time_up, phase)
+        else:
+            self._end_phase(cut=True)
+
+    def _end_phase(self, *, cut: bool) -> None:
+        """Begin no new operation, with `cut` not even one taken for later; wake idle workers."""
+        self._generator = None
+        self._is_cut = self._is_cut or cut
+        for worker in self._workers:
+            idle = worker.invoke_index is None and not worker.left
+            if idle and (cut or worker.held is None):
+                self._plan(worker, 0)
+
+    def _leave(self, worker: Worker) -> None:
+        worker.left = True
+        self._working -= 1
+
+    # Operations.
+
+    def _step(self, worker: Worker, now: int) -> Invocation | Pending | None:
+        """Return the worker's next step from the generator; None when the phase has ended."""
+        generator = self._generator
+        if generator is None:
+            return None
+        context = Context(now, worker.number, worker.process, self._concurrency, self._holding)
+        answer = self._ask(generator, context)
+        step: Invocation | Pending | None
+        try:
+            step, following = answer
+        except (TypeError, ValueError):
+            following = None
+        if not hasattr(following, "step"):
+            raise _wrong(generator.step, answer, "a step and the next generator")
+        self._generator = following
+        if type(step) is Invocation:
+            worker.held = step
+            self._holding += 1
+            if self._waiting:
+                self._notify()
+            return step
+        if step is None:
+            self._end_phase(cut=False)
+        elif not isinstance(cast("object", step), Pending):
+            message = f"the generator gave {step!r}, which is neither Invocation, Pending nor None"
+            raise PluginError(f"{message} ({definition_location(generator.step)})")
+        return step
+
+    def _ask(self, generator: Generator, context: Context, event: Event | None = None) -> Any:  # noqa: ANN401
+        """Call the generator's `step`, or with an event its `update`, visibly for the watchdog."""
+        self._asking = _thread(), context
+        try:
+            return generator.step(context) if event is None else generator.update(context, event)
+        except HarnessError:
+            raise
+        except ESCAPES as error:
+            raise _broken(generator, error) from error
+        finally:
+            if self._is_abandoned:
+                threading.Event().wait()
+            self._asking = None
+
+    def _invoke(self, worker: Worker, held: Invocation, now: int) -> bytes:
+        """Journal the start of an operation, and return the record's bytes."""
+        f, key, argument = held.f, held.key, held.argument
+        if type(key) not in _SCALARS or type(argument) not in _SCALARS:
+            key, argument = _checked(held)
+            worker.held = held = Invocation(f, key, argument)
+        process, time_ns = worker.process, now + self._began_ns
+        record = Invoke(
+            process=process,
+            session=process,
+            f=f,
+            time_ns=time_ns,
+            node=worker.node,
+            key=key,
+            argument=argument,
+        )
+        try:
+            frame = encode(record)
+        except (ValueError, TypeError) as error:
+            raise _unusable(held, error) from error
+        worker.invoke_index = self._journal.append_frame(frame, Invoke)
+        worker.invoked_ns, worker.deadline_ns = time_ns, time_ns + self._limit_ns
+        if key is not worker.key:
+            worker.key = key
+            if key is not None:
+                known_by = (type(key), key) if type(key) in _SCALARS else canonical(key)
+                self._keys.setdefault(known_by, key)
+        return frame
+
+    def _complete(self, worker: Worker, record: Complete, frame: bytes) -> None:
+        """Journal the end of a worker's operation. frame: the record's bytes."""
+        held = worker.held
+        assert held is not None
+        self._journal.append_frame(frame, Complete)
+        worker.held = worker.invoke_index = None
+        self._holding -= 1
+        outcome = record.outcome
+        self._counts[outcome] += 1
+        process = worker.process
+        if outcome == "ok":
+            worker.failures = 0
+            if held.f not in READS:
+                self._written.add(canonical(held.key))
+        else:
+            worker.failures += 1
+            self.has_failed = True
+            if (record.error or "").startswith(ABSENT) and canonical(held.key) in self._written:
+                nodes = self._absent_at.setdefault(canonical(held.key), set())
+                nodes.add(worker.node)
+                self.has_lost_key |= all(other.node in nodes for other in self._workers)
+            if outcome == "info":
+                worker.process += self._concurrency
+        generator = self._generator
+        if generator is not None:
+            event = Event(
+                worker.number,
+                process,
+                held.f,
+                held.key,
+                held.argument,
+                _OUTCOMES[outcome],
+                record.result,
+                record.applied,
+            )
+            now = self._now() - self._began_ns
+            context = Context(now, worker.number, worker.process, self._concurrency, self._holding)
+            following = self._ask(generator, context, event)
+            if following is not generator and not hasattr(following, "step"):
+                raise _wrong(generator.update, following, "the next generator")
+            self._generator = following
+        if self._waiting:
+            self._notify()
+
+    def _end_unknown(self, worker: Worker, why: str) -> None:
+        """Journal that a worker's operation was given up: its outcome is unknown."""
+        assert worker.invoke_index is not None
+        record = unknown(worker.invoke_index, why, self._now())
+        self._complete(worker, record, encode(record))
+
+    def _drop(self, worker: Worker) -> None:
+        if worker.held is not None:
+            worker.held = None
+            self._holding -= 1
+
+    def _note_late(self, worker: Worker, record: Complete) -> None:
+        """Journal a reply that came after its operation had been given up."""
+        data = {
+            "invoke": record.invoke,
+            "outcome": record.outcome,
+            "result": record.result,
+            "error": record.error,
+        }
+        note = Note(
+            text=LATE_REPLY, time_ns=record.time_ns, level="warning", node=worker.node, data=data
+        )
+        self._journal.append(note)
+
+    # Turns.
+
+    def _plan_next(self, worker: Worker) -> None:
+        self._plan(worker, int(worker.pause_s * 1e9) if worker.failures else 0)
+
+    def _notify(self) -> None:
+        """Notify waiting workers of an event; those that wait for a fixed moment, a little later.
+
+        At a bounded rate most workers wait for a fixed moment, and waking them all after each event
+        costs more than the events.
+        """
+        if self._event_waiters and not self._wake_due:
+            self._wake_due = True
+            self._after(0, self._wake)
+        if self._waiting > self._event_waiters and not self._fixed_due:
+            self._fixed_due = True
+            self._after(self._fixed_ns, self._wake_fixed)
+
+    def _wake(self) -> None:
+        self._wake_due = False
+        self._wake_waiting(fixed=False)
+
+    def _wake_fixed(self) -> None:
+        self._fixed_due = False
+        self._wake_waiting(fixed=True)
+
+    def _wake_waiting(self, *, fixed: bool) -> None:
+        for worker in self._workers:
+            if worker.waits and worker.waits_fixed is fixed:
+                self._turn(worker, worker.turn)
+
+    def _plan(self, worker: Worker, delay_ns: int) -> None:
+        worker.turn += 1
+        self._after(delay_ns, self._turn, worker, worker.turn)
+
+    def _turn(self, worker: Worker, turn: int) -> None:
+        if turn != worker.turn or worker.left or self._closed:
+            return
+        if worker.waits:
+            worker.waits = False
+            self._waiting -= 1
+            self._event_waiters -= not worker.waits_fixed
+        worker.turn += 1
+        self._take_step(worker)
+
+    def _take_step(self, worker: Worker) -> None:
+        """Let a worker that is not waiting take its next step."""
+        if self._is_cut:
+            self._drop(worker)
+            self._leave(worker)
+            return
+        now = self._now() - self._began_ns
+        if worker.held is None:
+            step = self._step(worker, now)
+            if step is None:
+                self._leave(worker)
+                return
+            if isinstance(step, Pending):
+                self._wait(worker, step, now)
+                return
+        held = worker.held
+        assert held is not None
+        if held.at_ns > now:
+            self._plan(worker, held.at_ns - now)
+            return
+        self._perform(worker, self._invoke(worker, held, now))
+
+    def _wait(self, worker: Worker, pending: Pending, now: int) -> None:
+        worker.waits, worker.waits_fixed = True, pending.is_fixed
+        self._waiting += 1
+        self._event_waiters += not worker.waits_fixed
+        if pending.until_ns is not None:
+            self._alarm(worker, max(1, pending.until_ns - now))
+
+    def _alarm(self, worker: Worker, delay_ns: int) -> None:
+        """Wake a waiting worker after a delay; one alarm that rings early is cheaper than many."""
+        at_ns = self._now() + delay_ns
+        if worker.alarm_ns is None or at_ns < worker.alarm_ns:
+            worker.alarm_ns = at_ns
+            self._after(delay_ns, self._on_alarm, worker, at_ns)
+
+    def _on_alarm(self, worker: Worker, at_ns: int) -> None:
+        if worker.alarm_ns == at_ns:
+            worker.alarm_ns = None
+            if worker.waits:
+                self._turn(worker, worker.turn)
+
+
+def _checked(held: Invocation) -> tuple[Value, Value]:
+    try:
+        return require_value(held.key), require_value(held.argument)
+    except ValueError as error:
+        raise _unusable(held, error) from error
+
+
+def _unusable(held: Invocation, error: Exception) -> ContractError:
+    return ContractError(f"the generator gave an operation {held.f!r} that is not JSON: {error}")
+
+
+def _wrong(method: object, result: object, expected: str) -> PluginError:
+    name, at = getattr(method, "__qualname__", "the generator"), definition_location(method)
+    return PluginError(f"{name} returned {result!r:.80}, but must return {expected} ({at})")
+
+
+def _broken(generator: Generator, error: BaseException) -> PluginError:
+    return PluginError(
+        f"the generator {type(generator).__name__} failed: {one_line(located_error(error))}"
+    )

@@ -1,0 +1,350 @@
+"""The interpreters for real time: the phases of a run, its limits, and what is given up.
+
+All steps of the generator and all records of operations are made under the journal's lock. This
+orders both: an Invoke is written before its client may send, and a completion before anyone can
+act on it.
+"""
+
+from __future__ import annotations
+
+import heapq
+import time
+from abc import abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from splitbrain.controller.clients.cancellations import Cancellations
+from splitbrain.controller.clients.client_thread import Alarm, ClientThreads
+from splitbrain.controller.clients.event_interpreter import EventInterpreter, Worker
+from splitbrain.controller.clients.wake_up import WakeUp
+from splitbrain.core.client import ClientFactory
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.generator import Generator
+from splitbrain.core.journal import Complete, Note, Observe
+from splitbrain.core.watchdog import Step
+from splitbrain.store.journal_file import Journal
+
+ABANDONED_LIMIT = 1000
+GRACE_S = 1.0
+STOP_GRACE_S = 1.0
+WATCH_S = 0.05
+OWN_ALARM_S = 60.0
+"""The longest wait in a client's thread; a generator may name a time that no lock accepts."""
+FIXED_WATCHES = 5
+"""Workers that wait for a fixed moment learn of events after so many `WATCH_S`. At a low rate that
+is nearly all of them, and to wake them more often costs more than their operations."""
+
+
+class Timers:
+    """Callbacks scheduled for later, called by one thread that checks what is due."""
+
+    def __init__(self) -> None:
+        self._planned: list[tuple[int, int, Callable[..., None], tuple[object, ...]]] = []
+        self._number = 0
+        self._checked_at_ns = 0
+        self.is_early = WakeUp()
+        """Set when something is due before the thread checks again."""
+
+    def after(self, delay_ns: int, act: Callable[..., None], *arguments: object) -> None:
+        at_ns = time.monotonic_ns() + delay_ns
+        self._number += 1
+        heapq.heappush(self._planned, (at_ns, self._number, act, arguments))
+        if at_ns < self._checked_at_ns:
+            self._checked_at_ns = 0
+            self.is_early.set()
+
+    def act(self, most_s: float) -> float:
+        """Call what is due by now; return the seconds until the next is, at most `most_s`."""
+        self._checked_at_ns = 0
+        now = time.monotonic_ns()
+        while self._planned and self._planned[0][0] <= now:
+            _, _, act, arguments = heapq.heappop(self._planned)
+            act(*arguments)
+        now = time.monotonic_ns()
+        self._checked_at_ns = now + int(most_s * 1e9)
+        if self._planned:
+            self._checked_at_ns = min(self._checked_at_ns, self._planned[0][0])
+        return max(0.0, (self._checked_at_ns - now) / 1e9)
+
+
+class RealTimeInterpreter(EventInterpreter):
+    """Runs the phases of a workload one after the other, with the same workers and clients.
+
+    Each process has its own client, connected to its worker's node. A session lasts as long as its
+    process and has the same number: no context is carried over to a new client, and a system that
+    numbers the requests of a session must not take a new request for a duplicate.
+
+    If a client cannot be opened, its operation is a FAIL, since nothing was sent. After several
+    consecutive operations that are not OK, a worker pauses for up to `LONGEST_PAUSE_S`, so that a
+    dead node does not get ten thousand requests a second. An operation that exceeds its time limit
+    ends as INFO, and its thread is abandoned.
+    """
+
+    def __init__(
+        self, *, journal: Journal, nodes: Sequence[str], concurrency: int, limit_s: float
+    ) -> None:
+        self._timers = Timers()
+        super().__init__(
+            now=time.monotonic_ns,
+            after=self._timers.after,
+            journal=journal,
+            nodes=nodes,
+            concurrency=concurrency,
+            limit_s=limit_s,
+            fixed_ns=int(FIXED_WATCHES * WATCH_S * 1e9),
+        )
+        self._lock = journal.lock
+        self._in_flight: dict[int, Worker] = {}
+        self._given_up: dict[int, Worker] = {}
+        self._failure: BaseException | None = None
+        self.cancellations = Cancellations()
+        self.own_timeouts: Mapping[int, float] = {}
+        """By worker, the timeouts that replace the usual one until the next phase ends."""
+        self.abandoned = 0
+        """Number of threads that were abandoned in clients that did not return."""
+
+    @abstractmethod
+    def _receive(self, timeout_s: float) -> None:
+        """Receive what clients have done, or wait for it."""
+
+    def run(
+        self,
+        generator: Generator,
+        *,
+        limit_s: float | None = None,
+        stopped: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """Perform a phase until the generator is exhausted, time is up, or the run is stopped.
+
+        Operations in flight at the end are awaited, up to their own limit, or for about
+        `STOP_GRACE_S` after a stop. Invocations scheduled for later are dropped. The calling thread
+        starts all threads and processes of clients, so they share its network namespace.
+
+        Raises: StoreError when the journal cannot be written, ContractError when the generator
+        breaks its contract, HarnessError when too many threads are stuck in clients.
+        """
+        self._require_intact()
+
+        def is_over() -> bool:
+            self._require_intact()
+            return stopped()
+
+        try:
+            with self._lock:
+                self._begin(generator, limit_s)
+            self._run_workers(is_over)
+            self._require_intact()
+        except BaseException as error:
+            if isinstance(error, Exception):
+                self._failure = error  # a KeyboardInterrupt ends only this phase
+            self._end_early()
+            raise
+
+    def generator_step(self) -> Step | None:
+        """Return the call of the generator that is in progress, if any; for another thread."""
+        asking = self._asking
+        return None if asking is None else Step(asking[1], thread=asking[0])
+
+    def abandon_generator(self) -> None:
+        """End the phase if a thread is stuck in the generator, and free the lock that it holds.
+
+        Without that lock no fault could be healed. Operations in flight are still recorded.
+        """
+        if self._asking is None:
+            return
+        self._is_abandoned = True
+        self._generator, self._is_cut, self._working, self._asking = None, True, 0, None
+        self._lock.release()
+
+    def _end_phase(self, *, cut: bool) -> None:
+        self.own_timeouts = {}
+        super()._end_phase(cut=cut)
+
+    def _timeout_s(self, index: int, worker: Worker) -> float:
+        """Return the timeout of an operation, or 0 for the usual one."""
+        own_s = self.own_timeouts.get(worker.number, 0.0)
+        return self.cancellations.timeout_s(index, worker) or own_s
+
+    def _is_overdue(self, worker: Worker, now: int) -> bool:
+        own_s = self.own_timeouts.get(worker.number)
+        is_patient = own_s is not None and now <= worker.invoked_ns + (own_s + GRACE_S) * 1e9
+        return now > worker.deadline_ns and not is_patient
+
+    def _require_intact(self) -> None:
+        if self._failure is not None:
+            raise self._failure
+
+    def _run_workers(self, stopped: Callable[[], bool]) -> None:
+        """Run the workers until the last one has left the phase."""
+        hurry_ns: int | None = None
+        look_ns = 0
+        while True:
+            with self._lock:
+                pause_s = self._timers.act(WATCH_S)
+            if self._working <= 0:
+                return
+            self._receive(pause_s)
+            now = time.monotonic_ns()
+            if now < look_ns:
+                continue
+            look_ns = now + int(WATCH_S * 1e9)
+            if hurry_ns is None and stopped():
+                hurry_ns = now + int(STOP_GRACE_S * 1e9)
+                with self._lock:
+                    self._end_phase(cut=True)
+            self._give_up_overdue(now, hurry=hurry_ns is not None and now >= hurry_ns)
+
+    def _end_early(self) -> None:
+        """After a failure, record operations that end within a moment, and give up the rest."""
+        with suppress(HarnessError):
+            with self._lock:
+                self._end_phase(cut=True)
+                for worker in self._workers:
+                    if worker.invoke_index is not None:  # including one that was never sent
+                        self._in_flight.setdefault(worker.invoke_index, worker)
+            self._run_workers(lambda: True)
+
+    # What clients have done; the caller holds the lock.
+
+    def _opened(self, index: int, is_open: bool) -> None:
+        worker = self._in_flight.get(index)
+        if worker is not None:
+            worker.cannot_open = not is_open
+            worker.deadline_ns = time.monotonic_ns() + self._limit_ns
+
+    def _completed(self, record: Complete, frame: bytes) -> None:
+        worker = self._in_flight.pop(record.invoke, None)
+        if worker is None:
+            self._note_late(self._given_up.pop(record.invoke), record)
+            return
+        took_s = (record.time_ns - worker.invoked_ns) / 1e9
+        worker.succeeded_in_s = took_s if record.outcome == "ok" else 0.0
+        self.cancellations.completed(record, took_s)
+        self._complete(worker, record, frame)
+        if worker.failures:
+            self._plan_next(worker)
+        else:
+            self._take_step(worker)
+
+    def _give_up(self, operations: Mapping[int, Worker], why: str) -> None:
+        for index, worker in operations.items():
+            del self._in_flight[index]
+            worker.succeeded_in_s = 0.0
+            self._end_unknown(worker, why)
+            self._plan_next(worker)
+
+    def _give_up_overdue(self, now: int, *, hurry: bool) -> None:
+        limit_s = self._limit_ns / 1e9
+        why = "the run was stopped" if hurry else f"no reply within {limit_s:g} s"
+        with self._lock:
+            overdue = {
+                index: worker
+                for index, worker in self._in_flight.items()
+                if hurry or self._is_overdue(worker, now)
+            }
+            self._given_up |= overdue
+            self.abandoned += len(overdue)
+            self._give_up(overdue, why)
+        if self.abandoned > ABANDONED_LIMIT:
+            message = f"{self.abandoned} threads are stuck in clients that never return"
+            raise HarnessError(message, advice="give the client timeouts of its own")
+
+
+class Interpreter(RealTimeInterpreter):
+    """Runs the phases of a workload with a thread of this process for each client.
+
+    The thread that completes an operation also takes the next one from the generator. If that is
+    due later, it waits itself: to be woken by the thread of the timers would cost a second switch.
+    """
+
+    def __init__(
+        self,
+        *,
+        journal: Journal,
+        client_factory: ClientFactory,
+        nodes: Sequence[str],
+        concurrency: int,
+        operation_timeout_s: float = 5.0,
+        grace_s: float = GRACE_S,
+    ) -> None:
+        limit_s = operation_timeout_s + grace_s
+        super().__init__(journal=journal, nodes=nodes, concurrency=concurrency, limit_s=limit_s)
+        self._clients = ClientThreads(client_factory, concurrency, operation_timeout_s, self)
+        self._calling: Worker | None = None
+        """The worker whose thread is reporting a success just now, and so can take an alarm."""
+        self._own_alarm: Alarm | None = None
+
+    def close(self) -> None:
+        """Close all clients, and write nothing from now on."""
+        with self._lock:
+            if self._closed:
+                return
+            self._closed = True
+            self._end_phase(cut=True)
+        self._clients.close({worker.process for worker in self._workers})
+
+    def _perform(self, worker: Worker, frame: bytes) -> None:
+        held, index = worker.held, worker.invoke_index
+        assert held is not None
+        assert index is not None
+        self._in_flight[index] = worker
+        short_s = self._timeout_s(index, worker)
+        task = (index, held.f, held.key, held.argument, worker.deadline_ns, short_s)
+        self._clients.perform(worker.process, worker.node, task)
+
+    def _receive(self, timeout_s: float) -> None:
+        self._clients.start()
+        self._timers.is_early.wait(timeout_s)
+
+    def _alarm(self, worker: Worker, delay_ns: int) -> None:
+        if worker is self._calling:
+            self._own_alarm = min(delay_ns / 1e9, OWN_ALARM_S), partial(self._ring, worker)
+        else:
+            super()._alarm(worker, delay_ns)
+
+    # Called by client threads.
+
+    def opened(self, index: int, is_open: bool) -> None:
+        with self._lock:
+            self._opened(index, is_open)
+
+    def completed(self, record: Complete, frame: bytes) -> Alarm | None:
+        alarm = None
+        try:
+            with self._lock:
+                if not self._closed:
+                    alarm = self._completed_in_own_thread(record, frame)
+        except BaseException as error:  # noqa: BLE001 - `run` raises it
+            self._failure = self._failure or error
+        if not self._working:
+            self._timers.is_early.set()
+        return alarm
+
+    def _completed_in_own_thread(self, record: Complete, frame: bytes) -> Alarm | None:
+        if record.outcome == "ok":
+            self._calling = self._in_flight.get(record.invoke)
+        try:
+            self._completed(record, frame)
+            return self._own_alarm
+        finally:
+            self._calling = self._own_alarm = None
+
+    def _ring(self, worker: Worker) -> None:
+        """Let a worker that still waits take a step; if that is early, it gets a usual alarm."""
+        try:
+            with self._lock:
+                if worker.waits:
+                    self._turn(worker, worker.turn)
+        except BaseException as error:  # noqa: BLE001 - `run` raises it
+            self._failure = self._failure or error
+        if not self._working:
+            self._timers.is_early.set()
+
+    def pushed(self, record: Observe | Note, frame: bytes) -> None:
+        try:
+            with self._lock:
+                if not self._closed:
+                    self._journal.append_frame(frame, type(record))
+        except HarnessError as error:
+            self._failure = self._failure or error

@@ -1,0 +1,152 @@
+"""The interpreter whose clients are spread over several processes.
+
+One thread steps the generator and writes the journal. All waiting happens in the client processes.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from splitbrain.controller.clients.client_process import Opened, Ready
+from splitbrain.controller.clients.client_processes import (
+    BEGIN_LIMIT_S,
+    ClientProcess,
+    ClientProgram,
+    close_all,
+    readable,
+    wait_for_event,
+)
+from splitbrain.controller.clients.event_interpreter import Worker
+from splitbrain.controller.clients.interpreter import WATCH_S, RealTimeInterpreter
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.generator import Generator
+from splitbrain.core.journal import Complete, Note
+from splitbrain.store.journal_file import Journal
+
+
+class MultiprocessInterpreter(RealTimeInterpreter):
+    """Runs the phases of a workload with clients in other processes.
+
+    Neighbouring workers have their clients in the same process, so that each process has clients
+    for every node. If a process dies, the outcomes of its operations are unknown, and another one
+    replaces it.
+
+    Raises: HarnessError when the processes cannot create clients.
+    """
+
+    def __init__(self, *, journal: Journal, program: ClientProgram, nodes: Sequence[str]) -> None:
+        concurrency, limit_s = program.assignment.concurrency, program.assignment.limit_s
+        super().__init__(journal=journal, nodes=nodes, concurrency=concurrency, limit_s=limit_s)
+        self._listener: threading.Thread | None = None
+        self._event, self._event_writer = os.pipe()
+        count = min(program.processes, concurrency)
+        self._processes: list[ClientProcess] = []
+        try:
+            for index in range(count):
+                self._processes.append(ClientProcess(program, index))
+            self._await_ready()
+        except BaseException:
+            self.close()
+            raise
+        self._process_of = [
+            self._processes[number * count // concurrency] for number in range(concurrency)
+        ]
+
+    def run(
+        self,
+        generator: Generator,
+        *,
+        limit_s: float | None = None,
+        stopped: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._stop_listening()
+        super().run(generator, limit_s=limit_s, stopped=stopped)
+        self._start_listening()
+
+    def close(self) -> None:
+        """Close all clients, and write nothing from now on."""
+        self._stop_listening()
+        if self._closed:
+            return
+        with suppress(HarnessError):
+            self._receive(0)
+        with self._lock:
+            self._closed = True
+            self._end_phase(cut=True)
+        close_all(self._processes)
+        os.close(self._event)
+        os.close(self._event_writer)
+
+    def _await_ready(self) -> None:
+        deadline_s = time.monotonic() + BEGIN_LIMIT_S
+        while not all(process.is_ready for process in self._processes):
+            if time.monotonic() > deadline_s:
+                message = f"a client process has not begun within {BEGIN_LIMIT_S:g} s"
+                raise HarnessError(message, advice="use fewer --client-processes")
+            self._receive(WATCH_S)
+
+    def _perform(self, worker: Worker, frame: bytes) -> None:
+        index = worker.invoke_index
+        assert index is not None
+        self._in_flight[index] = worker
+        short_s = self._timeout_s(index, worker)
+        self._process_of[worker.number].give(index, worker.process, short_s, frame)
+
+    def _receive(self, timeout_s: float) -> None:
+        for process in self._processes:
+            process.send()
+        for process in readable(self._processes, timeout_s):
+            if process.receive():
+                with self._lock:
+                    self._take(process)
+            else:
+                self._replace(process)
+
+    def _take(self, process: ClientProcess) -> None:
+        messages = process.messages
+        while messages:
+            item, frame = messages.popleft()
+            if isinstance(item, Complete):
+                self._completed(item, frame)
+            elif isinstance(item, Opened):
+                self._opened(item.invoke, item.is_open)
+            elif isinstance(item, Ready):
+                process.begun(item)
+            else:
+                self._journal.append_frame(frame, type(item))
+
+    def _replace(self, process: ClientProcess) -> None:
+        how = process.replace()
+        with self._lock:
+            text = f"a client process died, and another takes its place: {how}"
+            self._journal.append(Note(text=text, time_ns=time.monotonic_ns(), level="warning"))
+            lost = {
+                index: worker
+                for index, worker in self._in_flight.items()
+                if self._process_of[worker.number] is process
+            }
+            self._give_up(lost, f"its client process died: {how}")
+
+    # Between phases: clients may receive pushes at any time.
+
+    def _start_listening(self) -> None:
+        self._listener = threading.Thread(target=self._listen, name="listener", daemon=True)
+        self._listener.start()
+
+    def _stop_listening(self) -> None:
+        if self._listener is not None:
+            os.write(self._event_writer, b"x")
+            self._listener.join()
+            self._listener = None
+            os.read(self._event, 1)
+
+    def _listen(self) -> None:
+        try:
+            while not wait_for_event(self._event, self._processes):
+                self._receive(0)
+        except Exception as error:  # noqa: BLE001 - the next phase raises it
+            self._failure = error

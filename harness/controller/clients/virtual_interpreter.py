@@ -1,0 +1,205 @@
+"""The interpreter for virtual time: the same workers, with conversations instead of threads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from splitbrain.controller.clients.completion import completion, observation, raised
+from splitbrain.controller.clients.event_interpreter import EventInterpreter, Worker
+from splitbrain.controller.clients.virtual_listener import VirtualListener
+from splitbrain.core.client import (
+    ClientCore,
+    ClientCoreFactory,
+    Conversation,
+    Fail,
+    Info,
+    ListeningCore,
+    Observation,
+    Response,
+)
+from splitbrain.core.errors import ESCAPES
+from splitbrain.core.generator import Generator
+from splitbrain.core.simulated import SimulatedCluster
+from splitbrain.store.journal_file import Journal
+
+CHECK_NS = 250_000_000
+"""How often, in virtual time, to check whether the run was stopped."""
+
+OVERDUE = 100
+"""How many requests a client may send, without delay, after its operation's time limit."""
+
+FIXED_NS = 1_000_000_000
+"""Delay after which workers that wait for a fixed moment learn of an event."""
+
+
+@dataclass(slots=True)
+class _ClientState:
+    """A worker's client, its listener and its conversation."""
+
+    core: ClientCore | None = None
+    listener: VirtualListener | None = None
+    conversation: Conversation | None = None
+    overdue: int = 0
+    """Number of requests since the operation's time limit."""
+
+
+class VirtualInterpreter(EventInterpreter):
+    """Runs the phases of a workload in a simulated world; see `Interpreter` for the behaviour."""
+
+    def __init__(
+        self,
+        *,
+        world: SimulatedCluster,
+        journal: Journal,
+        core_factory: ClientCoreFactory,
+        nodes: Sequence[str],
+        concurrency: int,
+        operation_timeout_s: float,
+    ) -> None:
+        super().__init__(
+            now=lambda: world.now_ns,
+            after=world.after,
+            journal=journal,
+            nodes=nodes,
+            concurrency=concurrency,
+            limit_s=operation_timeout_s,
+            fixed_ns=FIXED_NS,
+        )
+        self._states = [_ClientState() for _ in self._workers]
+        self._world = world
+        self._core_factory = core_factory
+
+    def run(
+        self,
+        generator: Generator,
+        *,
+        limit_s: float | None = None,
+        stopped: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """Perform a phase until the generator is exhausted, time is up, or the run is stopped.
+
+        Operations in flight at the end are awaited, up to their own limit, unless stopped.
+
+        Raises: ContractError when the generator breaks its contract.
+        """
+        self._begin(generator, limit_s)
+        while not self._world.run_until(self._all_left, self._world.now_ns + CHECK_NS):
+            if stopped():
+                self._give_up()
+                return
+
+    def _all_left(self) -> bool:
+        return self._working == 0
+
+    def close(self) -> None:
+        self._closed = True
+        self._end_phase(cut=True)
+        for state in self._states:
+            self._drop_client(state)
+
+    def _give_up(self) -> None:
+        """End the operations in flight: the run was stopped."""
+        self._end_phase(cut=True)
+        for worker, state in zip(self._workers, self._states, strict=True):
+            worker.turn += 1
+            worker.left = True
+            if worker.invoke_index is not None:
+                state.conversation = None
+                self._drop_client(state)
+                self._end_unknown(worker, "the run was stopped")
+            self._drop(worker)
+        self._working = 0
+
+    # -- operations
+
+    def _perform(self, worker: Worker, frame: bytes) -> None:
+        state, held = self._states[worker.number], worker.held
+        assert held is not None
+        if state.core is None:
+            opened = self._open(worker)
+            if isinstance(opened, Fail):
+                self._done(worker, opened)
+                return
+            state.core = opened
+            state.listener = self._listener(worker, opened)
+        if state.listener is not None and state.listener.failure is not None:
+            self._done(worker, Info(raised(state.listener.failure)))
+            return
+        state.overdue = 0
+        try:
+            state.conversation = iter(state.core.exchange(held.f, held.key, held.argument))
+        except ESCAPES as error:
+            self._done(worker, Info(raised(error)))
+            return
+        self._resume(worker, state, worker.turn, None)
+
+    def _retire(self, worker: Worker) -> None:
+        super()._retire(worker)
+        self._drop_client(self._states[worker.number])
+
+    def _open(self, worker: Worker) -> ClientCore | Fail:
+        try:
+            core = self._core_factory()
+            core.open(worker.node, worker.process)
+        except ESCAPES as error:  # nothing was sent in any case
+            worker.cannot_open = True
+            return Fail(f"cannot open: {raised(error)}")
+        worker.cannot_open = False
+        return core
+
+    def _listener(self, worker: Worker, core: ClientCore) -> VirtualListener | None:
+        if not isinstance(core, ListeningCore):
+            return None
+        session = worker.process
+
+        def record(found: Observation) -> None:
+            now_ns = self._world.now_ns
+            record, frame = observation(session, found.f, found.key, found.value, now_ns)
+            if not self._closed:
+                self._journal.append_frame(frame, type(record))
+
+        return VirtualListener(
+            core, self._world, sender=f"p{session}", record=record, limit_ns=self._limit_ns
+        )
+
+    def _drop_client(self, state: _ClientState) -> None:
+        if state.listener is not None:
+            state.listener.close()
+        state.core = state.listener = None
+
+    def _resume(
+        self, worker: Worker, state: _ClientState, turn: int, response: Response | None
+    ) -> None:
+        conversation = state.conversation
+        if turn != worker.turn or conversation is None:
+            return
+
+        def receive(response: Response) -> None:
+            self._resume(worker, state, turn, response)
+
+        try:
+            ask = next(conversation) if response is None else conversation.send(response)
+            if self._world.now_ns >= worker.deadline_ns:
+                state.overdue += 1
+            if state.overdue > OVERDUE:
+                conversation.close()
+                self._done(worker, Info("the client kept sending requests after its time limit"))
+            else:
+                self._world.ask(f"p{worker.process}", ask, worker.deadline_ns, receive)
+        except StopIteration as ended:
+            self._done(worker, ended.value)
+        except ESCAPES as error:
+            self._done(worker, Info(raised(error)))
+
+    def _done(self, worker: Worker, reply: object) -> None:
+        state = self._states[worker.number]
+        state.conversation = None
+        assert worker.invoke_index is not None
+        record, frame = completion(worker.invoke_index, reply, self._world.now_ns)
+        self._complete(worker, record, frame)
+        if record.outcome == "info":  # the process is retired
+            self._drop_client(state)
+        elif state.listener is not None:
+            state.listener.look()
+        self._plan_next(worker)

@@ -1,0 +1,85 @@
+"""Lets another thread stop a run."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import wait
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from splitbrain.controller.background import in_background
+from splitbrain.core.errors import HarnessError, InterruptedRunError
+
+T = TypeVar("T")
+SIGNALLED = "Ctrl-C"
+"""The reason of a stop by any signal."""
+_POLL_S = 0.05
+
+
+@dataclass(slots=True)
+class Control:
+    """Requests from another thread to a run: stop early, or abandon it at once."""
+
+    _stop: threading.Event = field(default_factory=threading.Event)
+    _abandon: threading.Event = field(default_factory=threading.Event)
+    reason: str = ""
+
+    def stop(self, reason: str) -> None:
+        """Ask the run to heal all faults and to check what has been recorded."""
+        self.reason = self.reason or reason
+        self._stop.set()
+
+    def abandon(self) -> None:
+        """Ask the run to tear down at once."""
+        self.stop("abandoned")
+        self._abandon.set()
+
+    def look(self) -> None:
+        """Check whether anything calls for a stop; this base class has nothing to check."""
+
+    @property
+    def stopped(self) -> bool:
+        return self._stop.is_set()
+
+    @property
+    def abandoned(self) -> bool:
+        return self._abandon.is_set()
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether a person or a signal has stopped the run, and so waits for its end."""
+        return self.reason == SIGNALLED or self.abandoned
+
+    def wait(self, timeout_s: float) -> bool:
+        return self._stop.wait(timeout_s)
+
+    def check(self) -> None:
+        if self.stopped:
+            raise InterruptedRunError(self.reason)
+
+    def interruptibly(
+        self, act: Callable[[], T], interrupt: Callable[[], None], *, grace_s: float | None = None
+    ) -> T:
+        """Run a slow step in a thread of its own, and end it soon after a stop.
+
+        interrupt: makes the step fail soon. It is called repeatedly, since the step may not have
+            reached what can be interrupted.
+        grace_s: time after which the step is left running; None waits for it.
+
+        Raises: InterruptedRunError after a stop, and whatever `act` raises.
+        """
+        done = in_background(act, "step")
+        while not self.stopped:
+            if wait([done], timeout=_POLL_S).done:
+                return done.result()
+        stopped_s = time.monotonic()
+        while grace_s is None or time.monotonic() < stopped_s + grace_s:
+            interrupt()
+            if wait([done], timeout=_POLL_S).done:
+                with contextlib.suppress(HarnessError, TimeoutError):
+                    done.result()
+                break
+        raise InterruptedRunError(self.reason)

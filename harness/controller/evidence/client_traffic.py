@@ -1,0 +1,28 @@
+"""Watches which nodes the clients of a run really talk to, on clusters that can see it."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+
+from splitbrain.controller.experiment import Experiment
+from splitbrain.core.observed import REACHED
+from splitbrain.core.role_systems import reports_leader
+from splitbrain.core.value import Value
+
+logger = logging.getLogger(__name__)
+
+
+def watch_clients(experiment: Experiment, until: ExitStack) -> Callable[[], Mapping[str, Value]]:
+    """Begin to watch; return a function that gives the facts so far, which may be none."""
+    watch = getattr(experiment.cluster, "watch_replies", None)
+    # Clients may rightly go to a leader, and the run's own queries for it look like their requests.
+    if watch is None or experiment.own_clients is not None or reports_leader(experiment.system):
+        return dict
+    try:
+        reached = watch(until)
+    except OSError as error:
+        logger.info("the traffic of clients is not watched: %s", error)
+        return dict
+    return lambda: {REACHED: {**reached()}}

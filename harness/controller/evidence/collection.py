@@ -1,0 +1,184 @@
+"""Collects evidence from the nodes after the load: dumps, traces and logs.
+
+If one item cannot be collected, the others still are. `expected_evidence` lists beforehand what
+there must be.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, replace
+from itertools import chain
+
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.evidence.fetcher import Fetcher
+from splitbrain.controller.evidence.own_logs import OwnLogs
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.evidence import Evidence, ExpectedEvidence, ExpectedLog, Log, Trace
+from splitbrain.core.fault import Schedule
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.log_encodings import without_utf_16
+from splitbrain.core.plugin import implemented
+from splitbrain.core.system import DaemonSpec, System, compares_replicas
+from splitbrain.core.value import Value
+from splitbrain.store.log_file import TEXT_LIMIT_BYTES, log_of
+from splitbrain.store.run_directory import TRACE_LIMIT_BYTES
+
+_NO_LOGIN = "splitbrain logs in to attached hosts only if their inventory allows `faults`"
+
+
+def expected_evidence(
+    system: System,
+    cluster: Cluster,
+    specs: Mapping[str, Sequence[DaemonSpec]],
+    *,
+    checkers: Sequence[str],
+    schedule: Schedule,
+) -> ExpectedEvidence:
+    """Return the evidence that a run must leave. specs: the daemons of each node."""
+    nodes = tuple(cluster.topology.nodes)
+    return ExpectedEvidence(
+        nodes=nodes,
+        traces=nodes if implemented(system.trace_path) else (),
+        logs=tuple(
+            ExpectedLog(node=node, daemon=name)
+            for node in nodes
+            for spec in specs.get(node, ())
+            for name, _ in _log_files(cluster, node, spec)
+        ),
+        dumps=implemented(system.dump) is not None or compares_replicas(system, cluster.topology),
+        checkers=tuple(checkers),
+        faults=tuple(fault.id for fault in schedule),
+        marks_exits=getattr(cluster.daemons, "marks_exits", True),
+    )
+
+
+def _log_files(cluster: Cluster, node: str, spec: DaemonSpec) -> Iterator[tuple[str, str]]:
+    """Yield the name of each log of a daemon and its path on the node."""
+    for number, path in enumerate(cluster.log_paths(node, spec)):
+        yield spec.name if number == 0 else f"{spec.name}.{number}", path
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Collector:
+    """Collects from a cluster whose daemons still run, and stops them in between."""
+
+    system: System
+    cluster: Cluster
+    specs: Mapping[str, Sequence[DaemonSpec]]
+    warn: Callable[[str, str | None], None]
+    """Writes a warning into the journal, with the node that it concerns, if any."""
+    surviving: Callable[[], AbstractContextManager[None]]
+    """Context manager that records an error as a failure of the run, and continues."""
+    check_daemons: Callable[[], None]
+    stop: Callable[[], None]
+    fetcher: Fetcher
+    own_logs: OwnLogs
+    record_gap: Callable[[Gap], None]
+    read_replicas: Callable[[], Mapping[str, Value]]
+    keep_trace: Callable[[str, Iterable[Mapping[str, Value] | str]], Trace]
+    """Stores the trace of a node as it comes, and returns it."""
+    keep_log: Callable[[str, str, Iterable[bytes]], Log]
+    """The same for a long log, by node and daemon."""
+    has_started: bool = True
+    """Whether the system got as far as its first client."""
+
+    def collect(self) -> Evidence:
+        """Collect dumps from the running daemons, stop them, then collect traces and logs."""
+        evidence = Evidence()
+        nodes, system = self.cluster.topology.nodes, self.system
+        with self.surviving():
+            if not self.has_started:
+                pass  # asking would take minutes, and another service may be on the daemons' ports
+            elif implemented(system.dump):
+                evidence = replace(evidence, dumps=system.dump(self.cluster.topology))
+            elif compares_replicas(system, self.cluster.topology):
+                evidence = replace(evidence, dumps=self.read_replicas())
+        with self.surviving():
+            self.check_daemons()
+        with self.surviving():
+            self._stop()
+        if implemented(system.trace_path):
+            traces: dict[str, Trace] = {}
+            for node in nodes:
+                with self.surviving():
+                    traces[node] = self.keep_trace(node, self._trace(node, system.trace_path(node)))
+            evidence = replace(evidence, traces=traces)
+        logs: list[Log] = []
+        with self.surviving():
+            for node in nodes:
+                logs += self._logs(node)
+        return replace(evidence, logs=tuple(logs))
+
+    def _stop(self) -> None:
+        try:
+            self.stop()
+        except HarnessError as error:
+            self.warn(f"not every daemon was stopped: {error}", None)
+
+    def _trace(self, node: str, path: str) -> Iterator[Mapping[str, Value] | str]:
+        """Yield the records of a node's trace, and a line for each gap."""
+        system = self.system
+        try:
+            if implemented(system.read_trace_pieces):
+                yield from system.read_trace_pieces(node, self.fetcher.pieces(node, path))
+                return
+            data = self.cluster.host(node).get(path, limit_bytes=TRACE_LIMIT_BYTES)
+        except HarnessError as error:
+            yield f"not collected: {error}"
+            return
+        trace = system.read_trace(node, data)
+        yield from trace.records
+        yield from trace.gaps
+        if len(data) >= TRACE_LIMIT_BYTES:
+            yield f"cut after {TRACE_LIMIT_BYTES} bytes"
+
+    def _logs(self, node: str) -> Iterator[Log]:
+        for spec in self.specs.get(node, ()):
+            if self.cluster.is_attached and spec.logs and not self.cluster.log_paths(node, spec):
+                self.warn(f"log not collected: {', '.join(spec.logs)}: {_NO_LOGIN}", node)
+            for name, path in _log_files(self.cluster, node, spec):
+                try:
+                    yield self._log(node, name, path)
+                except HarnessError as error:
+                    self.warn(f"log not collected: {error}", node)
+                    is_plain = not self.own_logs.is_followed(node, path) and "*" not in path
+                    if path in spec.logs and is_plain and self._is_absent(node, path):
+                        yield Log(node=node, daemon=name, text="")  # nothing was written to it
+
+    def _log(self, node: str, name: str, path: str) -> Log:
+        """Return a log. A short one is not stored yet, so that it is judged even on a full disk."""
+        pieces, data = self._pieces(node, name, path), b""
+        for piece in pieces:
+            data += piece
+            if len(data) > TEXT_LIMIT_BYTES:
+                return self.keep_log(node, name, chain([data], pieces))
+        return log_of(node, name, data)
+
+    def _pieces(self, node: str, name: str, path: str) -> Iterator[bytes]:
+        """Yield what the run wrote to a log, and record what was lost of it."""
+        copy = self.own_logs.copy_of(node, path)
+        if copy is None:
+            yield from without_utf_16(self.fetcher.pieces(node, path))
+            return
+        if copy.lost:
+            text = one_line(f"a part of the log {path} on {node} is missing: {copy.lost[0]}")
+            self.record_gap(Gap(GapKind.LOST_LOG, text, node, name))
+        elif not copy.has_files:
+            self.warn(f"log not collected: there is no such file: {path}", node)
+        last = b"\n"
+        for part, offset in copy.parts:
+            if not last.endswith(b"\n"):
+                yield (last := b"\n")
+            for piece in without_utf_16(self.fetcher.pieces(node, part, offset)):
+                # Whoever writes on at its old offset in a file that was emptied leaves zeros.
+                if written := piece.lstrip(b"\0") if last.endswith(b"\n") else piece:
+                    yield (last := written)
+
+    def _is_absent(self, node: str, path: str) -> bool:
+        try:
+            return self.cluster.host(node).run(["test", "-e", path], check=False).exit_status == 1
+        except HarnessError:
+            return False

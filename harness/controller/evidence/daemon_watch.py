@@ -1,0 +1,129 @@
+"""Finds daemons that stay down once all faults are healed, so that nothing waits for them."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from splitbrain.controller.evidence.exit_reasons import reason_to_exit
+from splitbrain.controller.hosts import Specs
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.facets import TellsStarting
+from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.verdicts.rules import Rule
+
+GRACE_S = Rule.RESTARTED_DAEMON["start_s"]
+"""So long a daemon must be down, or up, for that to count: a restart takes a second."""
+_POLL_S = 0.25
+_LAYER = "second-start"
+
+Daemon = tuple[str, str]
+"""Its node and its name."""
+
+
+@dataclass(kw_only=True)
+class DaemonWatch:
+    """Follows the daemons that run when it is created, which is before the load."""
+
+    cluster: Cluster
+    specs: Specs
+    bound_s: float
+    """How long a daemon that is restarted whenever it exits may go on exiting."""
+    now_s: Callable[[], float]
+    wait: Callable[[float], object]
+    stopped: Callable[[], bool]
+    record: Callable[[Gap], None]
+    _seen_down: dict[Daemon, tuple[float, float]] = field(default_factory=dict)
+    """When each was first and last seen down."""
+    _looked_s: float = -math.inf
+
+    def __post_init__(self) -> None:
+        self._ended_early = {*self._absent()}
+        self._grace_s = GRACE_S * max(1.0, self.cluster.topology.pace)
+
+    def after_healing(self, lives: Sequence[FaultLife]) -> bool:
+        """Start once more the daemons that faults gave a reason to exit; return if any were."""
+        self._look()
+        if not self._seen_down or self.stopped():
+            return False
+        daemons, started = self.cluster.daemons, []
+        counts = {node: len(specs) for node, specs in self.specs.items()}
+        for node, name in [*self._seen_down]:
+            reason = reason_to_exit(node, lives, counts, self._grace_s)
+            if reason is not None and not self._restarts(node, name):
+                what = f"had exited under faults, and was started again, since {reason}"
+                text = self._text(node, name, what)
+                self.record(Gap(GapKind.RESTARTED_DAEMON, text, node, name))
+                with contextlib.suppress(HarnessError):
+                    daemons.kill(_LAYER, [node], name)
+                with contextlib.suppress(HarnessError):
+                    daemons.heal(_LAYER)
+                started.append(node)
+                self._seen_down[node, name] = (self.now_s(), self.now_s())
+        while isinstance(daemons, TellsStarting) and daemons.starting(started):
+            if self.stopped():
+                break
+            self.wait(_POLL_S)
+        return bool(started)
+
+    def down(self) -> Sequence[Daemon]:
+        """Return the daemons that are known to stay down; it can be called often."""
+        if self.now_s() > self._looked_s + self._grace_s / 3:
+            self._look()
+        return [
+            daemon
+            for daemon, (first_s, last_s) in self._seen_down.items()
+            if last_s - first_s >= self._grace_s + self.bound_s * self._restarts(*daemon)
+        ]
+
+    def has_exited(self) -> bool:
+        """Return whether a daemon does not run just now; it asks every node."""
+        return bool({*self._absent()} - self._ended_early)
+
+    def finish(self) -> bool:
+        """Record the daemons that do not run, once it is clear for each; return whether all do."""
+        self._look()
+        deadline_s = self.now_s() + self.bound_s + 3 * self._grace_s
+        while len(self.down()) < len(self._seen_down):
+            if self.stopped() or self.now_s() > deadline_s:
+                break
+            self.wait(_POLL_S)
+        down = self.down()
+        absent = {*self._absent()} if self._seen_down or self._ended_early else set()
+        for daemon in sorted({*absent, *down}):
+            kind, what = GapKind.ENDED_DAEMON, "had died by itself"
+            if daemon in down:
+                kind, what = GapKind.DOWN_DAEMON, "has exited and stays down"
+            self.record(Gap(kind, self._text(*daemon, what), *daemon))
+        return not down
+
+    def _look(self) -> None:
+        absent, now_s = {*self._absent()} - self._ended_early, self.now_s()
+        self._looked_s = now_s
+        for daemon in sorted({*absent, *self._seen_down}):
+            first_s, last_s = self._seen_down.get(daemon, (now_s, now_s))
+            if daemon in absent:
+                self._seen_down[daemon] = (first_s, now_s)
+            elif now_s - last_s > self._grace_s:
+                del self._seen_down[daemon]
+
+    def _absent(self) -> Iterator[Daemon]:
+        for node in self.specs:
+            with contextlib.suppress(HarnessError):  # then its logs will be missing
+                running = self.cluster.daemons.running(node)
+                yield from ((node, name) for name, runs in running.items() if not runs)
+
+    def _restarts(self, node: str, name: str) -> bool:
+        asks = getattr(self.cluster.daemons, "is_restarted", lambda _: False)
+        return asks(node) or any(spec.restarts for spec in self.specs[node] if spec.name == name)
+
+    def _text(self, node: str, name: str, what: str) -> str:
+        text = f"the daemon {name} on {node} {what}"
+        with contextlib.suppress(HarnessError):
+            if hasattr(self.cluster.daemons, "last_lines"):
+                text += f": {self.cluster.daemons.last_lines(node, name)}"
+        return text

@@ -1,0 +1,70 @@
+"""The log files that daemons name in `DaemonSpec.logs`, as far as this run wrote them.
+
+Such a file may be older than the run, be emptied at each start, or be rotated. So the nodes copy
+what is written to it as the run goes; `cluster/agent/log_copy.py` explains how.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol, runtime_checkable
+
+import msgspec
+
+from splitbrain.controller.hosts import Specs
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.errors import HarnessError
+
+
+@runtime_checkable
+class FollowsLogs(Protocol):
+    """A cluster whose nodes can copy log files while they are written."""
+
+    def follow_logs(self, node: str, patterns: Sequence[str]) -> None:
+        """Begin at the present size of each file that matches."""
+
+    def followed_logs(self, node: str) -> Mapping[str, Any]:
+        """Stop, and return a `FollowedLog` as JSON for each pattern."""
+
+
+class FollowedLog(msgspec.Struct, frozen=True):
+    """The copy of the files that match one path or pattern."""
+
+    has_files: bool
+    parts: Sequence[tuple[str, int]]
+    """The files on the node, each with the offset from which it counts."""
+    lost: Sequence[str]
+    """A line for each piece that is missing."""
+
+
+@dataclass(slots=True)
+class OwnLogs:
+    """Of one run."""
+
+    cluster: Cluster
+    _patterns: dict[str, Sequence[str]] = field(default_factory=dict)
+    _copies: dict[str, Mapping[str, Any]] = field(default_factory=dict)
+
+    def begin(self, specs: Specs) -> None:
+        """Call it before the daemons start. Raises: HarnessError."""
+        cluster = self.cluster
+        for node, daemons in specs.items():
+            named = (it for one in daemons for it in one.logs if it in cluster.log_paths(node, one))
+            if (patterns := [*dict.fromkeys(named)]) and isinstance(cluster, FollowsLogs):
+                cluster.follow_logs(node, patterns)
+                self._patterns[node] = patterns
+
+    def is_followed(self, node: str, pattern: str) -> bool:
+        return pattern in self._patterns.get(node, ())
+
+    def copy_of(self, node: str, pattern: str) -> FollowedLog | None:
+        """Return the copy of a log at the end; None if it is not followed. Raises: HarnessError."""
+        if not self.is_followed(node, pattern):
+            return None
+        if node not in self._copies:
+            assert isinstance(self.cluster, FollowsLogs)
+            self._copies[node] = self.cluster.followed_logs(node)
+        if pattern not in self._copies[node]:
+            raise HarnessError(f"{node} has lost its copy of {pattern}")
+        return msgspec.convert(self._copies[node][pattern], FollowedLog)

@@ -1,0 +1,91 @@
+"""Reads the replicas after the last operation, until they are equal or certainly differ.
+
+Usually one round of hashes is all. No system can report content and position in one step, so a
+difference counts only if each node had the same content before and after it gave its position.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+
+import msgspec
+
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.core.crash import client_error_text
+from splitbrain.core.host import Topology
+from splitbrain.core.plugin_calls import call_plugin
+from splitbrain.core.replica import NodeReadings, Reading, Replica, by_part, conflicts, differ
+from splitbrain.core.system import System
+from splitbrain.core.value import Value, require_value
+
+LAG_S = 2.0
+"""How long to wait for a replica that lags or does not answer; then it is left out."""
+FIRST_PAUSE_S = 0.1
+CONFIRMING_PAUSE_S = 1.0
+
+
+@dataclass(kw_only=True)
+class ReplicaReader:
+    """Reads the replicas of a system that has `read_replica`."""
+
+    system: System
+    topology: Topology
+    bound_s: float
+    """How long replicas without a position may take to become equal."""
+    now_s: Callable[[], float]
+    wait: Callable[[float], object]
+    stopped: Callable[[], bool]
+    has_users_system: bool = False
+    has_diverged: bool = False
+
+    def dumps(self) -> Mapping[str, Value]:
+        """Return the last readings by node."""
+        nodes = dict.fromkeys(self.topology.nodes, NodeReadings({}, "the run ended early"))
+        began_s, pace = self.now_s(), self.topology.pace
+        suspects: set[str] = set()
+        while not self.stopped():
+            waited_s = self.now_s() - began_s
+            is_due = waited_s > self.bound_s and self._has_settled()
+            nodes = {node: self._read(node, nodes[node], suspects, is_due=is_due) for node in nodes}
+            parts = by_part(nodes)
+            unequal = {part: own for part, own in parts.items() if differ(own)}
+            self.has_diverged = any(any(conflicts(own, confirmed=True)) for own in unequal.values())
+            open_ = {part for part, own in unequal.items() if any(conflicts(own, confirmed=False))}
+            is_lasting = bool(suspects & unequal.keys())
+            suspects = (suspects | open_) & unequal.keys()
+            is_complete = not unequal and not any(own.error for own in nodes.values())
+            limit_s = self.bound_s if suspects else LAG_S * pace
+            if self.has_diverged or is_complete or waited_s > limit_s:
+                break
+            self.wait((CONFIRMING_PAUSE_S if is_lasting else FIRST_PAUSE_S) * pace)
+        found: Mapping[str, Value] = msgspec.to_builtins(nodes)
+        return found
+
+    def _has_settled(self) -> bool:
+        return self.system.unsettled(self.topology) is None
+
+    def _read(
+        self, node: str, before: NodeReadings, suspects: set[str], *, is_due: bool
+    ) -> NodeReadings:
+        """Read a node. suspects: the parts to read in detail. is_due: no replica may lag now."""
+        readings = {}
+        try:
+            found = self.system.read_replica(self.topology, node)
+            for replica in [found] if isinstance(found, Replica) else found:
+                details = replica.details if replica.part in suspects else None
+                if details is not None and self.has_users_system:
+                    details = partial(call_plugin, "Replica.details", details, may_compute=True)
+                content: dict[str, object] = {
+                    str(key): require_value(value)
+                    for key, value in (details() if details else replica.content).items()
+                }
+                earlier = before.replicas.get(replica.part)
+                is_steady = replica.part in suspects and earlier and earlier.content == content
+                is_confirmed = bool(is_steady) and (is_due or replica.position is not None)
+                position = require_value(replica.position)
+                readings[str(replica.part)] = Reading(content, position, is_confirmed)
+        except Exception as error:  # noqa: BLE001 - a node that is down can fail in any way
+            return NodeReadings({}, one_line(client_error_text(error)))
+        return NodeReadings(readings)

@@ -1,0 +1,114 @@
+"""Detects that time stands still: a paused controller, overload, or a blocked simulator."""
+
+from __future__ import annotations
+
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from types import FrameType
+
+from splitbrain.controller.background import repeating
+from splitbrain.core.controller_pause import NS, overload_note
+from splitbrain.core.journal import Note
+from splitbrain.core.simulated import SimulatedCluster
+from splitbrain.machine_load import Load, Sample, sample
+
+TICK_S = 0.25
+PAUSE_S = 2.0
+"""Shortest gap between two ticks that counts as a pause; a busy machine causes shorter ones."""
+STILL_S = 10.0
+LOOK_S = 0.1
+ACTS = ("start", "run_until", "stop")
+"""The methods of a world that run the system."""
+
+
+def detecting_pauses(
+    report: Callable[[int, int], None], *, now_ns: Callable[[], int] = time.monotonic_ns
+) -> AbstractContextManager[None]:
+    """Report the start and the end of each pause while the context is open, from a thread."""
+    before_ns = now_ns()
+
+    def tick() -> None:
+        nonlocal before_ns
+        at_ns = now_ns()
+        if at_ns - before_ns > PAUSE_S * NS:
+            report(before_ns, at_ns)
+        before_ns = at_ns
+
+    return repeating(tick, TICK_S, name="pauses")
+
+
+def detecting_overload(
+    report: Callable[[Note], None], *, read: Callable[[], Sample] = sample
+) -> AbstractContextManager[None]:
+    """Report every few seconds in which the machine starves its processes, from a thread."""
+    samples = [read()]
+
+    def tick() -> None:
+        samples.append(read())
+        if samples[-1].at_s - samples[0].at_s >= PAUSE_S:
+            if Load.of(samples).is_starving:
+                report(overload_note(int(samples[0].at_s * NS), int(samples[-1].at_s * NS)))
+            del samples[:-1]
+
+    return repeating(tick, 2 * TICK_S, name="overload")
+
+
+class StallDetector:
+    """Watches the thread that runs a simulated world from another thread."""
+
+    def __init__(
+        self, world: SimulatedCluster, thread: threading.Thread, *, limit_s: float = STILL_S
+    ) -> None:
+        self._world = world
+        self._thread = thread
+        self._limit_s = limit_s
+        self._is_reported = False
+        self._seen_ns = -1
+        self._since_s = 0.0
+
+    def look(self) -> str | None:
+        """Return a message, once, when virtual time has stood still for the limit."""
+        now_ns, now_s = self._world.now_ns, time.monotonic()
+        if now_ns != self._seen_ns:
+            self._seen_ns, self._since_s = now_ns, now_s
+        if self._is_reported or now_s - self._since_s < self._limit_s:
+            return None
+        frame = sys._current_frames().get(self._thread.ident or 0)  # noqa: SLF001 - as documented
+        if frame is None or not self._is_in_world(frame):
+            return None
+        self._is_reported = True
+        at = traceback.extract_stack(frame, limit=1)[0]
+        return (
+            f"virtual time has stood still for {self._limit_s:g} s in {at.name} "
+            f"({Path(at.filename).name}, line {at.lineno}): what the simulator calls must not block"
+        )
+
+    def _is_in_world(self, frame: FrameType | None) -> bool:
+        world = type(self._world)
+        acts = {getattr(getattr(world, name, None), "__code__", None) for name in ACTS}
+        while frame is not None:
+            if frame.f_code in acts:
+                return True
+            frame = frame.f_back
+        return False
+
+
+@contextmanager
+def reporting_stalls(
+    world: SimulatedCluster, say: Callable[[str], None], *, limit_s: float = STILL_S
+) -> Iterator[None]:
+    """Report from another thread when virtual time stands still in the one that enters this."""
+    detector = StallDetector(world, threading.current_thread(), limit_s=limit_s)
+
+    def look() -> None:
+        line = detector.look()
+        if line is not None:
+            say(line)
+
+    with repeating(look, LOOK_S, name="standstill"):
+        yield

@@ -1,0 +1,73 @@
+"""Keeps what `thread-pause` did in a run: its pauses, and which of the system's code ran."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Sequence
+from concurrent.futures import Future
+from functools import partial
+
+import msgspec
+
+from splitbrain.controller.background import in_background
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.effects import Effect, declared_effects
+from splitbrain.core.evidence import DISTURBED
+from splitbrain.core.facets import Threads
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.journal import FaultEvent
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.places import PAUSES
+from splitbrain.core.run import Plan
+from splitbrain.core.value import Value
+from splitbrain.store.places_files import add_counts, read_counts, write_coverage
+from splitbrain.store.run_directory import MemoryRun, RunDirectory
+
+_COLLECT_EVERY_S = 1.0
+"""A power cut loses what a node has not reported."""
+_MOST_PAUSES = 100_000
+"""Of a run that lasts for hours, the first so many are kept."""
+
+
+class ThreadWatch:
+    """Of one run. It does nothing on a cluster that cannot pause threads."""
+
+    def __init__(self, plan: Plan, cluster: Cluster, run: RunDirectory | MemoryRun) -> None:
+        self._plan, self._cluster, self._run = plan, cluster, run
+        self._threads: Threads | None = None
+        self._asked: dict[str, Future[None]] = {}
+        self._collected_s = 0.0
+
+    def begin(self, nemeses: Iterable[Nemesis]) -> None:
+        """Let the places go first at which hunts have paused least."""
+        pauses = any(Effect.PAUSES_THREADS in declared_effects(nemesis) for nemesis in nemeses)
+        if pauses and isinstance(self._run, RunDirectory):
+            self._threads = getattr(self._cluster, "threads", None)
+        if self._threads is not None:
+            self._threads.counts.update(read_counts(self._run.path, self._plan))
+
+    def poll(self) -> None:
+        if self._threads is None or time.monotonic() < self._collected_s + _COLLECT_EVERY_S:
+            return
+        self._collected_s = time.monotonic()
+        for node in self._cluster.topology.nodes:
+            if node not in self._asked or self._asked[node].done():
+                self._asked[node] = in_background(partial(self._threads.collect, node), "threads")
+
+    def end(self, events: Sequence[FaultEvent]) -> dict[str, Value]:
+        """Store the coverage and the counts once all faults are healed; return facts of the run."""
+        threads, self._threads = self._threads, None
+        if threads is None:
+            return {}
+        faults = fault_lives(enumerate(events))
+        others = [life for life in faults if not life.hit(Effect.PAUSES_THREADS)]
+        calm_ns = min((life.begun_ns for life in others if life.begun_ns is not None), default=None)
+        if (coverage := threads.coverage(calm_ns)) is not None:
+            write_coverage(self._run.path, coverage)
+        pauses = threads.pauses()
+        if pauses and self._plan.plays_scenarios:
+            add_counts(self._run.path, self._plan, [pause.place for pause in pauses])
+        facts: dict[str, Value] = {DISTURBED: threads.failure} if threads.failure else {}
+        if pauses:
+            facts[PAUSES] = msgspec.json.decode(msgspec.json.encode(pauses[:_MOST_PAUSES]))
+        return facts

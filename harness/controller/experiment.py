@@ -1,0 +1,98 @@
+"""What goes into a run, and what comes out of it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from splitbrain.controller.faults.episode_player import Overtime
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.fault import Schedule
+from splitbrain.core.generator import Invocation
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.operation import Vocabulary
+from splitbrain.core.roles import Roles
+from splitbrain.core.run import Plan
+from splitbrain.core.system import System
+from splitbrain.core.value import Value
+from splitbrain.core.workload import Load
+from splitbrain.workloads.workload import Workload
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """How to find out whether the nodes that fail at the end of a run serve again."""
+
+    read: Invocation
+    deadlines_s: Mapping[str, float]
+    """By node, when its recovery bound ends."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnreadKeys:
+    """The keys whose final reads have only failed so far."""
+
+    keys: Sequence[Value]
+    """Empty if they are those of transactions."""
+    deadline_s: float
+    """When the recovery bound of the last one ends."""
+    is_decided: bool
+    """Whether one has failed for so long that asking again is of no use."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Experiment:
+    """Everything that a run consists of, built and validated."""
+
+    plan: Plan
+    cluster: Cluster
+    system: System
+    workload: Workload
+    has_users_workload: bool = False
+    """Whether the workload is not built in, so that its generators are watched."""
+    tolerates_old_data: bool = True
+    """Whether the run may use the daemons and data of an earlier one, with new keys."""
+    own_clients: Workload | None = None
+    """The workload, if it does not use the clients of the system."""
+    vocabulary: Vocabulary
+    """The workload's operations that the system supports."""
+    load: Load
+    nemeses: Mapping[str, Nemesis]
+    schedule: Schedule
+    """The faults, given by the user or generated."""
+    optional: frozenset[str] = frozenset()
+    """Kinds of fault that are left out where the cluster does not support them."""
+    client_module: str = ""
+    """The module with the function `main` of client processes."""
+    facts: Mapping[str, Value] = field(default_factory=dict)
+    """Facts in addition to those of the system and of the workload."""
+    checkers: tuple[str, ...] = ()
+    """Names of the checkers that will judge the run."""
+    roles: Roles = field(default_factory=dict)
+    """Each with its nodes."""
+    own_timeouts: Mapping[int, float] = field(default_factory=dict)
+    """By worker, the timeouts that replace the plan's during the load."""
+    overtime: Overtime | None = None
+    """None if the load ends at its time limit in any case."""
+    missing_keys: Callable[[Evidence, Sequence[Value]], Sequence[Value]] | None = None
+    """Returns those of the keys whose data the checkers would call lost."""
+    probe: Callable[[Evidence, float], Probe | None] | None = None
+    """Gets the evidence so far, and the recovery bound."""
+    unread_keys: Callable[[Evidence, float], UnreadKeys | None] | None = None
+    """Gets the same."""
+    patience_s: float | None = None
+    """Limits the wait for a system that does not settle, though not below its recovery bound. Its
+    final phase is shorter then."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunOutcome:
+    """What a run leaves: its evidence and, if it failed, the reason in one line."""
+
+    evidence: Evidence
+    schedule: Schedule | None
+    failure: str | None = None
+    refused: bool = False
+    """It failed because something was requested that is not available there."""
+    interrupted: bool = False

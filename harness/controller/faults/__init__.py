@@ -1,0 +1,1 @@
+"""Decides when each fault is injected and healed, and calls its nemesis."""

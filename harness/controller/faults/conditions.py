@@ -1,0 +1,208 @@
+"""Conditions that start a fault: predicates over the journal, and over nodes' traces and logs.
+
+Each watch reads only what is new since its last look, and counts the matches.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, field
+from typing import Generic, Protocol, TypeVar
+
+import msgspec
+
+from splitbrain.controller.background import in_background
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.errors import HarnessError, RemoteError
+from splitbrain.core.fault import Condition, When
+from splitbrain.core.journal import JournalSource
+from splitbrain.core.plugin import implemented
+from splitbrain.core.system import DaemonSpec, System
+from splitbrain.core.value import Value
+from splitbrain.store.run_directory import TRACE_LIMIT_BYTES
+
+WIDTH = 16
+T = TypeVar("T")
+F = TypeVar("F", bound=Hashable)
+
+
+class Watch(Protocol):
+    """A condition that becomes true at some time and then stays true."""
+
+    def look(self) -> bool:
+        """Read what is new, and return whether the condition holds by now."""
+
+
+@dataclass(slots=True)
+class FileWatch(Generic[F]):
+    """Counts matching lines in files of nodes: records of traces, or lines of logs."""
+
+    condition: Condition
+    files: Sequence[F]
+    source: Callable[[F, int], bytes]
+    """Returns the bytes of a file from an offset on; none at its end."""
+    size: Callable[[F], int] | None = None
+    """Returns the size of a file, 0 if there is none; without it the file is read."""
+    width: int = 1
+    """Number of files that are read in parallel."""
+    offsets: dict[F, int] = field(default_factory=dict)
+    rest: dict[F, bytes] = field(default_factory=dict)
+    seen: int = 0
+    new: set[F] = field(default_factory=set)
+    """Files whose length at the start of the watch is not known yet."""
+
+    def skip(self) -> None:
+        self.new = set(self.files)
+        self._on_files(self._skip)
+
+    def look(self) -> bool:
+        """Read on, and return whether enough lines have matched."""
+        record_of = _line_of if self.condition.source == "log" else _record_of
+        for file, data in zip(self.files, self._on_files(self._read), strict=True):
+            *lines, self.rest[file] = (self.rest.get(file, b"") + data).split(b"\n")
+            for line in lines:
+                record = record_of(line)
+                if record is not None:
+                    self.seen += self.condition.holds_for(record)
+        return self.seen >= self.condition.count
+
+    def _skip(self, file: F) -> None:
+        """Go to the end of a file; one on an unreachable node stays in `new` for the next read."""
+        with contextlib.suppress(RemoteError):
+            if self.size is not None:
+                self.offsets[file] = self.size(file)
+            else:
+                self.offsets[file] = len(self.source(file, 0))
+            self.new.discard(file)
+
+    def _read(self, file: F) -> bytes:
+        """Return what is new in a file; nothing while its node is down or there is no file yet."""
+        if file in self.new:
+            self._skip(file)
+            return b""
+        try:
+            data = self.source(file, self.offsets.get(file, 0))
+        except RemoteError:
+            return b""
+        self.offsets[file] = self.offsets.get(file, 0) + len(data)
+        return data
+
+    def _on_files(self, act: Callable[[F], T]) -> list[T]:
+        if self.width == 1 or len(self.files) == 1:
+            return [act(file) for file in self.files]
+        with ThreadPoolExecutor(min(self.width, len(self.files)), "condition") as pool:
+            return list(pool.map(act, self.files))
+
+
+@dataclass(slots=True)
+class BackgroundWatch:
+    """Evaluates a slow watch in a thread; `look` returns the latest result without waiting."""
+
+    watch: Watch
+    _found: Future[bool] | None = None
+
+    def look(self) -> bool:
+        """Return whether the condition held at the last look, and start another look."""
+        if self._found is not None and not self._found.done():
+            return False
+        if self._found is not None and self._found.result():
+            return True
+        self._found = in_background(self.watch.look, "condition")
+        return False
+
+
+@dataclass(slots=True)
+class JournalWatch:
+    """Counts matching records of the journal."""
+
+    condition: Condition
+    source: JournalSource
+    offset: int = 0
+    seen: int = 0
+
+    def skip(self) -> None:
+        _, self.offset = self.source(self.offset)
+
+    def look(self) -> bool:
+        """Read on, and return whether enough records have matched."""
+        records, self.offset = self.source(self.offset)
+        for record in records:
+            value: Mapping[str, Value] = msgspec.to_builtins(record)
+            self.seen += self.condition.holds_for(value)
+        return self.seen >= self.condition.count
+
+
+def watch_for(
+    start: When,
+    system: System,
+    cluster: Cluster,
+    specs: Mapping[str, Sequence[DaemonSpec]],
+    journal: JournalSource,
+) -> Watch:
+    """Return the watch for a fault's condition. specs: the daemons of each node.
+
+    If the fault waits for another one first, only what comes from now on counts.
+
+    Raises: HarnessError for a system that writes no traces or logs to wait for.
+    """
+    condition = start.condition
+    if condition.source == "journal":
+        records = JournalWatch(condition, journal)
+        if start.after is not None:
+            records.skip()
+        return records
+    files = _files(condition, system, cluster, specs)
+
+    def read(file: tuple[str, str], offset: int) -> bytes:
+        node, path = file
+        return cluster.host(node).get(path, limit_bytes=TRACE_LIMIT_BYTES, offset=offset)
+
+    def size(file: tuple[str, str]) -> int:
+        node, path = file
+        done = cluster.host(node).run(("stat", "-c", "%s", path), check=False)
+        return int(done.stdout) if done.exit_status == 0 else 0
+
+    watch = FileWatch(condition, files, read)
+    is_real = not cluster.cluster_kind.is_simulated
+    if is_real:
+        watch.size, watch.width = size, WIDTH
+    if start.after is not None:
+        watch.skip()
+    return BackgroundWatch(watch) if is_real else watch
+
+
+def _files(
+    condition: Condition,
+    system: System,
+    cluster: Cluster,
+    specs: Mapping[str, Sequence[DaemonSpec]],
+) -> Sequence[tuple[str, str]]:
+    """Return the nodes and paths of the traces or logs in which a condition is looked for."""
+    nodes = cluster.topology.nodes if condition.node is None else (condition.node,)
+    files: Sequence[tuple[str, str]] = ()
+    if condition.source == "log":
+        files = [
+            (node, path)
+            for node in nodes
+            for spec in specs.get(node, ())
+            for path in cluster.log_paths(node, spec)
+        ]
+    elif (trace_path := implemented(system.trace_path)) is not None:
+        files = [(node, trace_path(node)) for node in nodes]
+    if not files:
+        raise HarnessError(f"the system {system.name!r} writes no {condition.source}s to wait for")
+    return files
+
+
+def _line_of(line: bytes) -> Mapping[str, Value]:
+    return {"line": line.decode(errors="replace")}
+
+
+def _record_of(line: bytes) -> Mapping[str, Value] | None:
+    try:
+        value = msgspec.json.decode(line)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        return None
+    return value if isinstance(value, dict) else None

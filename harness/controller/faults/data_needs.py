@@ -1,0 +1,36 @@
+"""Finds the kinds of fault that need data directories which the system does not declare."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.hosts import Specs
+from splitbrain.core.errors import UsageError
+
+_ADVICE = 'add `data_dirs=("/PATH",)` to the DaemonSpec'
+
+
+def without_data(experiment: Experiment, specs: Specs) -> Mapping[str, str]:
+    """Return the kinds of fault that have no files to act on, each with the line to add.
+
+    Raises: UsageError for one that a run was asked for by name; a hunt goes on without it.
+    """
+    plan, cluster = experiment.plan, experiment.cluster
+    if not cluster.uses_data_dirs or cluster.is_attached:
+        return {}
+    if any(spec.data_dirs for listed in specs.values() for spec in listed):
+        return {}
+    # A disk fault hits all who write in a directory, corruption only single files.
+    if cluster.outlives_run:
+        kinds = ["wipe", "disk"]
+    elif plan.observes or plan.data_dirs:
+        kinds = ["wipe"]
+    else:
+        kinds = ["wipe", "disk", "corruption"]
+    reason = f"no daemon declares a data directory: {_ADVICE}"
+    lacking = [kind for kind in kinds if kind in experiment.nemeses]
+    for kind in lacking:
+        if kind not in experiment.optional and not plan.scenarios:
+            raise UsageError(f"the nemesis {kind!r} cannot work here: {reason}")
+    return dict.fromkeys(lacking, reason)

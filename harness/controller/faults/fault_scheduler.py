@@ -1,0 +1,620 @@
+"""Decides which fault to inject or heal now, and when to look again.
+
+    from       to         when
+    planned    planned    no node matches its target yet: tried again for `PATIENCE_S`
+    planned    injecting  it is due, and its targets are resolved and journaled
+    planned    missed     its condition or target never came, or a fault that it needs was missed
+    injecting  injecting  the nemesis says "not yet": tried again for `INJECT_PATIENCE_S`
+    injecting  active     the nemesis has observed its effect
+    injecting  missed     it failed or took too long; what may have worked is healed first
+    active     healing    its duration is over, or the run is
+    missed     healing    healing that part failed; `is_missed` stays set
+    healing    healing    its daemons are not ready again, or another fault is in the way: tried
+                          again soon. Or healing failed: tried again after `HEAL_AGAIN_S`
+    healing    healed     the nemesis has undone it
+
+"Not yet" is an exception that returns control to the scheduler, because what a fault waits for is
+often the healing of another one, which only this same thread can do. While daemons of a healed
+fault are starting, faults with a fixed time wait: they were drawn for a system that is up. Faults
+that follow an event or another fault do not wait, since they are meant to hit that moment.
+
+Every step is journaled before or as it happens, so that the journal is right even if the controller
+dies. Nothing here waits: a thread drives it in real time, the simulator in virtual time.
+"""
+
+from __future__ import annotations
+
+import bisect
+import contextlib
+import heapq
+import time
+import traceback
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from msgspec import structs
+
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.faults.conditions import Watch
+from splitbrain.controller.faults.effect_recorder import EffectRecorder
+from splitbrain.core.crash import located_error
+from splitbrain.core.effects import Effect, declared_effects
+from splitbrain.core.errors import (
+    HarnessError,
+    InterruptedRunError,
+    NobodyToHitError,
+    NotHealedYetError,
+    NotInjectedYetError,
+    NotReadyYetError,
+    PluginError,
+    PluginTimeoutError,
+    StillInjectingError,
+    StoreError,
+)
+from splitbrain.core.facets import Testbed
+from splitbrain.core.fault import (
+    NO_PROOF,
+    After,
+    At,
+    ClusterView,
+    Fault,
+    Injection,
+    ResolvedFault,
+    Schedule,
+    When,
+    reference_of,
+)
+from splitbrain.core.journal import FaultEvent, FaultState, Note
+from splitbrain.core.nemesis import LAYERED, Nemesis, resolved_by
+from splitbrain.core.plugin import Rules
+from splitbrain.core.plugin_calls import as_plugin_error, is_users, supervision
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.value import Value
+from splitbrain.store.journal_file import Journal
+
+POLL_S = 0.05
+HEAL_ATTEMPTS = 3
+HEAL_AGAIN_S = 60.0
+"""Pause before failed healing is retried. It is long, since attempts block the scheduler."""
+LAST_ATTEMPTS = 60
+"""How often healing that other faults had blocked is retried once all of those are healed."""
+PATIENCE_S = 10.0
+"""How long a fault waits for a target: several elections, or one on a slow machine."""
+INJECT_PATIENCE_S = 15.0
+"""How long injection is retried: a new member may have to fetch a whole log first."""
+RETRY_S = 0.1
+
+
+_UNHEALED = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
+
+
+@dataclass(slots=True)
+class ScheduledFault:
+    """The state of one fault."""
+
+    fault: Fault
+    state: FaultState = FaultState.PLANNED
+    due_s: float | None = None
+    """When it is injected or retried, once that is known."""
+    deadline_s: float | None = None
+    """When waiting for its condition ends."""
+    patient_until_s: float | None = None
+    """When retrying ends."""
+    waits_for: str | None = None
+    """Why the last attempt did not inject it."""
+    heal_at_s: float | None = None
+    """When it is healed. None if it lasts until the end, or if healing has just failed."""
+    active_s: float | None = None
+    healed_s: float | None = None
+    """When its daemons were started again, not when they were ready. Other faults count from it."""
+    watch: Watch | None = None
+    injection: Injection | None = None
+    recorder: EffectRecorder | None = None
+    is_starting: bool = False
+    """It is healed except for daemons that are not ready yet."""
+    is_missed: bool = False
+    """It never became active and never will, though a partial injection may still have to be
+    healed."""
+    is_broken: bool = False
+    """Its `heal` hung or exited, and is not called again."""
+    heal_error: str | None = None
+    nodes: tuple[str, ...] = ()
+    is_directed: bool = False
+    """A `Director` decides when it is healed, and its duration is recorded then."""
+
+    def ended(self, now_s: float) -> Value:
+        """Set the duration of a directed fault; return it as resolved, if that has changed it."""
+        if not self.is_directed or self.fault.duration_s is not None:
+            return None
+        lasted_s = round(now_s - (self.active_s or now_s), 3)
+        self.fault = structs.replace(self.fault, duration_s=lasted_s)
+        if self.injection is None:
+            return None
+        return structs.replace(self.injection.resolved, fault=self.fault).to_value()
+
+
+class Director(Protocol):
+    """Adds faults to a schedule while it is carried out."""
+
+    def changed(self, fault: Fault, state: FaultState) -> None:
+        """Take note of a step of a fault."""
+
+    def direct(self, scheduler: ActiveSchedule) -> None:
+        """Add or heal what is due now."""
+
+
+@dataclass(slots=True)
+class ActiveSchedule:
+    """One schedule while it is carried out."""
+
+    testbed: Testbed
+    """What the nemeses act on."""
+    nemeses: Mapping[str, Nemesis]
+    schedule: Schedule
+    journal: Journal
+    seed: int
+    watch_for: Callable[[When], Watch]
+    """Returns the watch of a condition; if the fault waits for another one first, it sees only what
+    comes after its creation."""
+    pinned: Mapping[str, ResolvedFault] = field(default_factory=dict)
+    """Resolved targets by fault id, used instead of resolving them again."""
+    idle: Callable[[], None] | None = None
+    now_ns: Callable[[], int] = time.monotonic_ns
+    """The run's monotonic clock."""
+    poll_s: float = POLL_S
+    """Interval for checking conditions."""
+    rest_s: float = POLL_S
+    """Interval while no condition is awaited."""
+    hurried: Callable[[], bool] = lambda: False
+    """Returns whether the run is to end, so that healing does not wait for daemons to get ready."""
+    pace: float = 1.0
+    """How many times slower than plain hardware the cluster is; faults wait that much longer."""
+    progress: Director | None = None
+    events: list[FaultEvent] = field(default_factory=list)
+    _leading: tuple[str, ...] = ()
+    _entries: list[ScheduledFault] = field(default_factory=list)
+    _ahead: list[tuple[float, int]] = field(default_factory=list)
+    """A heap of the entries whose fixed time has not come: that time, and their index."""
+    _open: list[int] = field(default_factory=list)
+    """The indices of the others, until they are over: a step looks at a few of thousands."""
+    _ended: bool = False
+    _started_ns: int = 0
+
+    @property
+    def failure(self) -> BaseException | None:
+        """The error that has ended its thread, so that no further fault is injected or healed."""
+        return None
+
+    def begin(self) -> None:
+        """Start; times of the schedule count from now."""
+        self._started_ns = self.now_ns()
+        self.add(self.schedule)
+
+    def add(self, schedule: Schedule) -> None:
+        """Add faults; their times count from the start too."""
+        for fault in schedule:
+            entry = ScheduledFault(fault)
+            self._entries.append(entry)
+            if isinstance(fault.start, At):
+                entry.due_s = fault.start.s
+            heapq.heappush(self._ahead, (entry.due_s or 0.0, len(self._entries) - 1))
+            self._write(entry, FaultState.PLANNED)
+
+    def inject_now(self, fault: Fault) -> None:
+        """Add a fault and begin to inject it, even while daemons are starting."""
+        for other in self._opened():
+            if other.is_starting:  # so that a repetition does not wait for them either
+                delay_s = round(self.elapsed_s() - (other.healed_s or 0.0), 3)
+                fault = structs.replace(fault, start=After(other.fault.id, delay_s, healed=True))
+        self._entries.append(entry := ScheduledFault(fault, due_s=0.0, is_directed=True))
+        self._open.append(len(self._entries) - 1)
+        self._write(entry, FaultState.PLANNED)
+        self._advance(entry)
+
+    def heal_now(self, fault_id: str) -> None:
+        """Heal a fault, or give it up if it has not taken hold."""
+        entry = self.entry(fault_id)
+        if entry.state == FaultState.ACTIVE:
+            self._heal(entry)
+        elif entry.state in (FaultState.PLANNED, FaultState.INJECTING):
+            self._give_up(entry, entry.waits_for or "it took too long")
+
+    def entry(self, fault_id: str) -> ScheduledFault:
+        return next(entry for entry in reversed(self._entries) if entry.fault.id == fault_id)
+
+    def advance(self) -> float:
+        """Do what is due, and return in how many seconds to look again."""
+        if self.progress is not None and not self._ended:
+            with contextlib.suppress(StoreError):  # the load ends for the same reason
+                self.progress.direct(self)
+        while self._ahead and self._ahead[0][0] <= self.elapsed_s():
+            bisect.insort(self._open, heapq.heappop(self._ahead)[1])
+        for entry in self._opened():
+            if self._ended:
+                break
+            self._advance(entry)
+        over = (FaultState.HEALED, FaultState.MISSED)
+        self._open = [at for at in self._open if self._entries[at].state not in over]
+        if self.idle is not None and not self._ended:
+            self.idle()
+        return self._pause_s()
+
+    def _opened(self) -> list[ScheduledFault]:
+        return [self._entries[at] for at in self._open]
+
+    def end(self) -> None:
+        self._ended = True
+
+    def finish(self) -> None:
+        """Mark faults that never became active as missed; call it once no step is in progress."""
+        for entry in self._entries:
+            why = entry.waits_for and f"{entry.waits_for}, and the run ended meanwhile"
+            if entry.state == FaultState.INJECTING:
+                self._give_up(entry, why or "the run ended meanwhile")
+            elif entry.state == FaultState.PLANNED:
+                self._miss(entry, why or "the run ended before it was due")
+
+    def heal_all(self) -> list[str]:
+        """Heal every fault that is not healed; return a line for each that could not be."""
+        errors: dict[str, str | None] = {}
+        left = [entry for entry in reversed(self._entries) if entry.state in _UNHEALED]
+        attempts, since_s = 0, time.monotonic()
+        while left and attempts <= LAST_ATTEMPTS:
+            if getattr(self.testbed.daemons, "starting", lambda _: None)(self.testbed.nodes):
+                since_s = time.monotonic()
+            for entry in left:
+                error = self._heal(entry)
+                if error is not None and entry.heal_at_s is not None:
+                    error = self._overdue(entry, error, time.monotonic() - since_s) or error
+                errors[f"{entry.fault.kind} {entry.fault.id}"] = error
+            left = [
+                entry
+                for entry in left
+                if entry.state == FaultState.HEALING and entry.heal_at_s is not None
+            ]
+            attempts += not any(
+                entry.is_starting for entry in left
+            )  # daemons have time limits of their own
+            if left:
+                self._rest()
+        return [f"{fault}: {error}" for fault, error in errors.items() if error is not None]
+
+    def _overdue(self, entry: ScheduledFault, why: str, waited_s: float) -> str | None:
+        """Give up a user's `heal` that says "not yet" for longer than a call may take."""
+        limit_s = supervision().limits(Rules()).idle_s
+        if waited_s <= limit_s or not is_users(self.nemeses[entry.fault.kind]):
+            return None
+        message = f"{entry.fault.kind} was not healed within {limit_s:g} s: {why}"
+        advice = f"if it needs longer, raise {supervision().option}"
+        supervision().report(failure := PluginTimeoutError(message, advice=advice, role="nemesis"))
+        entry.is_broken = True
+        return self._not_healed(entry, failure)
+
+    def _rest(self) -> None:
+        """Wait between two attempts to heal; virtual time does not pass here."""
+
+    def active(self) -> tuple[str, ...]:
+        return tuple(
+            f"{entry.fault.kind} {','.join(entry.nodes)}"
+            for entry in self._entries
+            if entry.state == FaultState.ACTIVE
+        )
+
+    def faults(self) -> Schedule:
+        """Return the schedule with all faults that were added to it."""
+        return Schedule(tuple(entry.fault for entry in self._entries))
+
+    def effects(self) -> frozenset[Effect]:
+        """Return what the faults have done so far."""
+        return frozenset().union(*(one.recorder.effects() for one in self._entries if one.recorder))
+
+    def elapsed_s(self) -> float:
+        """Return the time since the start, in which the schedule counts."""
+        return (self.now_ns() - self._started_ns) / 1e9
+
+    def _pause_s(self) -> float:
+        now = self.elapsed_s()
+        times = [
+            entry.due_s
+            for entry in self._opened()
+            if entry.state in (FaultState.PLANNED, FaultState.INJECTING)
+        ]
+        times += [
+            entry.heal_at_s
+            for entry in self._opened()
+            if entry.state in (FaultState.ACTIVE, FaultState.HEALING)
+        ]
+        times += [due_s for due_s, _ in self._ahead[:1]]
+        ahead = [moment - now for moment in times if moment is not None]
+        return max(0.0, min([self.poll_s if self._watches() else self.rest_s, *ahead]))
+
+    def _watches(self) -> bool:
+        return any(
+            entry.state == FaultState.PLANNED and entry.due_s is None for entry in self._opened()
+        )
+
+    def _advance(self, entry: ScheduledFault) -> None:
+        now = self.elapsed_s()
+        self._heal_if_due(entry, now)
+        if entry.state == FaultState.PLANNED and entry.due_s is None:
+            try:
+                entry.due_s = self._due(entry, now)
+            except Exception as error:  # noqa: BLE001 - other faults must go on
+                why = str(error) if isinstance(error, HarnessError) else located_error(error)
+                self._miss(entry, one_line(f"its condition cannot be watched: {why}"))
+        is_ahead = entry.state in (FaultState.PLANNED, FaultState.INJECTING)
+        if is_ahead and entry.due_s is not None and now >= entry.due_s:
+            is_timed = entry.state == FaultState.PLANNED and isinstance(entry.fault.start, At)
+            if is_timed and any(item.is_starting for item in self._opened()):
+                entry.waits_for = "daemons that another fault had stopped were not ready again"
+                entry.due_s = now + RETRY_S
+            else:
+                self._inject(entry)
+
+    def _heal_if_due(self, entry: ScheduledFault, now: float) -> None:
+        if entry.state == FaultState.HEALING and entry.heal_at_s is None:  # it failed
+            entry.heal_at_s = now + HEAL_AGAIN_S
+        if entry.state == FaultState.ACTIVE and hasattr(self.testbed.daemons, "why_over"):
+            for node, why in self.testbed.daemons.why_over(entry.fault.id).items():
+                entry.heal_at_s = now
+                self._note("warning", f"{entry.fault.id} ended early: {why}", node=node)
+        is_on = entry.state in (FaultState.ACTIVE, FaultState.HEALING)
+        if is_on and entry.heal_at_s is not None and now >= entry.heal_at_s:
+            self._heal(entry)
+
+    def _due(self, entry: ScheduledFault, now: float) -> float | None:
+        start = entry.fault.start
+        if isinstance(start, After):
+            moment = self._moment_of(entry, start.fault, healed=start.healed)
+            return None if moment is None else moment + start.delay_s
+        assert isinstance(start, When)
+        if entry.deadline_s is None:
+            if start.after is not None and self._moment_of(entry, start.after) is None:
+                return None
+            entry.watch = entry.watch or self.watch_for(start)
+            entry.deadline_s = now + start.within_s
+        assert entry.watch is not None
+        if entry.watch.look():
+            return self.elapsed_s() + start.delay_s
+        if now > entry.deadline_s:
+            if start.anyway:
+                return now
+            self._miss(entry, f"its condition did not hold within {start.within_s:g} s")
+        return None
+
+    def _moment_of(
+        self, entry: ScheduledFault, other_id: str, *, healed: bool = False
+    ) -> float | None:
+        other = self._entry_of(other_id)
+        if isinstance(other, str):
+            self._miss(entry, f"it waits for {other_id!r}, which {other}")
+            return None
+        return other.healed_s if healed else other.active_s
+
+    def _entry_of(self, fault_id: str) -> ScheduledFault | str:
+        """Return another fault's state, or the reason why waiting for it is pointless."""
+        found = next((item for item in self._entries if item.fault.id == fault_id), None)
+        if found is None:
+            return "is not in the schedule"
+        return "was missed" if found.is_missed else found
+
+    def _inject(self, entry: ScheduledFault) -> None:
+        try:
+            if entry.injection is None and not self._begin(entry):
+                return
+            assert entry.injection is not None
+            entry.injection = self._injected(entry, entry.injection.resolved)
+        except NotInjectedYetError as later:  # what blocks it may wait for this very thread
+            enough = self._wait(entry, str(later), INJECT_PATIENCE_S)
+            if enough is not None:
+                self._give_up(entry, enough)
+        except HarnessError as error:
+            self._give_up(entry, one_line(error))
+        except Exception as error:  # noqa: BLE001 - nemeses are third-party code
+            self._note("error", f"nemesis {entry.fault.kind} failed", data=traceback.format_exc())
+            self._give_up(entry, _crashed(error))
+        else:
+            entry.state = FaultState.ACTIVE
+            entry.active_s = self.elapsed_s()
+            if entry.fault.duration_s is not None:
+                entry.heal_at_s = entry.active_s + entry.fault.duration_s
+            self._write(entry, FaultState.ACTIVE, proof=entry.injection.proof or NO_PROOF)
+
+    def _injected(self, entry: ScheduledFault, resolved: ResolvedFault) -> Injection:
+        """Inject a fault. While that goes on, heal the others, whose nodes it may wait for."""
+        assert entry.recorder is not None
+        while True:
+            with contextlib.suppress(StillInjectingError):
+                injection = self.nemeses[entry.fault.kind].inject(entry.recorder.testbed, resolved)
+                assert isinstance(injection, Injection)  # the adapter makes one of a user's proof
+                return injection
+            for other in self._entries:
+                if self._ended and other.state == FaultState.ACTIVE:
+                    other.heal_at_s = 0.0
+                self._heal_if_due(other, self.elapsed_s())
+
+    def _begin(self, entry: ScheduledFault) -> bool:
+        """Resolve the fault's targets and journal them; return whether that was possible."""
+        runs_alone = self.nemeses[entry.fault.kind].runs_alone
+        if runs_alone and any(other.state in _UNHEALED for other in self._opened()):
+            raise NotInjectedYetError("it waits until no other fault is active")
+        resolved = self._resolve(entry)
+        if resolved is None:
+            return False
+        self._watch_effects(entry.fault.id)
+        entry.patient_until_s = None
+        entry.nodes = resolved.nodes
+        declared = declared_effects(self.nemeses[entry.fault.kind])
+        entry.recorder = EffectRecorder(self.testbed, declared, resolved.nodes)
+        entry.state = FaultState.INJECTING
+        entry.injection = Injection(resolved=resolved)
+        self._write(entry, FaultState.INJECTING, resolved=resolved.to_value())
+        return True
+
+    def _watch_effects(self, fault_id: str) -> None:
+        """Start watching for effects of a fault; not needed in virtual time."""
+
+    def _wait(self, entry: ScheduledFault, why: str, patience_s: float) -> str | None:
+        """Schedule another attempt, or return the reason for giving up after `patience_s`."""
+        entry.waits_for = why
+        now, patience_s = self.elapsed_s(), patience_s * max(1.0, self.pace)
+        if entry.patient_until_s is None:
+            entry.patient_until_s = now + patience_s
+        if now > entry.patient_until_s:
+            return f"{why}, for {patience_s:g} s now"
+        entry.due_s = now + RETRY_S
+        return None
+
+    def _resolve(self, entry: ScheduledFault) -> ResolvedFault | None:
+        """Return what the fault hits, or None if that has to be resolved again later."""
+        pinned = self.pinned.get(entry.fault.id)
+        if pinned is not None:
+            return pinned
+        reference = reference_of(entry.fault.target)
+        if reference is not None:
+            other = self._entry_of(reference.fault)
+            if isinstance(other, str):
+                raise HarnessError(f"its target depends on {reference.fault!r}, which {other}")
+        # Asking takes time, in which the moment that a director has waited for would pass.
+        if not entry.is_directed or (reference is None and entry.fault.target != "all"):
+            self._leading = self._primaries()
+        view = ClusterView(
+            nodes=self.testbed.nodes,
+            primaries=self._leading,
+            rng=Keyed.of(self.seed, "resolve", entry.fault.id),
+            victims={other.fault.id: other.nodes for other in self._entries if other.nodes},
+            roles=self.testbed.roles,
+            daemons=self.testbed.daemon_names,
+        )
+        try:
+            return resolved_by(self.nemeses[entry.fault.kind], entry.fault, view)
+        except NobodyToHitError as error:
+            if self.testbed.primaries is None and reference is None:
+                raise  # no later attempt could find one either
+            enough = self._wait(entry, str(error), PATIENCE_S)
+            if enough is not None:
+                raise HarnessError(enough) from error
+        return None
+
+    def _primaries(self) -> tuple[str, ...]:
+        return self.testbed.primaries() if self.testbed.primaries is not None else ()
+
+    def _give_up(self, entry: ScheduledFault, reason: str) -> None:
+        unhealed = None if entry.injection is None else self._heal(entry)
+        self._miss(entry, reason)
+        if unhealed is not None:
+            entry.state = FaultState.HEALING  # it is tried again
+
+    def _miss(self, entry: ScheduledFault, reason: str) -> None:
+        entry.state, entry.is_missed = FaultState.MISSED, True
+        entry.ended(self.elapsed_s())
+        self._write(entry, FaultState.MISSED, error=reason)
+
+    def _heal(self, entry: ScheduledFault) -> str | None:
+        """Heal a fault; return the reason if it is not healed, with the next try in `heal_at_s`."""
+        assert entry.injection is not None
+        assert entry.recorder is not None
+        if entry.is_broken:
+            entry.heal_at_s = None
+            return entry.heal_error
+        nemesis = self.nemeses[entry.fault.kind]
+        goes_on = entry.state == FaultState.HEALING and entry.heal_at_s is not None
+        entry.state = FaultState.HEALING
+        if not goes_on:
+            self._write(entry, FaultState.HEALING, resolved=entry.ended(self.elapsed_s()))
+        entry.is_starting = False
+        failure: Exception | None = None
+        for _ in range(HEAL_ATTEMPTS):
+            try:
+                ignored = [NotReadyYetError] if self.hurried() else []
+                with contextlib.suppress(*ignored):
+                    nemesis.heal(entry.recorder.testbed, entry.injection)
+            except NotHealedYetError as later:  # what blocks it waits for this very thread
+                entry.heal_at_s = self.elapsed_s() + RETRY_S
+                entry.is_starting = isinstance(later, NotReadyYetError)
+                if entry.is_starting and entry.healed_s is None:
+                    entry.healed_s = (
+                        self.elapsed_s()
+                    )  # faults that follow it should meet the restart
+                return str(later)
+            except (PluginError, InterruptedRunError) as raised:
+                failure, entry.is_broken = raised, True
+                break
+            except Exception as raised:  # noqa: BLE001 - retried, then reported
+                failure = raised
+            else:
+                entry.state = FaultState.HEALED
+                entry.healed_s = entry.healed_s or self.elapsed_s()
+                self._write(entry, FaultState.HEALED, proof=self._leak(entry))
+                return None
+        assert failure is not None
+        return self._not_healed(entry, failure)
+
+    def _not_healed(self, entry: ScheduledFault, failure: Exception) -> str:
+        """Record that healing has failed, and return the reason."""
+        error = one_line(failure) if isinstance(failure, HarnessError) else _crashed(failure)
+        if (mistake := as_plugin_error(failure)) is not None and mistake is not failure:
+            supervision().report(mistake)
+        if mistake is not None or entry.is_broken:
+            self._remove_layer(entry.fault.id)
+        entry.heal_at_s, entry.heal_error = None, error
+        self._write(entry, FaultState.HEALING, error=error)
+        return error
+
+    def _remove_layer(self, layer: str) -> None:
+        """Undo what a user's nemesis did through facets, since its own `heal` does not work."""
+        for name in LAYERED:
+            if (facet := getattr(self.testbed, name)) is not None:
+                with contextlib.suppress(Exception):  # the fault counts as not healed anyway
+                    facet.heal(layer)
+
+    def _leak(self, entry: ScheduledFault) -> Value:
+        """Return what limits the proof of a healed partition: a leak, or that none could show."""
+        why = getattr(self.testbed.network, "leak", lambda _: None)(entry.fault.id)
+        unwatched = getattr(self.testbed.network, "unwatched", lambda _: None)(entry.fault.id)
+        if why:
+            return {"unproved": why, "bypassed": True}
+        return {"unwatched": unwatched} if unwatched else None
+
+    def _write(
+        self,
+        entry: ScheduledFault,
+        state: FaultState,
+        *,
+        resolved: Value = None,
+        proof: Value = None,
+        error: str | None = None,
+    ) -> None:
+        if self.progress is not None:
+            self.progress.changed(entry.fault, state)
+        event = FaultEvent(
+            fault=entry.fault.id,
+            kind=entry.fault.kind,
+            state=state,
+            time_ns=self.now_ns(),
+            resolved=resolved,
+            proof=proof,
+            error=error,
+            effects=entry.recorder.entered(state) if entry.recorder else None,
+        )
+        self.events.append(event)
+        try:
+            self._append(event)
+        except StoreError:
+            if state in (FaultState.PLANNED, FaultState.INJECTING):
+                raise  # no fault may begin unless it was journaled first
+            # Healing continues without its record: a full disk must not keep a cluster broken.
+
+    def _note(self, level: str, text: str, *, node: str | None = None, data: Value = None) -> None:
+        note = Note(text=text, time_ns=self.now_ns(), level=level, node=node, data=data)
+        with contextlib.suppress(StoreError):
+            self._append(note)
+
+    def _append(self, record: FaultEvent | Note) -> None:
+        with self.journal.lock:
+            self.journal.append(record)
+
+
+def _crashed(error: Exception) -> str:
+    return one_line(as_plugin_error(error) or f"the nemesis crashed: {located_error(error)}")

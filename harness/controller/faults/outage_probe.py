@@ -1,0 +1,64 @@
+"""Measures what clients get while one node is down.
+
+A write that succeeds does not show that the system is back: other shards may have served all along.
+So once writes succeed, the probe takes samples of the requests to the other nodes, until these are
+answered as they were before any fault, or its time is over. The result aims later faults, and no
+verdict rests on it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from splitbrain.controller.faults.pacer import Pacer, Waiting
+from splitbrain.core.scenario import Service
+
+SAMPLE_SIZE = 60
+"""With so many requests, a dead shard among five hardly ever goes unnoticed."""
+SAMPLE_S = 1.0
+"""For how long requests join a sample, and again for how long their answers are awaited."""
+TOLERATED_FAILURES = 0.1
+"""By how much the share of failed requests may exceed the usual one by chance."""
+LEAST_STALL_S = 0.2
+"""A busy machine causes shorter pauses between writes, and hardly any election does."""
+STALL_IN_WRITES = 10
+"""Under a slow load, a pause must also be as long as so many writes usually take."""
+MOST_CONFIRMATIONS = 3
+"""A workload may pass to keys of a healthy shard, so each bad sample needs one more good one."""
+
+
+@dataclass(frozen=True, slots=True)
+class OutageProbe:
+    """Its methods yield whenever they have to wait. Times are for plain hardware."""
+
+    pacer: Pacer
+
+    def measure(self, down: Collection[str], within_s: float) -> Waiting[Service]:
+        """Return how the system serves without these nodes, which have just gone down."""
+        service, pace = self.pacer.service, self.pacer.pace
+        deadline_s = self.pacer.now_s() + within_s * pace
+        service.restart()
+        if not (yield from self.pacer.until(lambda: service.writes > 0, within_s)):
+            return Service.STOPS
+        least_stall_s = max(LEAST_STALL_S * pace, STALL_IN_WRITES * service.calm.write_gap_s)
+        has_stalled = service.outage_s >= least_stall_s
+        bad_samples = good_in_a_row = 0
+        while good_in_a_row <= min(bad_samples, MOST_CONFIRMATIONS):
+            if (yield from self._serves_fully(down)):
+                good_in_a_row += 1
+            elif self.pacer.now_s() > deadline_s and bad_samples:
+                return Service.PARTIAL
+            else:
+                bad_samples, good_in_a_row = bad_samples + 1, 0
+        if has_stalled:
+            return Service.FAILS_OVER
+        return Service.UNCLEAR if bad_samples else Service.GOES_ON
+
+    def _serves_fully(self, down: Collection[str]) -> Waiting[bool]:
+        sample = self.pacer.service.begin_sample(down)
+        yield from self.pacer.until(lambda: sample.size >= SAMPLE_SIZE, SAMPLE_S)
+        sample.is_open = False
+        yield from self.pacer.until(lambda: not sample.pending, SAMPLE_S)
+        tolerated = self.pacer.service.calm.failed_share + TOLERATED_FAILURES
+        return sample.size > 0 and sample.failed + len(sample.pending) <= tolerated * sample.size

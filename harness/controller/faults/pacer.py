@@ -1,0 +1,175 @@
+"""Paces the faults of a run by how the system serves, and decides when the load ends.
+
+Fixed times suit no real system: a fault may hit before the last one is overcome, or cure an outage
+before it is proved, and the time limit may pass before anything was tested.
+
+So a `Player` chooses the faults, as episodes or as scenarios, and waits between them. It is a
+generator that yields whenever it has to wait, because the scheduler's thread must go on healing,
+and virtual time must pass. At each step of the scheduler, the pacer reads what is new in the
+journal and resumes the player.
+
+After the time limit, the interpreter asks `goes_on`, from its own thread. The load goes on while
+the player has something left to test, and while the system has not recovered: final reads cannot
+show whether writes come back. That wait ends when they do, or when they have failed without any
+fault for so long that the checker `recovery` can say that they do not. It also goes on,
+without faults, for a kind of operation to which the faults have left no time to succeed.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Generator
+from dataclasses import dataclass
+from typing import Protocol, TypeAlias, TypeVar
+
+from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
+from splitbrain.core.fault import Fault
+from splitbrain.core.journal import FaultState
+from splitbrain.service.watch import ServiceWatch
+
+T = TypeVar("T")
+Waiting: TypeAlias = Generator[None, None, T]
+Condition: TypeAlias = Callable[[], bool]
+
+ASK_EVERY_S = 0.25
+"""A question to the nodes costs too much to ask it at each step."""
+OVER = (FaultState.HEALED, FaultState.MISSED)
+
+
+class Player(Protocol):
+    """Chooses the faults of a run."""
+
+    def play(self) -> Waiting[None]:
+        """Add the faults to the pacer's scheduler, each at its time."""
+
+    def changed(self, fault: Fault, state: FaultState) -> None:
+        """Take note of a step of a fault."""
+
+    def unfinished(self) -> str | None:
+        """Return why the load should not end yet, if so. The interpreter's thread calls it."""
+
+    def latest_end_s(self) -> float:
+        """Return when the load ends all the same."""
+
+
+@dataclass(kw_only=True)
+class Pacer:
+    """The `Director` of a run's scheduler. Call `follow` before the load."""
+
+    service: ServiceWatch
+    time_limit_s: float
+    pace: float
+    recovery_bound_s: float
+    outage_proof_s: float
+    """For how long after healing operations must fail to prove an outage."""
+    has_down_daemon: Condition
+    overtime_s: float = 0.0
+    overtime_reason: str | None = None
+    has_outage: bool = False
+    """Whether `await_recovery` has waited in vain."""
+    has_given_up: bool = False
+    """Set by the player to end the load early, since more of it would test nothing."""
+    _awaits_recovery: bool = False
+    _is_last_wait: bool = False
+    _lack: str | None = None
+    """The kind of operation that the end of the load would wait for, as a reason."""
+    _last_fault_s: float = 0.0
+
+    def follow(self, player: Player, *, awaits_stalled_kind: bool = False) -> None:
+        """Set the player.
+
+        awaits_stalled_kind: prolong a load at whose end one kind of operation fails while others
+        work. It is for players that do not call `await_recovery`.
+        """
+        self._awaits_stalled_kind = awaits_stalled_kind
+        self._player, self._steps = player, player.play()
+        self._latest_end_s = player.latest_end_s()
+
+    def changed(self, fault: Fault, state: FaultState) -> None:
+        self._player.changed(fault, state)
+
+    def direct(self, scheduler: ActiveSchedule) -> None:
+        """Take the steps that need no more waiting."""
+        self.scheduler = scheduler
+        self.service.look()
+        if self.service.has_faults:
+            self._last_fault_s = self.now_s()
+        self._lack = self._lacking()
+        next(self._steps, None)
+
+    def goes_on(self, now_s: float) -> bool:
+        """Return whether the load is to go on after its time limit."""
+        reason = None
+        if not self._is_last_wait and self._may_go_on(now_s):
+            reason = self._player.unfinished()
+        reason = reason or self._not_recovered(now_s)
+        if reason is None:
+            return False
+        self.overtime_reason = self.overtime_reason or reason
+        self.overtime_s = math.ceil(max(0.1, now_s - self.time_limit_s) * 10) / 10
+        return True
+
+    def now_s(self) -> float:
+        return self.scheduler.elapsed_s()
+
+    def until(self, holds: Condition, within_s: float) -> Waiting[bool]:
+        """Wait for a condition, and return whether it holds. within_s: on plain hardware."""
+        deadline_s = self.now_s() + within_s * self.pace
+        while not holds() and self.now_s() < deadline_s:
+            yield
+        return holds()
+
+    def sleep(self, duration_s: float) -> Waiting[None]:
+        yield from self.until(lambda: False, duration_s)
+
+    def await_recovery(self, is_futile: Condition) -> Waiting[None]:
+        """Wait until each kind of operation works, waiting is futile, or an outage is proved."""
+        if self.has_outage:
+            return
+        self._awaits_recovery = True
+        self.has_outage = yield from self._outlasts_bound(self.service.serves_all_kinds, is_futile)
+        if self.has_outage and self.service.has_faults:
+            yield from self._heal_and_wait(self.service.serves_all_kinds, is_futile)
+        self._awaits_recovery = False
+
+    def _may_go_on(self, now_s: float) -> bool:
+        # Healing gets as long as the proof of an outage, and may never succeed.
+        extra_s = 2 * self.outage_proof_s if self._awaits_recovery else 0.0
+        return now_s < self._latest_end_s + extra_s
+
+    def _not_recovered(self, now_s: float) -> str | None:
+        """Return what a load that would end now waits for. That wait replaces the player."""
+        lack = self._lack
+        is_proved = now_s > self._last_fault_s + self.outage_proof_s
+        if not self._awaits_stalled_kind or lack is None or is_proved:
+            return None
+        if not self._is_last_wait:
+            self._is_last_wait = self._awaits_recovery = True
+            self._steps, self._latest_end_s = self._last_wait(), now_s
+        return lack if self._may_go_on(now_s) else None
+
+    def _lacking(self) -> str | None:
+        if kind := self.service.stalled_kind():
+            return f"no {kind} had succeeded again"
+        if kind := self.service.untested_kind():
+            return f"no {kind} had succeeded yet"
+        return None
+
+    def _last_wait(self) -> Waiting[None]:
+        yield from self._heal_and_wait(lambda: self._lack is None, self.has_down_daemon)
+        self._awaits_recovery = False
+
+    def _heal_and_wait(self, serves: Condition, is_futile: Condition) -> Waiting[None]:
+        """Wait for recovery without faults, since any fault would excuse the outage."""
+        for fault in self.scheduler.faults():
+            self.scheduler.heal_now(fault.id)
+        bound_s = self.recovery_bound_s / self.pace
+        yield from self.until(lambda: not self.service.has_faults, bound_s)
+        yield from self._outlasts_bound(serves, is_futile)
+
+    def _outlasts_bound(self, serves: Condition, is_futile: Condition) -> Waiting[bool]:
+        deadline_s = self.now_s() + self.outage_proof_s
+        while self.now_s() < deadline_s:
+            if (yield from self.until(serves, ASK_EVERY_S)) or is_futile():
+                return False
+        return True

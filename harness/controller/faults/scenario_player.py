@@ -1,0 +1,210 @@
+"""Plays the scenarios of a run, by telling its scheduler which fault to inject or heal next."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from splitbrain.controller.faults.outage_probe import OutageProbe
+from splitbrain.controller.faults.pacer import ASK_EVERY_S, OVER, Pacer, Waiting
+from splitbrain.core.fault import Fault
+from splitbrain.core.journal import FaultState
+from splitbrain.core.scenario import (
+    AwaitFailover,
+    AwaitFault,
+    AwaitRecovery,
+    AwaitRejoin,
+    AwaitWrites,
+    Heal,
+    Inject,
+    Played,
+    ProbeOutage,
+    Scenario,
+    Sleep,
+    Step,
+)
+
+SERVED_WRITES, REST_S = 5, 0.3
+"""The system serves again after so many writes; the next scenario begins so much later."""
+LEAD_IN, REST_SHARE = 0.5, 0.3
+"""It serves for this share of a failover before the first fault, and of each outage after it. One
+that fails over slowly would otherwise hardly get operations, or data to lose."""
+NOTICE = 1.5
+"""For how many failovers a fault of the leader lasts if the system just serves on."""
+LEAST_ON_SLOW = 3
+"""On emulated processors one scenario may fill the time limit, so the load goes on for more."""
+LEAST_OUTAGE_S = 0.15
+_BEGINNING = (FaultState.PLANNED, FaultState.INJECTING)
+
+
+@dataclass(kw_only=True)
+class ScenarioPlayer:
+    """The `Player` of a run with scenarios."""
+
+    scenarios: Sequence[Scenario]
+    pacer: Pacer
+    failover_s: float
+    """As the system declares it, on plain hardware."""
+    floor: int | None = None
+    """How many operations must succeed during faults; None if the load must end in time."""
+    leaders: Callable[[], Sequence[str]] = tuple
+    """Asks a system that can tell who leads."""
+    has_exited_daemon: Callable[[], bool] = bool
+    """Does not wait to see whether it stays down."""
+    played: Played = field(default_factory=Played)
+    _is_over: bool = False
+
+    def changed(self, fault: Fault, state: FaultState) -> None:
+        """Do nothing: the player asks the scheduler for the faults that it waits for."""
+
+    def unfinished(self) -> str | None:
+        return None if self._is_over or self.floor is None else "the last scenario was not over"
+
+    def latest_end_s(self) -> float:
+        pacer = self.pacer
+        steps = (step for scenario in self.scenarios for step in scenario.steps)
+        # A node may take longer to rejoin than the system takes to recover.
+        rejoins_s = [step.within_s for step in steps if isinstance(step, AwaitRejoin)]
+        usual_s = 2 * (pacer.time_limit_s + pacer.recovery_bound_s)
+        return usual_s + max(rejoins_s, default=0.0) * pacer.pace
+
+    def play(self) -> Waiting[None]:
+        """Play the scenarios. A system that stops serving gets no fault that might repair it."""
+        pacer = self.pacer
+        serves = yield from self._await_service()
+        lead_in_s = min(LEAD_IN * self.failover_s, pacer.time_limit_s / 3 / pacer.pace)
+        yield from pacer.sleep(lead_in_s)
+        for index, scenario in enumerate(self.scenarios):
+            kinds = {step.kind for step in scenario.injects}
+            is_due = scenario.when == "last" or self._has_time()
+            if serves and is_due and kinds <= pacer.scheduler.nemeses.keys():
+                began_s = pacer.now_s()
+                self.played.took_hold[index] = yield from self._play(scenario)
+                if scenario.when != "throughout":
+                    serves = (yield from self._end(scenario)) and (yield from self._await_service())
+                self.played.took_s[index] = round(pacer.now_s() - began_s, 3)
+        self._is_over = True
+        pacer.has_given_up = not serves and bool(self.played.took_hold) and self.floor is not None
+
+    def _has_time(self) -> bool:
+        pacer = self.pacer
+        if self.floor is None:  # time for this one and the last
+            longest_s = max(self.played.took_s.values(), default=0.0)
+            return pacer.now_s() + 2 * longest_s < pacer.time_limit_s
+        least = LEAST_ON_SLOW if pacer.pace > 1 else 1
+        is_tested = sum(self.played.took_hold.values()) >= least
+        is_tested &= pacer.service.during_faults >= self.floor
+        return pacer.now_s() < pacer.time_limit_s + (0 if is_tested else pacer.recovery_bound_s)
+
+    def _play(self, scenario: Scenario) -> Waiting[bool]:
+        """Take the steps of a scenario; return whether its situation came about."""
+        needs_failover = scenario.needs_failover
+        for step in scenario.steps:
+            if isinstance(step, AwaitFailover):
+                if not (yield from self._await_failover(step)) and needs_failover:
+                    return False
+                needs_failover = False
+            elif not (yield from self._take(step)):
+                return False
+        return True
+
+    def _take(self, step: Step) -> Waiting[bool]:
+        """Take one step; return whether the scenario can go on."""
+        scheduler = self.pacer.scheduler
+        match step:
+            case Inject():
+                scheduler.inject_now(step.fault(self.pacer.now_s()))
+            case Heal(fault, within_s):
+                scheduler.heal_now(fault)
+                entry = scheduler.entry(fault)
+                yield from self.pacer.until(lambda: entry.state in OVER, within_s)
+                self.pacer.service.restart()
+            case AwaitFault(fault, within_s):
+                entry = scheduler.entry(fault)
+                yield from self.pacer.until(lambda: entry.state not in _BEGINNING, within_s)
+                return entry.active_s is not None
+            case AwaitWrites():
+                return (yield from self._await_writes(step))
+            case ProbeOutage():
+                yield from self._probe(step)
+            case AwaitRecovery():
+                yield from self.pacer.await_recovery(self.has_exited_daemon)
+                return not self.pacer.has_outage
+            case AwaitRejoin(fault, within_s):
+                nodes, service = scheduler.entry(fault).nodes, self.pacer.service
+                yield from self.pacer.until(lambda: service.writes_again_on(nodes), within_s)
+            case Sleep(s):
+                yield from self.pacer.sleep(s)
+        return True
+
+    def _await_writes(self, step: AwaitWrites) -> Waiting[bool]:
+        """Wait for writes; return False if they stall, and the step does not allow for that."""
+        service, pace = self.pacer.service, self.pacer.pace
+        service.restart()
+        deadline_s = self.pacer.now_s() + step.within_s * pace
+        writes, written_s = 0, self.pacer.now_s()
+        while service.writes < step.count and self.pacer.now_s() < deadline_s:
+            if service.writes > writes:
+                writes, written_s = service.writes, self.pacer.now_s()
+            if step.stall_s is not None and self.pacer.now_s() - written_s > step.stall_s * pace:
+                return False
+            yield
+        return True
+
+    def _probe(self, step: ProbeOutage) -> Waiting[None]:
+        down, probe = self.pacer.scheduler.entry(step.fault).nodes, OutageProbe(self.pacer)
+        self.played.service_without[down[0]] = yield from probe.measure(down, step.within_s)
+
+    def _await_failover(self, step: AwaitFailover) -> Waiting[bool]:
+        service, pace, began_s = self.pacer.service, self.pacer.pace, self.pacer.now_s()
+        service.restart()
+        if not (yield from self.pacer.until(lambda: service.writes > 0, step.within_s)):
+            self.played.no_failovers += step.is_silenced
+            return False
+        while True:
+            outage_s = service.outage_s / pace
+            had_outage = outage_s >= max(LEAST_OUTAGE_S, step.usual_s / 5)
+            if (had_outage and step.is_silenced) or self._has_other_leader(step.fault):
+                passed_s = (self.pacer.now_s() - began_s) / pace
+                self.played.failovers_s.append(round(max(outage_s, passed_s), 3))
+                return True
+            if self.pacer.now_s() - began_s > min(NOTICE * step.usual_s, step.within_s) * pace:
+                return False
+            yield from self.pacer.sleep(ASK_EVERY_S)
+
+    def _has_other_leader(self, fault: str) -> bool:
+        with contextlib.suppress(Exception):  # the system's own code, asked during a fault
+            return self.leaders()[0] not in self.pacer.scheduler.entry(fault).nodes
+        return False
+
+    def _end(self, scenario: Scenario) -> Waiting[bool]:
+        """Heal the faults of a scenario; return whether that worked within the recovery bound."""
+        scheduler, began_s = self.pacer.scheduler, self.pacer.now_s()
+        begun = {fault.id for fault in scheduler.faults()}
+        entries = [scheduler.entry(step.id) for step in scenario.injects if step.id in begun]
+        for entry in reversed(entries):
+            scheduler.heal_now(entry.fault.id)
+        restarts = any(entry.is_starting for entry in entries)
+        is_healed = yield from self.pacer.until(
+            lambda: all(entry.state in OVER for entry in entries),
+            self.pacer.recovery_bound_s / self.pacer.pace,
+        )
+        if restarts and is_healed:
+            self.played.restarts_s.append(
+                round((self.pacer.now_s() - began_s) / self.pacer.pace, 3)
+            )
+        return is_healed
+
+    def _await_service(self) -> Waiting[bool]:
+        """Let the system serve for a moment; return whether it can take further faults."""
+        pacer = self.pacer
+        if pacer.has_outage:
+            return False
+        yield from self._take(AwaitWrites(SERVED_WRITES, 2 * self.failover_s))
+        yield from pacer.await_recovery(pacer.has_down_daemon)
+        outage_s = min(pacer.service.outage_s / pacer.pace, self.failover_s)
+        yield from pacer.sleep(max(REST_S, REST_SHARE * outage_s))
+        # Rarer kinds of operation have been tried only now.
+        yield from pacer.await_recovery(pacer.has_down_daemon)
+        return pacer.service.replies > 0 and not pacer.has_outage

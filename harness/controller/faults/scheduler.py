@@ -1,0 +1,156 @@
+"""The schedulers: they perform a schedule in real time, in a thread, or in virtual time."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from dataclasses import dataclass, field
+
+from splitbrain.controller.background import in_background
+from splitbrain.controller.faults.fault_scheduler import POLL_S, RETRY_S, ActiveSchedule
+from splitbrain.core.fault import When
+from splitbrain.core.simulated import SimulatedCluster
+
+logger = logging.getLogger(__name__)
+
+ANSWER_S = 0.5
+"""How long to wait for an answer to a query for the leaders."""
+MOST_OPEN = 4
+IDLE_S = 0.2
+"""The pause between two calls of `idle`, whose tasks are due only every few seconds."""
+
+VIRTUAL_POLL_S = 0.002
+"""How often conditions are checked, in virtual time."""
+
+VIRTUAL_REST_S = 1.0
+"""How often it looks while there are no conditions: faults that are due wake it exactly."""
+
+
+@dataclass(slots=True)
+class LeaderQueries:
+    """Queries a system for its leaders without waiting for nodes that are paused or slow.
+
+    Each call sends a new query, while earlier ones may still be pending: a paused node blocks a
+    query until its timeout, while a later query finds the leader that was elected since.
+    """
+
+    query: Callable[[], tuple[str, ...]]
+    """The system's own query for its leaders."""
+    _pending: set[Future[tuple[str, ...]]] = field(default_factory=set)
+
+    def __call__(self) -> tuple[str, ...]:
+        """Return the current leaders, or none if no answer names one in time.
+
+        Raises: whatever the query itself raises.
+        """
+        self._pending = {query for query in self._pending if not query.done()}
+        if len(self._pending) < MOST_OPEN:
+            self._pending.add(in_background(self.query, "leader query"))
+        pending, deadline_s = self._pending, time.monotonic() + ANSWER_S
+        while pending:
+            timeout_s = max(0.0, deadline_s - time.monotonic())
+            answered, pending = wait(pending, timeout_s, FIRST_COMPLETED)
+            if not answered:
+                break
+            for query in answered:
+                if found := query.result():
+                    return found
+        return ()
+
+
+@dataclass(slots=True)
+class Scheduler(ActiveSchedule):
+    """Runs one schedule in a thread; `idle` runs in another one, so that no fault waits for it."""
+
+    _stop: threading.Event = field(default_factory=threading.Event)
+    _threads: list[Future[None]] = field(default_factory=list)
+    _leaders: LeaderQueries | None = None
+
+    def start(self) -> None:
+        if self.testbed.primaries is not None:
+            self._leaders = LeaderQueries(self.testbed.primaries)
+        idle, self.idle = self.idle, None
+        self.begin()
+        self._run("scheduler", self.advance)
+        if idle is not None:
+
+            def step() -> float:
+                idle()
+                return IDLE_S
+
+            self._run("scheduler-idle", step)
+
+    def stop(self) -> None:
+        """Stop injecting, and wait until the steps in progress have ended."""
+        self.end()
+        self._stop.set()
+        wait(self._threads)
+        self.finish()
+
+    @property
+    def failure(self) -> BaseException | None:
+        return self._threads[0].exception() if self._threads and self._threads[0].done() else None
+
+    def _run(self, name: str, step: Callable[[], float]) -> None:
+        """Call `step` in a thread until `stop`; it returns the seconds until the next call."""
+
+        def run() -> None:
+            while not self._stop.is_set():
+                self._stop.wait(step())
+
+        self._threads.append(thread := in_background(run, name))
+        thread.add_done_callback(_log_failure)
+
+    def _primaries(self) -> tuple[str, ...]:
+        return () if self._leaders is None else self._leaders()
+
+    def _watch_effects(self, fault_id: str) -> None:
+        """Start watching the traces for effects of a fault that is about to be injected.
+
+        A leader may be elected before the fault is proved, and would otherwise be missed.
+        """
+        for entry in self._entries:
+            start = entry.fault.start
+            if (
+                isinstance(start, When)
+                and (start.after, start.condition.source) == (fault_id, "trace")
+                and entry.watch is None
+            ):
+                with contextlib.suppress(Exception):  # it is retried when due
+                    entry.watch = self.watch_for(start)
+
+    def _rest(self) -> None:
+        time.sleep(RETRY_S)
+
+
+def _log_failure(thread: Future[None]) -> None:
+    if (error := thread.exception()) is not None:
+        logger.error("a thread of the scheduler failed", exc_info=error)
+
+
+@dataclass(slots=True)
+class VirtualScheduler(ActiveSchedule):
+    """Runs one schedule in a simulated world."""
+
+    world: SimulatedCluster = field(kw_only=True)
+
+    def start(self) -> None:
+        self.now_ns = lambda: self.world.now_ns
+        self.poll_s, self.rest_s = VIRTUAL_POLL_S, VIRTUAL_REST_S
+        if self.progress is not None:  # a director looks as often as on real nodes
+            self.rest_s = POLL_S
+        self.begin()
+        self._look()
+
+    def stop(self) -> None:
+        """Stop injecting; no step is ever in progress here."""
+        self.end()
+        self.finish()
+
+    def _look(self) -> None:
+        if not self._ended:
+            self.world.after(max(1, round(self.advance() * 1e9)), self._look)

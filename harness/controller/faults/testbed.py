@@ -1,0 +1,143 @@
+"""Builds what the nemeses of a run act on, and finds those that cannot work there."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, fields
+from functools import partial
+from types import MappingProxyType
+
+from splitbrain.controller.clients.cancellations import Cancellations
+from splitbrain.controller.faults.upgrade import Upgrades
+from splitbrain.controller.hosts import Specs
+from splitbrain.core.cluster import Cluster, can_mount
+from splitbrain.core.effects import Effect, declared_effects
+from splitbrain.core.errors import UsageError
+from splitbrain.core.facets import CallLater, Cancels, Facets, Testbed
+from splitbrain.core.host import Topology
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.plugin import implemented
+from splitbrain.core.system import AdminCommand, System
+
+_FACETS = tuple(item.name for item in fields(Facets))
+
+
+def make_testbed(
+    system: System,
+    cluster: Cluster,
+    later: CallLater | None = None,
+    specs: Specs = MappingProxyType({}),
+    cancels: Cancels | None = None,
+) -> Testbed:
+    """Return the facets of a running cluster, and the optional abilities of the system on it.
+
+    cancels: those of the run's clients, once there are any.
+    """
+    primaries, to_restart = implemented(system.primaries), implemented(system.to_restart)
+    topology, has_hosts = cluster.topology, not cluster.cluster_kind.is_simulated
+    admin = {name: partial(_run, item, topology) for name, item in system.admin_commands.items()}
+    port = system.failpoint_port if has_hosts else None
+    may_wipe = has_hosts and not cluster.is_attached and system.survives_wipe(topology)
+    return Testbed(
+        nodes=cluster.topology.nodes,
+        host=cluster.host,
+        daemons=cluster.daemons,
+        **{name: getattr(cluster, name, None) for name in _FACETS},
+        primaries=None if primaries is None else lambda: primaries(cluster.topology),
+        members=_members_of(system, cluster.topology),
+        facts=system.facts,
+        roles=cluster.topology.roles,
+        daemon_names={node: [spec.name for spec in specs[node]] for node in specs},
+        later=later,
+        to_restart=None if to_restart is None else partial(to_restart, cluster.topology),
+        upgrade=Upgrades(cluster) if can_mount(cluster) else None,
+        admin=admin if admin and has_hosts else None,
+        kept_by_wipe=system.kept_by_wipe if may_wipe else None,
+        unsettled=partial(system.unsettled, topology),
+        failpoints={node: (at, port) for node, at in topology.addresses.items()} if port else None,
+        cancels=(cancels or Cancellations()) if has_hosts else None,
+        pace=topology.pace,
+    )
+
+
+def _run(command: AdminCommand, topology: Topology, node: str) -> object:
+    if callable(command):
+        return command(topology, node)
+    return topology.host(node).run(("sh", "-c", command)).stdout.decode(errors="replace").strip()
+
+
+def why_not(nemesis: Nemesis, testbed: Testbed, cluster: Cluster) -> str | None:
+    """Return why a kind of fault does not work here, whoever knows the reason; None if it works."""
+    return why_forbidden(nemesis.kind, nemesis, cluster) or nemesis.unavailable(testbed)
+
+
+def why_forbidden(kind: str, nemesis: Nemesis, cluster: Cluster) -> str | None:
+    """Return why a kind of fault is refused, as far as that is known without the hosts."""
+    reason, effects = cluster.forbidden(kind), declared_effects(nemesis)
+    if reason is None and Effect.ENDS_PROCESS in effects and Effect.REBOOTS not in effects:
+        reason = getattr(cluster, "cannot_end_daemons", lambda: None)()
+    return reason
+
+
+def left_out(
+    nemeses: Mapping[str, Nemesis], optional: Collection[str], testbed: Testbed, cluster: Cluster
+) -> Mapping[str, str]:
+    """Return the kinds of fault that cannot work here, each with its reason.
+
+    Raises: UsageError for one that is not optional, and when none is left.
+    """
+    reasons = {
+        kind: reason
+        for kind, nemesis in nemeses.items()
+        if (reason := why_not(nemesis, testbed, cluster)) is not None
+    }
+    for kind, reason in reasons.items():
+        if kind not in optional:
+            message = f"the nemesis {kind!r} cannot work here: {reason}{_limits(testbed, cluster)}"
+            raise UsageError(message)
+    if reasons and len(reasons) == len(nemeses):
+        raise UsageError(f"none of the nemeses can work here: {next(iter(reasons.values()))}")
+    return reasons
+
+
+def require_allowed(
+    nemeses: Mapping[str, Nemesis], optional: Collection[str], cluster: Cluster
+) -> None:
+    """Reject kinds of fault that the hosts' owner does not allow, before connecting to them.
+
+    Raises: UsageError with what would allow the first of them.
+    """
+    for kind, nemesis in nemeses.items():
+        if kind not in optional and (reason := why_forbidden(kind, nemesis, cluster)):
+            raise UsageError(f"the fault {kind!r} may not hit these hosts: {reason}")
+
+
+def _limits(testbed: Testbed, cluster: Cluster) -> str:
+    """Return why facets are missing, where the cluster knows."""
+    absent = [name for name in _FACETS if getattr(testbed, name) is None]
+    known = [getattr(cluster, f"{name}_reason", None) for name in absent]
+    reasons = [reason for reason in known if reason]
+    return f" ({'; '.join(reasons)})" if reasons else ""
+
+
+def _members_of(system: System, topology: Topology) -> _Members | None:
+    if implemented(system.change_members) is None:
+        return None
+    if not system.can_change_members(topology):
+        return None
+    return _Members(system.members, system.change_members, topology)
+
+
+@dataclass(frozen=True, slots=True)
+class _Members:
+    """The members of a system on a cluster."""
+
+    members: Callable[[Topology], tuple[str, ...]]
+    change_members: Callable[[Topology, str, str], str | None]
+    topology: Topology
+
+    def current(self) -> tuple[str, ...]:
+        return self.members(self.topology)
+
+    def change(self, wish: str, node: str) -> str | None:
+        return self.change_members(self.topology, wish, node)

@@ -1,0 +1,66 @@
+"""Where a run gets its hosts, and what becomes of them afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from typing import Protocol, TypeAlias, TypeVar
+
+from splitbrain.controller.background import in_background
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.effects import Effect
+from splitbrain.core.system import DaemonSpec
+
+T = TypeVar("T")
+Specs: TypeAlias = Mapping[str, Sequence[DaemonSpec]]
+
+
+@dataclass(frozen=True, slots=True)
+class CleanEnd:
+    """A run that reached its end: the controller healed all faults, and the system settled."""
+
+    specs: Specs
+    effects: frozenset[Effect]
+
+
+class RunHosts(Protocol):
+    """The hosts of a run: new ones, those of the run before, or those of an emulated machine."""
+
+    def in_thread(self, perform: Callable[[], T]) -> Future[T]:
+        """Perform a run in a thread of its own, since a thread may enter the cluster's network."""
+        return in_background(perform, "run")
+
+    def entered(self, cluster: Cluster) -> AbstractContextManager[None]:
+        """Make the nodes reachable for the thread of the run."""
+        return cluster.entered()
+
+    def bring_up(self, note: Callable[[str], None]) -> Specs | None:
+        """Make the hosts usable. Return the system's daemons if they are running already."""
+
+    def start(self, specs: Specs) -> Mapping[str, float] | None:
+        """Start daemons, like `Cluster.start`."""
+
+    def stop(self, cluster: Cluster, specs: Specs) -> None:
+        """Stop the daemons, whose logs are collected next."""
+        cluster.stop()
+
+    def take_down(self, clean: CleanEnd | None) -> None:
+        """Remove the hosts, or keep them for another run. clean: None if anything was odd."""
+
+
+class FreshHosts(RunHosts):
+    """Hosts that are made for one run."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+
+    def bring_up(self, note: Callable[[str], None]) -> None:
+        self.cluster.up()
+
+    def start(self, specs: Specs) -> Mapping[str, float] | None:
+        return self.cluster.start(specs)
+
+    def take_down(self, clean: CleanEnd | None) -> None:
+        self.cluster.down()

@@ -1,0 +1,778 @@
+"""The lifecycle of a run: up, install, set up, load with faults, heal, settle, read, collect.
+
+Whatever happens, every fault is healed, the journal is kept and the cluster is torn down.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any, TypeVar, cast
+
+from msgspec import json
+
+from splitbrain.controller.clients.cancellations import Cancellations
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.clients.interpreter import RealTimeInterpreter
+from splitbrain.controller.control import Control
+from splitbrain.controller.evidence.client_traffic import watch_clients
+from splitbrain.controller.evidence.collection import Collector, expected_evidence
+from splitbrain.controller.evidence.daemon_watch import DaemonWatch
+from splitbrain.controller.evidence.fetcher import Fetcher
+from splitbrain.controller.evidence.leader_watch import LeaderWatch
+from splitbrain.controller.evidence.observer import Observer
+from splitbrain.controller.evidence.own_logs import OwnLogs
+from splitbrain.controller.evidence.replica_reader import ReplicaReader
+from splitbrain.controller.evidence.thread_watch import ThreadWatch
+from splitbrain.controller.experiment import Experiment, RunOutcome
+from splitbrain.controller.faults.conditions import Watch, watch_for
+from splitbrain.controller.faults.data_needs import without_data
+from splitbrain.controller.faults.episode_player import EpisodePlayer, without_time_limit
+from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
+from splitbrain.controller.faults.pacer import Pacer
+from splitbrain.controller.faults.scenario_player import ScenarioPlayer
+from splitbrain.controller.faults.testbed import left_out, make_testbed
+from splitbrain.controller.hosts import CleanEnd, FreshHosts, RunHosts, Specs
+from splitbrain.controller.plugin_failures import PluginFailures
+from splitbrain.controller.progress import ProgressReporter
+from splitbrain.controller.run_journal import RunJournal
+from splitbrain.controller.settler import Settler
+from splitbrain.controller.start_up import StartUp
+from splitbrain.controller.stuck_agents import StuckAgents
+from splitbrain.controller.timing import Workers, timing_of
+from splitbrain.core.client import ClientFactory
+from splitbrain.core.crash import located_error
+from splitbrain.core.episode import failover_s
+from splitbrain.core.errors import (
+    ESCAPES,
+    HarnessError,
+    InterruptedRunError,
+    UsageError,
+)
+from splitbrain.core.evidence import (
+    CLIENTS,
+    LEFTOVER,
+    OVERTIME,
+    OWN_CLIENTS,
+    READY,
+    VERSION,
+    Evidence,
+)
+from splitbrain.core.facets import Testbed
+from splitbrain.core.fault import Schedule, When
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.generator import Generator
+from splitbrain.core.journal import (
+    INTERRUPTED,
+    Phase,
+)
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.observed import OBSERVED
+from splitbrain.core.plugin import Rules, implemented
+from splitbrain.core.plugin_calls import (
+    Supervision,
+    as_plugin_error,
+    call_plugin,
+    is_users,
+    supervised,
+    supervision,
+)
+from splitbrain.core.run import Monitor, Plan
+from splitbrain.core.scenario import PLAYED, Played
+from splitbrain.core.schedule_validation import without_kinds
+from splitbrain.core.system import needed_packages, recovery_bound_s
+from splitbrain.core.value import Value
+from splitbrain.core.watchdog import with_heartbeat
+from splitbrain.core.workload import Load, known_facts
+from splitbrain.coverage.traced_messages import traced_messages
+from splitbrain.service.blocking import needed_groups
+from splitbrain.service.watch import ServiceWatch
+from splitbrain.store.run_directory import MemoryRun, RunDirectory
+from splitbrain.workloads.workload import Workload
+
+logger = logging.getLogger(__name__)
+
+SETUP_LIMIT_S = 60.0
+STEP_GRACE_S = 3.0
+"""How long a step of the provisioning may continue after a stop."""
+T = TypeVar("T")
+
+
+class Lifecycle:
+    """One run, from bringing up the cluster to tearing it down; call `perform` once.
+
+    hosts: by default new ones. before_load: called once the system is set up; it returns the
+    experiment to continue with, which has the same system, but may have another seed and load,
+    and other nemeses, except for those that prepare the cluster.
+    """
+
+    def __init__(
+        self,
+        experiment: Experiment,
+        run: RunDirectory | MemoryRun,
+        monitor: Monitor,
+        control: Control,
+        hosts: RunHosts | None = None,
+        *,
+        before_load: Callable[[], Experiment] | None = None,
+    ) -> None:
+        self._experiment = experiment
+        self._hosts = hosts or FreshHosts(experiment.cluster)
+        self._before_load = before_load
+        self._cluster = experiment.cluster
+        self._system = experiment.system
+        self._run = run
+        self._monitor = monitor
+        self._control = control
+        self._timing = timing_of(experiment)
+        self._journal = run.create_journal()
+        self._records = RunJournal(self._journal, self._timing, control)
+        self._plugins = PluginFailures(
+            records=self._records, say=monitor.message, has_load=lambda: self._scheduler is not None
+        )
+        self._agents = StuckAgents(
+            is_loading=lambda: self._is_loading,
+            is_stopped=lambda: control.stopped,
+            say=monitor.message,
+            fail=self._fail,
+        )
+        self._schedule: Schedule | None = None
+        self._scheduler: ActiveSchedule | None = None
+        self._interpreter: Workers | None = None
+        self._daemons: DaemonWatch | None = None
+        self._clients: ClientFactory | None = None
+        self._of_clients = ExitStack()
+        self._progress = ProgressReporter(
+            monitor=monitor,
+            now_s=self._now_s,
+            counts=self._counts,
+            active=self._active,
+            step_of_up=self._cluster.current_step,
+        )
+        self._healed_s = 0.0
+        self._is_loading = False
+        self._observer = Observer(experiment.plan, experiment.cluster)
+        self._leaders: LeaderWatch | None = None
+        self._threads = ThreadWatch(experiment.plan, experiment.cluster, run)
+        self._fetcher = Fetcher(experiment.cluster, experiment.system, run.path)
+        self._own_logs = OwnLogs(experiment.cluster)
+        self._specs: Specs = {}
+        self._failure: HarnessError | None = None
+        self._nemeses: Mapping[str, Nemesis] = {}
+        self._left_out: Mapping[str, str] = {}
+        self._expired: dict[str, Value] = {}
+        self._is_sound = True
+        """Whether all faults were healed by the controller, and the system settled afterwards."""
+        self._measured: dict[str, Value] = {}
+        """Facts that are known once the system has started: its version, and how long that took."""
+
+    @property
+    def _plan(self) -> Plan:
+        return self._experiment.plan
+
+    @property
+    def _workload(self) -> Workload:
+        return self._experiment.workload
+
+    def add_faults(self, draw: Callable[[Mapping[str, Nemesis], float], Schedule]) -> None:
+        """Add faults during the load. draw: gets the usable nemeses, and the time so far."""
+        assert self._scheduler is not None
+        assert self._schedule is not None
+        later = draw(self._nemeses, self._scheduler.elapsed_s())
+        self._scheduler.add(later)
+        self._store_schedule(Schedule((*self._schedule, *later)))
+
+    def perform(self) -> RunOutcome:
+        """Perform the run and return its outcome.
+
+        Call it in a thread of its own: Ctrl-C reaches the main thread, which has the control.
+        """
+        outer = supervision()
+        own = Supervision(
+            timeout_s=self._plan.plugin_timeout_s or outer.timeout_s,
+            pace=lambda: self._cluster.topology.pace,
+            is_stopped=lambda: self._control.stopped or outer.is_stopped(),
+            is_interrupted=lambda: self._control.is_interrupted,
+            report=self._plugins.add,
+            say=self._monitor.message,
+            agent_command=self._agents.watching,
+        )
+        has_users_clients = is_users(self._system) or is_users(self._workload)
+        heartbeat = with_heartbeat(own.limits(Rules())) if has_users_clients else nullcontext()
+        with supervised(own), heartbeat:
+            return self._supervised()
+
+    def _supervised(self) -> RunOutcome:
+        self._records.append(self._timing.header(self._run.path.name, self._plan.seed))
+        interrupted = False
+        extra = Evidence()
+        is_watched = not isinstance(self._run, MemoryRun)
+        reporting = self._progress.reporting() if is_watched else nullcontext()
+        try:
+            pauses = self._timing.detecting_pauses(
+                self._records.controller_paused, self._records.append
+            )
+            with self._surviving(), reporting, pauses, self._hosts.entered(self._cluster):
+                try:
+                    interrupted = self._live()
+                    extra = self._after()
+                finally:
+                    self._tear_down()
+        finally:
+            self._plugins.close()
+            self._phase("done", reason=self._cut_short())
+            self._journal.close()
+        failure = self._failure or self._plugins.refusal or self._records.failure
+        return self._outcome(extra, failure, interrupted=interrupted)
+
+    def _cut_short(self) -> str | None:
+        failure = self._failure or self._plugins.fatal or self._records.failure
+        if failure is not None:
+            return one_line(failure)
+        return INTERRUPTED if self._control.stopped else None
+
+    def _live(self) -> bool:
+        """Run up to the final reads; return whether it was interrupted."""
+        with self._surviving():
+            try:
+                self._provision()
+                self._load()
+            except InterruptedRunError as error:
+                self._note_interruption(error)
+                return True
+        return self._failure is None and self._control.stopped
+
+    @contextmanager
+    def _surviving(self) -> Iterator[None]:
+        """Record the first failure and continue, so that the evidence so far is still checked."""
+        try:
+            yield
+        except InterruptedRunError as error:  # a call into users' code was given up
+            self._note_interruption(error)
+        except ESCAPES as error:
+            if (mistake := as_plugin_error(error)) is not None:
+                self._plugins.add(mistake, is_fatal=True)
+            elif isinstance(error, HarnessError):
+                logger.exception("the run failed")
+                self._fail(error)
+            else:
+                logger.exception("the harness failed")
+                self._fail(HarnessError(one_line(located_error(error))))
+
+    def _note_interruption(self, error: InterruptedRunError) -> None:
+        logger.info("interrupted: %s", error)
+        self._records.note("warning", f"interrupted: {error}")
+        if str(error) != self._control.reason:
+            self._monitor.message(str(error))
+
+    def _fail(self, error: HarnessError) -> None:
+        self._failure = self._failure or error
+        self._records.note("error", str(error))
+
+    def _provision(self) -> None:
+        self._phase("up")
+        self._control.check()
+        count = self._plan.node_count
+        hosts = f"{count} {self._cluster.name} host{'' if count == 1 else 's'}"
+        packages = needed_packages(self._system, has_home=self._plan.home is not None)
+        self._interruptibly(lambda: self._cluster.require_packages(packages), grace_s=STEP_GRACE_S)
+        self._monitor.message(f"bringing up {hosts}")
+        note = partial(self._records.note, "info")
+        if (own := self._experiment.own_clients) is not None:
+            own.before_up(self._cluster)
+            self._measured[OWN_CLIENTS] = True
+        running = self._interruptibly(lambda: self._hosts.bring_up(note))
+        if self._experiment.roles:
+            self._cluster.assign_roles(self._experiment.roles)
+        if own is not None:
+            clients = own.clients(self._experiment.load, self._cluster)
+            self._clients = self._of_clients.enter_context(clients)
+        self._run.begin()
+        self._control.check()
+        self._phase("install")
+        if running is None:
+            self._start_system()
+        else:
+            self._specs = running
+            self._prepare_faults(running)
+
+    def _start_system(self) -> None:
+        specs = self._interruptibly(
+            lambda: self._timing.deploy(self._experiment), grace_s=STEP_GRACE_S
+        )
+        self._control.check()
+        self._prepare_faults(specs)
+
+        def starting(due: Specs) -> None:
+            self._specs = due  # only these can have logs to collect
+
+        limit_s, wait_for = self._settler().settle_limit_s(), self._progress.wait_for
+        start = StartUp(self._cluster, self._hosts, self._control, limit_s, wait_for, starting)
+        ready_s = self._interruptibly(
+            lambda: self._timing.run_nodes(lambda: start.perform(self._system, specs)),
+            grace_s=STEP_GRACE_S,
+        )
+        if ready_s:
+            self._measured[READY] = {node: round(taken_s, 1) for node, taken_s in ready_s.items()}
+        self._control.check()
+
+    def _interruptibly(self, act: Callable[[], T], *, grace_s: float | None = None) -> T:
+        """Run a step that ends soon after a stop, if the cluster is interruptible."""
+        if self._cluster.interrupt is None:
+            return act()
+        return self._control.interruptibly(act, self._cluster.interrupt, grace_s=grace_s)
+
+    def _prepare_faults(self, specs: Specs) -> None:
+        """Select the nemeses that can work here, and let them prepare the cluster.
+
+        Raises: UsageError for one that was requested by name and cannot work.
+        """
+        self._own_logs.begin(specs)
+        self._observer.prepare()
+        testbed = self._testbed()
+        self._select_nemeses(specs, testbed)
+        for nemesis in self._nemeses.values():
+            if implemented(nemesis.prepare):
+                nemesis.prepare(testbed)
+
+    def _select_nemeses(self, specs: Specs, testbed: Testbed) -> None:
+        """Select the experiment's nemeses that can work; one that was selected before is kept."""
+        nemeses, earlier = self._experiment.nemeses, self._nemeses
+        reasons = left_out(nemeses, self._experiment.optional, testbed, self._cluster)
+        reasons = {**without_data(self._experiment, specs), **reasons}
+        for kind, reason in reasons.items():
+            if kind not in self._left_out:
+                self._records.note("info", f"the nemesis {kind!r} is left out: {reason}")
+                self._monitor.message(f"no {kind} here: {reason}")
+        self._left_out = reasons
+        self._nemeses = {
+            kind: earlier.get(kind, item) for kind, item in nemeses.items() if kind not in reasons
+        }
+
+    def _load(self) -> None:
+        self._run.write_json("facts.json", self._facts())
+        self._choose_faults()
+        expected = expected_evidence(
+            self._system,
+            self._cluster,
+            self._specs,
+            checkers=self._experiment.checkers,
+            schedule=self._fixed_faults(),
+        )
+        self._phase("setup", limit_s=SETUP_LIMIT_S, expected=expected.to_value())
+        self._interpreter = self._timing.workers(self._experiment, self._journal, self._clients)
+        self._measured[CLIENTS] = self._interpreter.placement
+        self._run.write_json("facts.json", self._facts())
+        self._settler().settle("the system has not come up")
+        self._record_version()
+        self._plugins.check()
+        client_traffic = watch_clients(self._experiment, self._of_clients)
+        self._perform(self._workload.setup(self._experiment.load), SETUP_LIMIT_S)
+        self._control.check()
+        if self._before_load is not None:
+            self._experiment = replace(self._before_load(), cluster=self._cluster)
+            self._select_nemeses(self._specs, self._testbed())
+            self._choose_faults()
+        load = self._experiment.load
+        self._daemons = DaemonWatch(
+            cluster=self._cluster,
+            specs=self._specs,
+            bound_s=self._recovery_bound_s(),
+            now_s=self._now_s,
+            wait=partial(self._timing.wait, self._control),
+            stopped=lambda: self._cut_short() is not None,
+            record=self._records.gap,
+        )
+        load = replace(load, time_limit_s=load.time_limit_s + self._main(load))
+        if reached := client_traffic():
+            self._measured |= reached
+            self._run.write_json("facts.json", self._facts())
+        self._plugins.check()
+        if self._control.stopped or self._failure is not None:
+            return
+        self._require_no_leftover()
+        assert self._scheduler is not None
+        if self._daemons.after_healing(fault_lives(enumerate(self._scheduler.events))):
+            self._healed_s = self._now_s()
+        settler = self._settler()
+        self._phase("settle", limit_s=settler.settle_limit_s())
+        is_settled, reason = settler.settle("it did not settle")
+        self._is_sound &= is_settled
+        self._control.check()
+        limit_s = settler.final_limit_s(load, is_settled=is_settled)
+        self._phase("final", limit_s=limit_s, settled=is_settled, reason=reason)
+        self._is_sound &= settler.finish(
+            self._interpreter, load, limit_s, healed_s=self._healed_s, is_sound=self._is_sound
+        )
+        self._is_sound &= settler.read_failed_keys_again(self._interpreter, load, limit_s)
+        settler.ask_failing_nodes(self._interpreter, limit_s, healed_s=self._healed_s)
+        settler.read_missing_again(self._interpreter, load, limit_s, healed_s=self._healed_s)
+
+    def _has_down_daemon(self) -> bool:
+        return self._daemons is not None and bool(self._daemons.down())
+
+    def _check_daemons(self) -> None:
+        if self._daemons is not None:
+            self._is_sound &= self._daemons.finish()
+
+    def _choose_faults(self) -> None:
+        missing = self._experiment.nemeses.keys() - self._nemeses.keys()
+        self._store_schedule(without_kinds(self._experiment.schedule, missing))
+
+    def _store_schedule(self, schedule: Schedule) -> None:
+        self._schedule = schedule
+        self._run.write_json("schedule.json", schedule.to_value())
+
+    def _record_version(self) -> None:
+        if implemented(self._system.version) is None:
+            return
+        try:
+            version = one_line(str(self._system.version(self._cluster.topology)))
+        except ESCAPES:
+            logger.info("the system does not report its version", exc_info=True)
+        else:
+            self._measured[VERSION] = version
+            self._run.write_json("facts.json", self._facts())
+
+    def _counts(self) -> Mapping[str, int]:
+        return {} if self._interpreter is None else self._interpreter.counts()
+
+    def _active(self) -> tuple[str, ...]:
+        return () if self._scheduler is None else self._scheduler.active()
+
+    def _main(self, load: Load) -> float:
+        """Perform the load with its faults; return for how long it went on after its time limit."""
+        assert self._interpreter is not None
+        played = Played(left_out={**self._left_out})
+        pacer = self._pacer(load, played)
+        self._observer.begin(self._specs)
+        self._threads.begin(self._nemeses.values())
+        if isinstance(self._interpreter, RealTimeInterpreter):
+            own, pace = self._experiment.own_timeouts, self._cluster.topology.pace
+            self._interpreter.own_timeouts = {worker: own[worker] * pace for worker in own}
+        self._phase("main", limit_s=load.time_limit_s)
+        self._scheduler = scheduler = self._timing.scheduler(
+            testbed=self._testbed(),
+            nemeses=self._nemeses,
+            schedule=self._fixed_faults(),
+            pace=self._cluster.topology.pace,
+            progress=pacer,
+            journal=self._journal,
+            seed=self._plan.seed,
+            watch_for=self._watch_for,
+            pinned={item.fault.id: item for item in self._plan.resolved or ()},
+            idle=self._while_idle,
+            hurried=lambda: self._control.stopped,
+        )
+        primaries, cluster = implemented(self._system.primaries), self._cluster
+        if primaries and not cluster.cluster_kind.is_simulated:  # there, traces show who leads
+            query = partial(primaries, cluster.topology)
+            self._leaders = LeaderWatch(query, self._records.append, self._timing.now_ns)
+        self._is_loading = True
+        scheduler.start()
+        try:
+            generator = self._workload.main(load)
+            if pacer is not None:
+                generator = without_time_limit(generator, load.time_limit_s)
+                self._interpreter.goes_on = lambda: pacer.goes_on(scheduler.elapsed_s())
+
+            def ends() -> bool:
+                is_broken = self._plugins.ends_load or scheduler.failure is not None
+                return is_broken or bool(pacer and pacer.has_given_up)
+
+            self._perform(generator, load.time_limit_s, ends)
+        finally:
+            self._is_loading, self._interpreter.goes_on = False, None
+            scheduler.stop()
+            self._phase("heal")
+            self._heal()
+            self._healed_s = self._now_s()
+            if pacer is not None:
+                self._record_pacing(pacer, played, scheduler.faults())
+        if scheduler.failure is not None:
+            raise scheduler.failure
+        return 0.0 if pacer is None else pacer.overtime_s
+
+    def _fixed_faults(self) -> Schedule:
+        """Return the faults that are known before the load; episodes are added during it."""
+        assert self._schedule is not None
+        overtime = self._experiment.overtime
+        return Schedule() if overtime and overtime.replaces_schedule else self._schedule
+
+    def _pacer(self, load: Load, played: Played) -> Pacer | None:
+        """Return the pacer with its player; None if the faults and the load have fixed times."""
+        overtime = self._experiment.overtime
+        groups = needed_groups(self._cluster.topology.client_nodes, self._experiment.roles)
+        sole_nodes = [group for group in groups if len(group) == 1]
+        pacer = Pacer(
+            service=ServiceWatch(self._run.follow_journal(), sole_nodes=sole_nodes),
+            time_limit_s=load.time_limit_s,
+            pace=self._cluster.topology.pace,
+            recovery_bound_s=self._recovery_bound_s(),
+            outage_proof_s=self._outage_proof_s(),
+            has_down_daemon=self._has_down_daemon,
+        )
+        if self._plan.plays_scenarios:
+            pacer.follow(self._scenario_player(pacer, played))
+            return pacer
+        if overtime is None:
+            return None
+        player = EpisodePlayer(
+            pacer,
+            overtime,
+            overtime.episodes([*self._nemeses.values()], pacer.pace),
+            concurrency=load.concurrency,
+            succeeded=lambda: self._counts()["ok"],
+        )
+        awaits = self._plan.awaits_recovery and self._experiment.own_clients is None
+        pacer.follow(player, awaits_stalled_kind=awaits)
+        return pacer
+
+    def _scenario_player(self, pacer: Pacer, played: Played) -> ScenarioPlayer:
+        overtime, facts = self._experiment.overtime, self._system.facts
+        primaries, topology = implemented(self._system.primaries), self._cluster.topology
+
+        def leaders() -> tuple[str, ...]:
+            with suppress(Exception):  # a fault that needs the leader is missed, and says why
+                return primaries(topology) if primaries else ()
+            return ()
+
+        return ScenarioPlayer(
+            scenarios=self._plan.scenarios,
+            pacer=pacer,
+            failover_s=failover_s(facts, recovery_bound_s(facts)),
+            floor=overtime.floor if overtime else None,
+            leaders=self._timing.leaders(leaders) if primaries else tuple,
+            has_exited_daemon=self._daemons.has_exited if self._daemons else bool,
+            played=played,
+        )
+
+    def _record_pacing(self, pacer: Pacer, played: Played, schedule: Schedule) -> None:
+        """Store the faults with the times that they had, and by how much the load was longer."""
+        self._store_schedule(schedule)
+        if pacer.overtime_reason is not None:
+            text = f"the load went on for {pacer.overtime_s:g} s more: {pacer.overtime_reason}"
+            self._records.note("info", text)
+            self._monitor.message(text)
+            self._measured[OVERTIME] = pacer.overtime_s
+        if self._plan.plays_scenarios:
+            played.writes = pacer.service.all_writes
+            self._measured[PLAYED] = played.to_value()
+        self._run.write_json("facts.json", self._facts())
+
+    def _perform(
+        self, generator: Generator | None, limit_s: float, ends: Callable[[], bool] = bool
+    ) -> None:
+        if generator is not None and self._interpreter is not None:
+            self._timing.run_phase(
+                self._interpreter, generator, limit_s, lambda: self._control.stopped or ends()
+            )
+
+    def _heal(self) -> None:
+        if self._scheduler is None:
+            return
+        for line in self._scheduler.heal_all():
+            self._is_sound = False
+            self._records.note("error", f"not healed: {line}")
+            self._monitor.message(f"could not heal {line}")
+        for node, undone in self._cluster.expired().items():
+            if self._expired.get(node) != undone:
+                self._is_sound = False
+                self._expired[node] = undone
+                self._records.lease_expired(node, undone)
+
+    def _settler(self) -> Settler:
+        return Settler(
+            experiment=self._experiment,
+            system=self._system,
+            timing=self._timing,
+            control=self._control,
+            bound_s=self._recovery_bound_s(),
+            now_s=self._now_s,
+            has_down_daemon=self._has_down_daemon,
+            evidence=lambda: replace(self._run.read_evidence(), facts=self._facts()),
+            wait_for=self._progress.wait_for,
+            warn=partial(self._records.note, "warning"),
+        )
+
+    def _recovery_bound_s(self) -> float:
+        return recovery_bound_s(self._facts())
+
+    def _outage_proof_s(self) -> float:
+        """Return the recovery bound, plus the time for operations to begin and fail after it."""
+        timeout_s = max(1.0, self._plan.operation_timeout_s) * self._cluster.topology.pace
+        return self._recovery_bound_s() + 2 * timeout_s
+
+    def _testbed(self) -> Testbed:
+        workers = self._interpreter
+        cancels = workers.cancellations if isinstance(workers, RealTimeInterpreter) else None
+        cancels = cancels or Cancellations(self._cannot_cancel)
+        found = make_testbed(self._system, self._cluster, self._timing.later, self._specs, cancels)
+        return self._observer.aiming(found, self._system)
+
+    def _cannot_cancel(self) -> str | None:
+        if self._experiment.own_clients is None:
+            with suppress(Exception):  # most clients cannot tell, and some need the daemons
+                clients = self._system.client
+                factory = clients(self._experiment.vocabulary, self._cluster.topology)
+                reason: str | None = call_plugin(
+                    "creating a client", lambda: _cannot_cancel(factory)
+                )
+                return reason
+        return None
+
+    def _require_no_leftover(self) -> None:
+        """Fail a run whose daemons had old data; its anomalies then accuse nobody."""
+        if leftover := self._cluster.leftover():
+            self._measured[LEFTOVER] = leftover
+            self._run.write_json("facts.json", self._facts())
+            self._failure = UsageError(leftover)  # the cause of any failure so far
+            raise self._failure
+
+    def _watch_for(self, start: When) -> Watch:
+        journal = self._run.follow_journal()
+        return watch_for(start, self._system, self._cluster, self._specs, journal)
+
+    def _after(self) -> Evidence:
+        """Heal the remaining faults, and collect evidence from the nodes."""
+        with self._surviving():
+            self._heal()
+            if self._scheduler is not None and (
+                paused := self._threads.end(self._scheduler.events)
+            ):
+                self._measured |= paused
+                self._run.write_json("facts.json", self._facts())
+            if not self._control.abandoned and (observed := self._observer.end()):
+                self._measured[OBSERVED] = json.decode(json.encode(observed))
+                self._run.write_json("facts.json", self._facts())
+        ended_early = self._control.stopped and self._interpreter is None
+        if self._control.abandoned or ended_early or not self._specs:
+            return Evidence()
+        if LEFTOVER not in self._measured:
+            with self._surviving():
+                self._require_no_leftover()
+        self._phase("collect")
+        return Collector(
+            system=self._system,
+            cluster=self._cluster,
+            specs=self._specs,
+            warn=partial(self._records.note, "warning"),
+            surviving=self._surviving,
+            check_daemons=self._check_daemons,
+            stop=partial(
+                self._timing.run_nodes, partial(self._hosts.stop, self._cluster, self._specs)
+            ),
+            fetcher=self._fetcher,
+            own_logs=self._own_logs,
+            record_gap=self._records.gap,
+            read_replicas=self._read_replicas,
+            keep_trace=self._run.keep_trace,
+            keep_log=self._run.keep_log,
+            has_started=self._interpreter is not None,
+        ).collect()
+
+    def _read_replicas(self) -> Mapping[str, Value]:
+        reader = ReplicaReader(
+            has_users_system=is_users(self._system),
+            system=self._system,
+            topology=self._cluster.topology,
+            bound_s=self._recovery_bound_s(),
+            now_s=self._now_s,
+            wait=partial(self._timing.wait, self._control),
+            stopped=lambda: self._cut_short() is not None,
+        )
+        dumps = reader.dumps()
+        self._is_sound &= not reader.has_diverged  # the next run would be accused of it
+        return dumps
+
+    def _tear_down(self) -> None:
+        self._phase("down")
+        self._agents.close()
+        self._plugins.warn_of_unfinished_calls()
+        with self._surviving(), self._of_clients:
+            if self._interpreter is not None:
+                self._interpreter.close()
+        with self._surviving():
+            self._system.after_end(self._cluster.topology)
+        with self._surviving():
+            try:
+                self._hosts.take_down(self._clean_end())
+            except HarnessError as error:
+                self._records.note("error", f"teardown: {error}")
+                self._monitor.message(f"teardown: {error}")
+
+    def _clean_end(self) -> CleanEnd | None:
+        if self._plugins.has_any:
+            return None
+        if self._cut_short() is not None or not self._is_sound or self._scheduler is None:
+            return None
+        return CleanEnd(self._specs, self._scheduler.effects())
+
+    def _outcome(
+        self, extra: Evidence, failure: HarnessError | None, *, interrupted: bool
+    ) -> RunOutcome:
+        evidence = replace(
+            self._run.read_evidence(),
+            traces=extra.traces,
+            dumps=extra.dumps,
+            logs=extra.logs,
+            messages=self._timing.messages(),
+            facts=self._facts(),
+        )
+        if evidence.messages is None:
+            evidence = replace(evidence, messages=traced_messages(evidence))
+        return RunOutcome(
+            evidence=evidence,
+            schedule=self._schedule,
+            failure=None if failure is None else str(failure),
+            refused=isinstance(failure, UsageError),
+            interrupted=interrupted,
+        )
+
+    def _facts(self) -> dict[str, Value]:
+        """Return the facts for checkers; the pace scales time bounds that a system declares."""
+        pace: Value = self._cluster.topology.pace
+        facts = known_facts(self._system.facts, self._workload.facts)
+        return {**facts, **self._experiment.facts, **self._measured, "pace": pace}
+
+    def _while_idle(self) -> None:
+        """Called again and again during the load, in a thread of its own on real hosts."""
+        self._records.sample_clocks(self._cluster, lambda: self._is_loading)
+        self._observer.poll()
+        self._threads.poll()
+        if self._leaders is not None:
+            self._leaders.poll()
+        self._fetcher.fetch_early(self._specs)
+
+    def _phase(
+        self,
+        name: str,
+        *,
+        limit_s: float | None = None,
+        settled: bool | None = None,
+        reason: str | None = None,
+        expected: Value = None,
+    ) -> None:
+        self._progress.enter(name, limit_s)
+        logger.info("phase %s", name)
+        self._records.append(
+            Phase(
+                name=name,
+                time_ns=self._timing.now_ns(),
+                settled=settled,
+                reason=reason,
+                expected=expected,
+            )
+        )
+
+    def _now_s(self) -> float:
+        return self._timing.now_ns() / 1e9
+
+
+def _cannot_cancel(factory: Callable[[], Any]) -> str | None:
+    with suppress(*ESCAPES):  # most clients cannot tell, and some need the daemons
+        return cast("str | None", factory().cannot_cancel())
+    return None

@@ -1,0 +1,92 @@
+"""What it means for a run when users' code fails.
+
+    what fails                                 the run                           exit code
+    anything before the load                   ends                              254
+    a nemesis, during the load                 misses the fault, and goes on     2
+    a system or workload hangs, later          ends                              2
+    a system or workload fails otherwise       ends                              254
+
+A call that hangs during the load may wait for a node that a fault has hit, so it is not certain to
+be a mistake. In every case the faults are healed and the history is judged, and an anomaly gives
+exit code 1. Each failure is a gap in the journal, so the run is not valid when it is checked again.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.run_journal import RunJournal
+from splitbrain.core.crash import definition_location
+from splitbrain.core.errors import PluginError, PluginTimeoutError
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.plugin_calls import supervision
+
+logger = logging.getLogger(__name__)
+
+UNFINISHED_S = 2.0
+"""A call that is older than this at the end of a run is not just the last query for a leader."""
+
+
+@dataclass(slots=True, kw_only=True)
+class PluginFailures:
+    """The failures of users' code in one run; any thread may add one."""
+
+    records: RunJournal
+    say: Callable[[str], None]
+    has_load: Callable[[], bool]
+    """Returns whether the load has begun."""
+    fatal: PluginError | None = None
+    """The first one that ends the run."""
+    refusal: PluginError | None = None
+    """The first one that makes it a usage error."""
+    _texts: set[str] = field(default_factory=set)
+    _has_hung: bool = False
+    _is_closed: bool = False
+
+    @property
+    def has_any(self) -> bool:
+        return bool(self._texts)
+
+    @property
+    def ends_load(self) -> bool:
+        """Whether the load is to end now. Each further fault of a nemesis that hangs would hang."""
+        return self.fatal is not None or self._has_hung
+
+    def add(self, error: PluginError, *, is_fatal: bool = False) -> None:
+        """Record a failure once. is_fatal: the run could not go on after it."""
+        if self._is_closed:
+            return
+        is_hang = isinstance(error, PluginTimeoutError)
+        self._has_hung |= is_hang
+        if is_fatal or error.role != "nemesis" or not self.has_load():
+            self.fatal = self.fatal or error
+            if not (is_hang and self.has_load()):
+                self.refusal = self.refusal or error
+        if (text := one_line(error)) not in self._texts:
+            self._texts.add(text)
+            if error.__cause__ is not None:
+                logger.info("the traceback of: %s", text, exc_info=error.__cause__)
+            self.records.gap(Gap(GapKind.FAILED_PLUGIN, text))
+
+    def check(self) -> None:
+        """Raise the failure that ends the run, if there was one: its caller may have gone on."""
+        if self.fatal is not None:
+            raise self.fatal
+
+    def warn_of_unfinished_calls(self) -> None:
+        """Name the calls that nobody waits for and that have not reached their time limit yet."""
+        now_s = time.monotonic()
+        calls = supervision().in_progress.copy()
+        old = {what: function for what, function, at_s in calls if now_s - at_s > UNFINISHED_S}
+        for what, function in old.items():
+            text = f"{what} has not returned yet ({definition_location(function)})"
+            self.records.note("warning", text)
+            self.say(f"warning: {text}")
+
+    def close(self) -> None:
+        """Ignore the calls that fail from now on, since the journal is about to be closed."""
+        self._is_closed = True

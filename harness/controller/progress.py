@@ -1,0 +1,68 @@
+"""Reports the progress of a run to its monitor, a few times a second of real time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+
+from splitbrain.controller.background import repeating
+from splitbrain.core.run import Monitor, Progress
+
+EVERY_S = 0.25
+
+
+@dataclass(slots=True, kw_only=True)
+class ProgressReporter:
+    """Tracks the phase of a run, and queries everything else when a report is due."""
+
+    monitor: Monitor
+    now_s: Callable[[], float]
+    """The run's clock."""
+    counts: Callable[[], Mapping[str, int]]
+    """Number of operations by outcome so far."""
+    active: Callable[[], tuple[str, ...]]
+    """One line for each active fault."""
+    step_of_up: Callable[[], str] = str
+    """What the cluster waits for while it comes up."""
+    _waits_for: str = ""
+    _began_s: float = field(init=False)
+    _phase: tuple[str, float, float | None] = field(init=False)
+    _before: tuple[float, Mapping[str, int]] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._began_s = self.now_s()
+        self.enter("start")
+
+    def enter(self, phase: str, limit_s: float | None = None) -> None:
+        self._phase = phase, self.now_s(), limit_s
+        self._waits_for = ""
+
+    def wait_for(self, what: str) -> None:
+        """Show what the run waits for, until the phase ends; "" for nothing."""
+        self._waits_for = what
+
+    def reporting(self) -> AbstractContextManager[None]:
+        self._before = self.now_s(), {}
+        return repeating(self._report, EVERY_S, name="progress")
+
+    def _report(self) -> None:
+        before_s, before = self._before
+        counts, now = self.counts(), self.now_s()
+        self._before = now, counts
+        passed_s = max(1e-9, now - before_s)
+        phase, phase_began_s, limit_s = self._phase
+        self.monitor.progress(
+            Progress(
+                phase=phase,
+                elapsed_s=now - self._began_s,
+                phase_elapsed_s=now - phase_began_s,
+                phase_limit_s=limit_s,
+                counts=counts,
+                rates_hz={
+                    name: (count - before.get(name, 0)) / passed_s for name, count in counts.items()
+                },
+                active=self.active(),
+                waits_for=self.step_of_up() if phase == "up" else self._waits_for,
+            )
+        )

@@ -1,0 +1,87 @@
+"""What the controller itself writes into the journal of a run: phases, notes and clock samples."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from splitbrain.controller.control import Control
+from splitbrain.controller.timing import Timing
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.controller_pause import pause_note
+from splitbrain.core.errors import HarnessError, StoreError
+from splitbrain.core.gaps import Gap
+from splitbrain.core.journal import ClockSample, FaultEvent, FaultState, Header, Note, Phase
+from splitbrain.core.value import Value
+from splitbrain.store.journal_file import Journal
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class RunJournal:
+    """Writes records without ever raising: a full store stops the load, but not the healing."""
+
+    journal: Journal
+    timing: Timing
+    control: Control
+    failure: StoreError | None = None
+    """Why the first record that is missing could not be written."""
+    _next_sample_s: float = 0.0
+
+    def append(self, record: Header | Phase | Note | ClockSample | FaultEvent) -> None:
+        try:
+            with self.journal.lock:
+                self.journal.append(record)
+        except StoreError as error:
+            self.failure = self.failure or error
+            self.control.stop("the store cannot be written")
+
+    def note(self, level: str, text: str, node: str | None = None) -> None:
+        self.append(Note(text=text, time_ns=self.timing.now_ns(), level=level, node=node))
+
+    def gap(self, gap: Gap) -> None:
+        logger.warning("%s", gap.text)
+        self.append(gap.to_note(self.timing.now_ns()))
+
+    def controller_paused(self, from_ns: int, until_ns: int) -> None:
+        note = pause_note(from_ns, until_ns)
+        logger.warning("%s", note.text)
+        self.append(note)
+
+    def lease_expired(self, node: str, undone: Value) -> None:
+        self.note("warning", "the lease expired and the node healed itself", node)
+        self.append(
+            FaultEvent(
+                fault=f"lease-{node}",
+                kind="lease",
+                state=FaultState.EXPIRED,
+                time_ns=self.timing.now_ns(),
+                proof=undone,
+            )
+        )
+
+    def sample_clocks(self, cluster: Cluster, goes_on: Callable[[], bool]) -> None:
+        """Record the offset of each node's clock, if that is due."""
+        now_s = self.timing.now_ns() / 1e9
+        if cluster.clocks is None or now_s < self._next_sample_s:
+            return
+        nodes = cluster.topology.nodes
+        self._next_sample_s = now_s + self.timing.clock_sample_s(len(nodes))
+        for node in nodes:
+            if not goes_on():
+                return  # healing waits for this, and many busy nodes take a minute
+            try:
+                offset_ns, uncertainty_ns = cluster.clocks.sample(node)
+            except HarnessError as error:
+                logger.info("clock of %s not sampled: %s", node, error)
+                continue
+            self.append(
+                ClockSample(
+                    node=node,
+                    offset_ns=offset_ns,
+                    uncertainty_ns=uncertainty_ns,
+                    time_ns=self.timing.now_ns(),
+                )
+            )

@@ -1,0 +1,155 @@
+"""Starts the daemons of a system in their order, and sets the system up."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
+
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.control import Control
+from splitbrain.controller.hosts import RunHosts, Specs
+from splitbrain.core.cluster import Cluster, can_mount
+from splitbrain.core.crash import step_error_text
+from splitbrain.core.errors import (
+    DaemonStartError,
+    HarnessError,
+    PluginSetupError,
+    RemoteError,
+    SetupError,
+    UsageError,
+)
+from splitbrain.core.host import Topology
+from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin_calls import allowing, as_plugin_error
+from splitbrain.core.role_systems import parts_of
+from splitbrain.core.start_order import awaited_daemons
+from splitbrain.core.system import System
+
+_PAUSE_S = 0.5
+_PATH = re.compile(r"(?<![\w/])(?:/[\w.+-]*\w){2,}")
+_FINAL = (HarnessError, AttributeError, ImportError, NameError, TypeError)
+"""Errors that waiting does not cure: deliberate ones, and mistakes in a system's code."""
+
+
+@dataclass(frozen=True, slots=True)
+class StartUp:
+    """The steps from the installation to the first client.
+
+    limit_s: for each step that is repeated. wait_for: shows what the run waits for.
+    starting: gets all daemons so far, before more of them start.
+    """
+
+    cluster: Cluster
+    hosts: RunHosts
+    control: Control
+    limit_s: float
+    wait_for: Callable[[str], None]
+    starting: Callable[[Specs], None] = lambda _: None
+
+    def perform(self, system: System, specs: Specs) -> Mapping[str, float]:
+        """Return after how many seconds each node was ready. Raises: SetupError."""
+        topology, parts, began_s = self.cluster.topology, {**parts_of(system)}, time.monotonic()
+        left = [(node, spec.name) for node in specs for spec in specs[node]]
+        ready_s: dict[str, float] = {}
+        for group in [left] if self.cluster.is_attached or not left else [*start_order(specs)]:
+            left = [daemon for daemon in left if daemon not in group]
+            names = (name if name == node else f"{name} on {node}" for node, name in group)
+            self.wait_for(", ".join(names))
+            # Daemons that run already are named again: the cluster leaves them as they are.
+            due = {n: [spec for spec in specs[n] if (n, spec.name) not in left] for n in specs}
+            self.starting(due)
+            passed_s, taken_s = time.monotonic() - began_s, self._start(due) or {}
+            ready_s |= {node: passed_s + taken_s[node] for node, _ in group if node in taken_s}
+            for role in parts.keys() - {topology.role_of(node) for node, _ in left}:
+                part = parts.pop(role)
+                self._repeat(
+                    f"after_start of {role}", implemented(part.after_start), topology.of(role)
+                )
+                self._repeat(
+                    role, implemented(part.unsettled), topology.of(role), gives_reason=True
+                )
+        self._repeat("after_start", implemented(system.after_start), topology)
+        return {node: ready_s[node] for node in specs if node in ready_s}
+
+    def _start(self, specs: Specs) -> Mapping[str, float] | None:
+        try:
+            return self.hosts.start(specs)
+        except DaemonStartError as error:
+            if error.advice is not None or (path := self._unmounted(str(error))) is None:
+                raise
+            advice = f"{path} is on this machine, but not on the nodes: add --mount {path}"
+            raise DaemonStartError(str(error), advice=advice) from error
+
+    def _unmounted(self, message: str) -> str | None:
+        """Return a path in a daemon's last words that this machine has and its node lacks."""
+        if not can_mount(self.cluster) or "--mount" in message:
+            return None
+        node = message.partition(":")[0]
+        for path in _PATH.findall(message) if node in self.cluster.topology.nodes else ():
+            with suppress(HarnessError, OSError):
+                test = partial(self.cluster.host(node).run, ("test", "-e", path), check=False)
+                if Path(path).exists() and test().exit_status == 1:
+                    return str(Path(path).resolve() if self._is_link(node, path) else path)
+        return None
+
+    def _is_link(self, node: str, path: str) -> bool:
+        """Return whether a node has a link at a path, so that it lacks only the link's target."""
+        return self.cluster.host(node).run(("test", "-L", path), check=False).exit_status == 0
+
+    def _repeat(
+        self,
+        name: str,
+        step: Callable[[Topology], str | None] | None,
+        topology: Topology,
+        *,
+        gives_reason: bool = False,
+    ) -> None:
+        """Repeat a step while it raises. gives_reason: also while it returns a reason to wait."""
+        deadline_s = time.monotonic() + self.limit_s
+        self.wait_for(name)
+        while step is not None:
+            self.control.check()
+            try:
+                with allowing(self.limit_s):
+                    reason, is_mistake = step(topology), False
+                if reason is None or not gives_reason:
+                    return
+            except Exception as error:
+                if isinstance(error, _FINAL) and not isinstance(error, RemoteError):
+                    raise
+                reason = one_line(step_error_text(error))
+                is_mistake = as_plugin_error(error) is not None
+            if time.monotonic() > deadline_s:
+                kind = PluginSetupError if is_mistake else SetupError
+                raise kind(f"waited {self.limit_s:g} s for {name}: {reason}")
+            self.wait_for(f"{name}: {reason}")
+            self.control.wait(_PAUSE_S)
+
+
+def start_order(specs: Specs) -> Iterator[list[tuple[str, str]]]:
+    """Yield groups of daemons, by node and name, each of which starts when the last is ready.
+
+    Raises: UsageError for a daemon that waits for one that does not exist, or in a circle.
+    """
+    awaited = awaited_daemons(specs)
+    daemons, names = [*awaited], sorted({name for _, name in awaited})
+    for spec in (spec for node in specs for spec in specs[node]):
+        for name in spec.after:
+            if name not in names:
+                message = f"the daemon {spec.name} starts after {name!r}, which no node has"
+                raise UsageError(message, advice=f"name one of {', '.join(names)}")
+    order = TopologicalSorter(awaited)
+    try:
+        order.prepare()
+    except CycleError as error:
+        circle = " starts after ".join(name for _, name in reversed(error.args[1]))
+        raise UsageError(f"the daemons wait for each other: {circle}") from error
+    while ready := order.get_ready():
+        yield sorted(ready, key=daemons.index)
+        order.done(*ready)

@@ -1,0 +1,244 @@
+"""Real and virtual time: threads that wait, or a simulation in one thread.
+
+All differences between the two are in these classes and in what they create; the lifecycle of a run
+is the same.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from contextvars import copy_context
+from functools import partial
+from typing import TypeAlias, TypeVar
+
+from splitbrain.controller.clients.client_process import Assignment
+from splitbrain.controller.clients.client_processes import ClientProgram
+from splitbrain.controller.clients.interpreter import GRACE_S, Interpreter, RealTimeInterpreter
+from splitbrain.controller.clients.multiprocess_interpreter import MultiprocessInterpreter
+from splitbrain.controller.clients.virtual_interpreter import VirtualInterpreter
+from splitbrain.controller.control import Control
+from splitbrain.controller.evidence.stall_detector import detecting_overload, detecting_pauses
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.faults.scheduler import LeaderQueries, Scheduler, VirtualScheduler
+from splitbrain.controller.hosts import Specs
+from splitbrain.core.client import ClientFactory, with_addresses
+from splitbrain.core.cluster import daemons_of
+from splitbrain.core.evidence import Message
+from splitbrain.core.facets import CallLater
+from splitbrain.core.generator import Generator
+from splitbrain.core.journal import Header, Note
+from splitbrain.core.plugin_calls import call_plugin, is_users
+from splitbrain.core.simulated import WALL_NS, SimulatedCluster, client_cores, require_simulated
+from splitbrain.core.watchdog import Step
+from splitbrain.deprecated.clients import with_exchange
+from splitbrain.store.journal_file import Journal
+
+Workers: TypeAlias = Interpreter | MultiprocessInterpreter | VirtualInterpreter
+"""The interpreters, which perform the phases of a workload."""
+
+T = TypeVar("T")
+INSTALL_WIDTH = 16
+CLOCK_SAMPLE_S = 5.0
+
+
+class Timing:
+    """Real time, and what a run needs for it."""
+
+    later: CallLater | None = None
+
+    def __init__(self, *, has_users_workload: bool = False) -> None:
+        self._has_users_workload = has_users_workload
+
+    def now_ns(self) -> int:
+        return time.monotonic_ns()
+
+    def header(self, run: str, seed: int) -> Header:
+        return Header(run=run, wall_s=time.time(), time_ns=time.monotonic_ns())
+
+    def wait(self, control: Control, s: float) -> None:
+        control.wait(s)
+
+    def run_nodes(self, act: Callable[[], T]) -> T:
+        """Call a function that starts or stops the nodes."""
+        return act()
+
+    def run_phase(
+        self, workers: Workers, generator: Generator, limit_s: float, stopped: Callable[[], bool]
+    ) -> None:
+        """Perform a phase of the workload. Raises: PluginError if a user's generator hangs."""
+        assert isinstance(workers, RealTimeInterpreter)
+        run = partial(workers.run, generator, limit_s=limit_s, stopped=stopped)
+        if not self._has_users_workload:
+            run()
+            return
+        call_plugin(
+            "the generator", run, step=workers.generator_step, give_up=workers.abandon_generator
+        )
+
+    def clock_sample_s(self, nodes: int) -> float:
+        """Return how often the clocks are measured: a node a second at most, since it takes SSH."""
+        return max(CLOCK_SAMPLE_S, nodes)
+
+    @contextmanager
+    def detecting_pauses(
+        self, report: Callable[[int, int], None], overloaded: Callable[[Note], None]
+    ) -> Iterator[None]:
+        """Report pauses of the controller and overload, while the context is open."""
+        with detecting_pauses(report), detecting_overload(overloaded):
+            yield
+
+    def deploy(self, experiment: Experiment) -> Specs:
+        """Install on all hosts in parallel, unless the system runs there already."""
+        system, cluster = experiment.system, experiment.cluster
+        topology = cluster.topology
+        nodes = () if cluster.is_attached else topology.nodes
+
+        def install(node: str) -> None:
+            system.install(cluster.host(node), topology)
+
+        with ThreadPoolExecutor(max_workers=INSTALL_WIDTH) as pool:
+            for done in [pool.submit(copy_context().run, install, node) for node in nodes]:
+                done.result()
+        return daemons_of(system, cluster)
+
+    def workers(
+        self, experiment: Experiment, journal: Journal, clients: ClientFactory | None
+    ) -> Workers:
+        """Return the interpreter of a run. clients: the workload's own, if it has such."""
+        plan, topology = experiment.plan, experiment.cluster.topology
+        nodes, timeout_s = topology.client_nodes, plan.operation_timeout_s * topology.pace
+        if plan.client_processes == 1:
+            if clients is None:
+                clients = experiment.system.client(experiment.vocabulary, topology)
+            return Interpreter(
+                journal=journal,
+                client_factory=with_addresses(clients, topology.addresses),
+                nodes=nodes,
+                concurrency=plan.concurrency,
+                operation_timeout_s=timeout_s,
+            )
+        assignment = Assignment(
+            system=plan.system,
+            options=plan.options,
+            home=plan.home,
+            seed=plan.seed,
+            vocabulary=experiment.vocabulary,
+            addresses=topology.addresses,
+            pace=topology.pace,
+            loses_unsynced=topology.loses_unsynced,
+            roles=topology.roles,
+            concurrency=plan.concurrency,
+            timeout_s=timeout_s,
+            limit_s=timeout_s + GRACE_S,
+        )
+        program = ClientProgram(
+            processes=plan.client_processes, module=experiment.client_module, assignment=assignment
+        )
+        return MultiprocessInterpreter(journal=journal, program=program, nodes=nodes)
+
+    @property
+    def scheduler(self) -> Callable[..., Scheduler | VirtualScheduler]:
+        """The class of schedulers; see `ActiveSchedule` for its arguments."""
+        return Scheduler
+
+    def leaders(self, query: Callable[[], tuple[str, ...]]) -> Callable[[], tuple[str, ...]]:
+        """Return a system's query for its leaders, such that it never takes long."""
+        return LeaderQueries(query)
+
+    def messages(self) -> tuple[Message, ...] | None:
+        """Return all messages of the run; None on real hosts, where they are not recorded."""
+        return None
+
+
+class VirtualTiming(Timing):
+    """The virtual time of a simulated world."""
+
+    def __init__(self, world: SimulatedCluster, *, has_users_code: bool = False) -> None:
+        super().__init__()
+        self._world = world
+        self._has_users_code = has_users_code
+        self.later: CallLater | None = self._later
+
+    def now_ns(self) -> int:
+        return self._world.now_ns
+
+    def header(self, run: str, seed: int) -> Header:
+        now_ns = self._world.now_ns
+        return Header(run=f"sim-{seed}", wall_s=(WALL_NS + now_ns) / 1e9, time_ns=now_ns)
+
+    def wait(self, control: Control, s: float) -> None:
+        until_ns = self._world.now_ns + int(s * 1e9)
+        self.run_nodes(lambda: self._world.run_until(lambda: control.stopped, until_ns))
+
+    def run_nodes(self, act: Callable[[], T]) -> T:
+        """Call a function that runs the simulation.
+
+        That enters users' nodes, clients and generators too often to watch each call. So the time
+        limit applies to each moment of virtual time.
+        """
+        if not self._has_users_code:
+            return act()
+        return call_plugin("code in the simulator", act, step=lambda: Step(self._world.now_ns))
+
+    def run_phase(
+        self, workers: Workers, generator: Generator, limit_s: float, stopped: Callable[[], bool]
+    ) -> None:
+        try:
+            self.run_nodes(partial(workers.run, generator, limit_s=limit_s, stopped=stopped))
+        except BaseException:
+            workers.close()  # or the generator would be asked again while the faults are healed
+            raise
+
+    def clock_sample_s(self, nodes: int) -> float:
+        return CLOCK_SAMPLE_S
+
+    @contextmanager
+    def detecting_pauses(
+        self,
+        report: Callable[[int, int], None],
+        overloaded: Callable[[Note], None],
+    ) -> Iterator[None]:
+        """Do nothing: virtual time does not pass while the controller is paused."""
+        yield
+
+    def deploy(self, experiment: Experiment) -> Specs:
+        """Deploy the system to the simulator. Raises: UsageError when it cannot be simulated."""
+        return self._world.deploy(require_simulated(experiment.system), experiment.plan.seed)
+
+    def workers(
+        self, experiment: Experiment, journal: Journal, clients: ClientFactory | None
+    ) -> Workers:
+        system, topology = require_simulated(experiment.system), experiment.cluster.topology
+        return VirtualInterpreter(
+            world=self._world,
+            journal=journal,
+            core_factory=with_exchange(client_cores(system, experiment.vocabulary, topology)),
+            nodes=topology.client_nodes,
+            concurrency=experiment.plan.concurrency,
+            operation_timeout_s=experiment.plan.operation_timeout_s * topology.pace,
+        )
+
+    @property
+    def scheduler(self) -> Callable[..., Scheduler | VirtualScheduler]:
+        return partial(VirtualScheduler, world=self._world)
+
+    def leaders(self, query: Callable[[], tuple[str, ...]]) -> Callable[[], tuple[str, ...]]:
+        return query
+
+    def messages(self) -> tuple[Message, ...] | None:
+        return self._world.messages()
+
+    def _later(self, s: float, act: Callable[[], None]) -> None:
+        self._world.after(int(s * 1e9), act)
+
+
+def timing_of(experiment: Experiment) -> Timing:
+    """Return the timing for a run: virtual on a simulated cluster, else real."""
+    if not isinstance(experiment.cluster, SimulatedCluster):
+        return Timing(has_users_workload=experiment.has_users_workload)
+    others = (experiment.system, *experiment.nemeses.values())
+    has_users_code = experiment.has_users_workload or any(map(is_users, others))
+    return VirtualTiming(experiment.cluster, has_users_code=has_users_code)

@@ -1,0 +1,177 @@
+"""An executor on a Dask cluster, whose scheduler selects workers and retries after their death."""
+
+from __future__ import annotations
+
+import logging
+import math
+import pickle
+import time
+from collections.abc import Iterable, Sequence
+from queue import Empty, SimpleQueue
+from typing import Any
+from uuid import uuid4
+
+import dask.config
+from distributed import Client, Future, Security
+from distributed.scheduler import KilledWorker
+
+from splitbrain.core.crash import error_text
+from splitbrain.core.errors import UsageError
+from splitbrain.parallel.calls.dask_worker import execute_on_worker
+from splitbrain.parallel.calls.job import Executor, ExecutorLostError, Job, WorkerDiedError, failed
+from splitbrain.parallel.calls.origin import Installed, difference, installed, origin_of
+
+CONNECT_S = 30.0
+WORKERS_S = 60.0
+"""Time limit for the first worker, and for another one once all are gone."""
+LEAVE_S = 10.0
+COUNT_S = 2.0
+"""Interval for counting the workers, which may come and go."""
+
+
+class DaskExecutor(Executor):
+    """An executor on all current workers of a Dask cluster."""
+
+    def __init__(self, address: str, names: Iterable[str] = ()) -> None:
+        """Connect to a scheduler. names: what calls look up; files among them are sent along.
+
+        Raises: UsageError if there is no scheduler or no worker, or if they have another version
+        installed.
+        """
+        self._address = address
+        self._origin = pickle.dumps(origin_of(names))
+        self._client = connected(address)
+        self._futures: dict[Job[Any], Future] = {}
+        self._ended: SimpleQueue[Job[Any]] = SimpleQueue()
+        self._width, self._counted_s = 1, -math.inf
+        self._had_worker_s = time.monotonic()
+        try:
+            self._require_workers()
+        except BaseException:
+            self.close()
+            raise
+
+    @property
+    def width(self) -> int:
+        now_s = time.monotonic()
+        if now_s - self._counted_s > COUNT_S:
+            try:
+                self._width = sum(self._client.nthreads().values())
+            except OSError as error:  # also a closed connection, and a time-out
+                raise self._lost(error) from error
+            self._counted_s = now_s
+            self._had_worker_s = now_s if self._width else self._had_worker_s
+        return self._width
+
+    @property
+    def lost_workers(self) -> str | None:
+        text = f"all workers are gone; start one: dask worker {self._address}"
+        return None if self.width else text
+
+    @property
+    def has_room(self) -> bool:
+        """A call waits even without workers, so that an adaptive cluster starts one."""
+        return self.under_way < max(1, self.width) * self.ahead
+
+    @property
+    def under_way(self) -> int:
+        return len(self._futures)
+
+    def take(self, job: Job[Any]) -> None:
+        key = f"splitbrain-{uuid4().hex}"
+        future = self._client.submit(execute_on_worker, self._origin, job.call, key=key, pure=False)
+        self._futures[job] = future
+        future.add_done_callback(lambda future: self._fetch(job, future))
+
+    def done(self, timeout_s: float | None) -> Sequence[Job[Any]]:
+        """Raises: ExecutorLostError if there has been no worker for `WORKERS_S`."""
+        ended: list[Job[Any]] = []
+        try:
+            while True:
+                job = self._ended.get(timeout=0.0 if ended else timeout_s)
+                if self._futures.pop(job, None) is not None:  # otherwise it was dismissed
+                    ended.append(job)
+        except Empty:
+            lost = None if ended or self._width else self.lost_workers
+        if lost and time.monotonic() > self._had_worker_s + WORKERS_S:
+            raise ExecutorLostError(lost)
+        return ended
+
+    def dismiss(self) -> None:
+        futures = list(self._futures.values())
+        self._futures.clear()
+        self._client.cancel(futures, force=True)
+
+    def close(self) -> None:
+        """Disconnect from the cluster; calls that are still running are cancelled."""
+        if self._futures:
+            self.dismiss()
+        self._client.close(LEAVE_S)
+
+    def _fetch(self, job: Job[Any], future: Future) -> None:
+        """Store the outcome of a call; runs in a thread of Dask."""
+        try:
+            job.outcome = future.result()
+        except KilledWorker as error:
+            times = error.allowed_failures + 1
+            message = f"the worker died {times} times: is there enough memory?"
+            job.outcome = failed(WorkerDiedError(message))
+        except BaseException as error:  # noqa: BLE001 - the caller gets it
+            job.outcome = failed(self._lost(error))
+        self._ended.put(job)
+
+    def _lost(self, error: BaseException) -> ExecutorLostError:
+        message = f"the Dask cluster at {self._address} was lost: {error_text(error)}"
+        return ExecutorLostError(message)
+
+    def _require_workers(self) -> None:
+        try:
+            self._client.wait_for_workers(1, timeout=WORKERS_S)
+        except TimeoutError as error:
+            message = f"the Dask scheduler at {self._address} has no workers"
+            advice = f"start one: dask worker {self._address}"
+            raise UsageError(message, advice=advice) from error
+        found = self._client.run(installed, on_error="return")
+        for worker, remote in found.items():
+            _require_same(f"the worker {worker}", remote)
+        try:
+            scheduler = self._client.run_on_scheduler(installed)
+        except Exception as error:  # noqa: BLE001 - it may lack any module
+            scheduler = error
+        _require_same(f"the scheduler {self._address}", scheduler)
+
+
+def connected(address: str) -> Client:
+    """Connect to a scheduler. Raises: UsageError if there is none."""
+    logging.getLogger("distributed.client").setLevel(logging.CRITICAL)  # calls report their errors
+    _require_security(address)
+    try:
+        return Client(address, timeout=CONNECT_S, set_as_default=False)
+    except (OSError, TimeoutError, ValueError) as error:
+        message = f"there is no Dask scheduler at {address}: {error_text(error)}"
+        raise UsageError(message, advice="start one: dask scheduler") from error
+
+
+def _require_security(address: str) -> None:
+    """Check Dask's TLS settings first: a client that fails for them delays the program's exit."""
+    advice = "set ca-file, client.cert and client.key in Dask's distributed.comm.tls"
+    try:
+        arguments = Security().get_connection_args("client")
+    except (OSError, ValueError, TypeError) as error:
+        message = f"the TLS certificates of Dask cannot be used: {error_text(error)}"
+        raise UsageError(message, advice=advice) from error
+    scheme = address.rpartition("://")[0] or dask.config.get("distributed.comm.default-scheme")
+    if scheme == "tls" and arguments["ssl_context"] is None:
+        raise UsageError(f"{address} needs TLS certificates", advice=advice)
+    if scheme in ("tcp", "ws") and arguments["require_encryption"]:
+        message = f"Dask's configuration requires encryption, and {address} has none"
+        raise UsageError(message, advice="use a tls:// address")
+
+
+def _require_same(subject: str, remote: Installed | BaseException) -> None:
+    if isinstance(remote, BaseException):
+        message = f"{subject} cannot run {installed()}: {error_text(remote)}"
+        raise UsageError(message, advice="install the same version there")
+    reason = difference(subject, remote)
+    if reason is not None:
+        raise UsageError(reason)

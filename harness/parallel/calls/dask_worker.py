@@ -1,0 +1,82 @@
+"""Executes calls on a worker of a Dask cluster, in a separate process.
+
+So a run is alone in its process, its limits of time and memory apply, and the worker can still
+answer its scheduler. Cancelled calls are terminated.
+"""
+
+from __future__ import annotations
+
+import threading
+from dataclasses import dataclass, field
+from multiprocessing import current_process
+from tempfile import TemporaryDirectory
+
+from distributed import Worker, get_worker
+
+from splitbrain.parallel.calls.job import Job, packed
+from splitbrain.parallel.calls.local_executor import LocalExecutor
+from splitbrain.parallel.calls.origin import execute_in
+
+POLL_S = 0.5
+"""Interval at which a worker checks whether a call was cancelled."""
+PLUGIN = "splitbrain"
+
+
+@dataclass(frozen=True, slots=True)
+class _Program:
+    """A process that works for one origin."""
+
+    origin: bytes
+    folder: TemporaryDirectory[str]
+    """Its directory, which is deleted with it."""
+    cores: LocalExecutor = field(default_factory=lambda: LocalExecutor(1))
+
+    def end(self) -> None:
+        self.cores.dismiss()
+        self.folder.cleanup()
+
+
+class _Programs:
+    """The processes of a worker, one for each of its threads; they end with the worker."""
+
+    def __init__(self) -> None:
+        self._by_thread: dict[int, _Program] = {}
+
+    def of_this_thread(self, origin: bytes, folder: str) -> _Program:
+        """Return this thread's process for an origin; a process for another origin is terminated.
+
+        Otherwise it might have imported different modules under the same names.
+        """
+        program = self._by_thread.get(threading.get_ident())
+        if program is None or program.origin != origin:
+            self.end_that_of_this_thread()
+            program = _Program(origin, TemporaryDirectory(prefix="splitbrain-", dir=folder))
+            self._by_thread[threading.get_ident()] = program
+        return program
+
+    def end_that_of_this_thread(self) -> None:
+        program = self._by_thread.pop(threading.get_ident(), None)
+        if program is not None:
+            program.end()
+
+    def teardown(self, worker: Worker) -> None:
+        for program in self._by_thread.values():
+            program.end()
+
+
+def execute_on_worker(origin: bytes, call: bytes) -> bytes:
+    """Execute a packed call on a worker with `execute_in`, and return its packed outcome."""
+    worker = get_worker()
+    current_process().daemon = False  # daemonic processes may not have children
+    programs = worker.plugins.setdefault(PLUGIN, _Programs())
+    program = programs.of_this_thread(origin, worker.local_directory)
+    job: Job[object] = Job((), packed(execute_in, (origin, program.folder.name, call)))
+    program.cores.take(job)
+    key = worker.get_current_task()
+    while not program.cores.done(POLL_S):
+        task = worker.state.tasks.get(key)
+        if task is None or task.state == "cancelled":
+            programs.end_that_of_this_thread()
+            return b""
+    assert job.outcome is not None
+    return job.outcome

@@ -1,0 +1,143 @@
+"""Opens executors and keeps them busy; one without workers runs calls in this process."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, TypeVarTuple
+
+from splitbrain.core.errors import UsageError
+from splitbrain.machine_load import sample
+from splitbrain.parallel.calls.job import Executor, Job, executed
+
+if TYPE_CHECKING:
+    from splitbrain.parallel.calls.dask_executor import DaskExecutor
+
+T = TypeVar("T")
+R_co = TypeVar("R_co", covariant=True)
+Given = TypeVarTuple("Given")
+
+POLL_S = 0.2
+
+
+class Workers(Protocol[R_co]):
+    """What `keep_busy` needs; `Executor` explains the members."""
+
+    @property
+    def has_room(self) -> bool: ...
+
+    @property
+    def under_way(self) -> int: ...
+
+    def done(self, timeout_s: float | None) -> Sequence[R_co]: ...
+
+    def dismiss(self) -> None: ...
+
+
+@dataclass(slots=True)
+class SerialExecutor(Executor):
+    """Runs calls in this process, one at a time, when `done` is called; Ctrl-C reaches them.
+
+    It is used for clusters that exist once.
+    """
+
+    width = 1
+    ahead = 1
+    _waiting: deque[Job[Any]] = field(default_factory=deque)
+
+    @property
+    def under_way(self) -> int:
+        return len(self._waiting)
+
+    def take(self, job: Job[Any]) -> None:
+        self._waiting.append(job)
+
+    def done(self, timeout_s: float | None) -> Sequence[Job[Any]]:
+        if not self._waiting:
+            return ()
+        job = self._waiting.popleft()
+        job.outcome = executed(job.call)
+        return (job,)
+
+    def dismiss(self) -> None:
+        self._waiting.clear()
+
+
+@contextmanager
+def open_executor(
+    *, workers: int | None = None, dask: str | None = None, names: Iterable[str] = ()
+) -> Iterator[Executor]:
+    """Provide an executor with this many processes, by default one per core.
+
+    dask: the address of a scheduler whose workers are used instead. names: what the calls look up;
+    plug-in files among them are sent to these workers. Calls that are still running at the end of
+    the block are terminated.
+    Raises: UsageError when the cluster cannot be used.
+    """
+    from splitbrain.parallel.calls.local_executor import LocalExecutor  # noqa: PLC0415 - slow to import
+
+    workers = workers or math.ceil(sample().processors)
+    executor = LocalExecutor(workers) if dask is None else _cluster(dask, names)
+    try:
+        yield executor
+    finally:
+        executor.close()
+
+
+def _cluster(address: str, names: Iterable[str]) -> DaskExecutor:
+    with needing_dask():
+        from splitbrain.parallel.calls.dask_executor import DaskExecutor  # noqa: PLC0415
+    return DaskExecutor(address, names)
+
+
+@contextmanager
+def needing_dask() -> Iterator[None]:
+    """Turn a failed import into a UsageError that says what to install."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        message = f"a Dask cluster needs the package {error.name}"
+        raise UsageError(message, advice="install splitbrain[dask]") from error
+
+
+def run_calls(
+    executor: Executor,
+    act: Callable[[*Given], T],
+    inputs: Iterable[tuple[*Given]],
+    *,
+    pressed: Sequence[int] = (),
+    say: Callable[[str], None] = lambda _: None,
+) -> Iterator[Sequence[Job[Any]]]:
+    """Call `act` with each of the inputs; yield the jobs that ended, as they end.
+
+    The next input is taken only when a worker is free, so that it can depend on earlier results.
+    An empty sequence is yielded a few times a second. Jobs that are submitted to the executor
+    meanwhile are yielded as well. pressed: the list of `signals.collected_interrupts`. The first
+    Ctrl-C stops after the current calls, with a message to `say`; the second one ends them at once.
+    """
+    return keep_busy(executor, lambda given: executor.submit(act, *given), inputs, pressed, say)
+
+
+def keep_busy(
+    workers: Workers[R_co],
+    start: Callable[[T], object],
+    inputs: Iterable[T],
+    pressed: Sequence[int],
+    say: Callable[[str], None],
+) -> Iterator[Sequence[R_co]]:
+    """Start each input when the workers have room, and yield what is done, like `run_calls`."""
+    ahead = iter(inputs)
+    is_announced = False
+    while len(pressed) <= 1:
+        while not pressed and workers.has_room and (given := next(ahead, None)) is not None:
+            start(given)
+        if not workers.under_way:
+            return
+        if pressed and not is_announced:
+            is_announced = True
+            say("stopping: waiting for the current runs; Ctrl-C again ends them")
+        yield workers.done(POLL_S)
+    workers.dismiss()

@@ -1,0 +1,157 @@
+"""An executor on this machine: processes that execute one call at a time in their main thread."""
+
+from __future__ import annotations
+
+import signal
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import dataclass, field
+from multiprocessing import get_context
+from multiprocessing.connection import Connection, wait
+from multiprocessing.process import BaseProcess
+from typing import Any
+
+from splitbrain.heartbeat import HEARTBEAT
+from splitbrain.parallel.calls.job import Executor, Job, WorkerDiedError, executed, failed
+from splitbrain.signals import end_despite_threads, end_with_parent, interrupts_blocked
+
+CALLS_PER_WORKER = 500
+"""After this many calls a process is replaced, to free its memory."""
+TRIES = 2
+"""Maximum number of attempts for a call whose process dies: the first death may have another
+cause."""
+LEAVING_S = 5.0
+
+
+@dataclass(slots=True, eq=False)
+class _Worker:
+    process: BaseProcess
+    pipe: Connection
+    calls: int = 0
+
+
+@dataclass(slots=True, eq=False)
+class LocalExecutor(Executor):
+    """An executor with processes on this machine: as many as needed, at most `width`.
+
+    They ignore Ctrl-C, which is handled by the parent process, and end when the parent does.
+    """
+
+    width: int = field()
+    around: Callable[[], AbstractContextManager[object]] = nullcontext
+    """Each process enters it while it has one thread, and leaves it when it is closed."""
+    leaving_s: float = LEAVING_S
+    """How long a process may take for that."""
+    _waiting: deque[Job[Any]] = field(default_factory=deque)
+    _busy: dict[Connection, tuple[_Worker, Job[Any]]] = field(default_factory=dict)
+    _idle: list[_Worker] = field(default_factory=list)
+    _deaths: dict[Job[Any], int] = field(default_factory=dict)
+    _ended: list[Job[Any]] = field(default_factory=list)
+
+    @property
+    def under_way(self) -> int:
+        return len(self._waiting) + len(self._busy) + len(self._ended)
+
+    def take(self, job: Job[Any]) -> None:
+        self._waiting.append(job)
+        self._assign()
+
+    def done(self, timeout_s: float | None) -> Sequence[Job[Any]]:
+        if not self._ended:
+            for pipe in wait(list(self._busy), timeout_s):
+                assert isinstance(pipe, Connection)
+                self._receive(pipe)
+        ended, self._ended = self._ended, []
+        return ended
+
+    def dismiss(self) -> None:
+        workers = [*self._idle, *(worker for worker, _ in self._busy.values())]
+        for worker in workers:
+            worker.process.kill()
+        for calls in (self._waiting, self._busy, self._deaths, self._ended, self._idle):
+            calls.clear()
+        for worker in workers:
+            worker.process.join()
+            worker.pipe.close()
+
+    def close(self) -> None:
+        """Terminate the processes, including calls that are still running."""
+        if self._busy:
+            self.dismiss()
+        idle, self._idle = self._idle, []
+        for worker in idle:
+            worker.pipe.close()
+        for worker in idle:
+            worker.process.join(self.leaving_s)
+            worker.process.kill()
+            worker.process.join()
+
+    def _assign(self) -> None:
+        while self._waiting and len(self._busy) < self.width:
+            worker = self._idle.pop() if self._idle else _start_process(self.around)
+            job = self._waiting.popleft()
+            try:
+                worker.pipe.send_bytes(job.call)
+            except OSError:
+                self._handle_death(worker, job)
+            else:
+                worker.calls += 1
+                self._busy[worker.pipe] = worker, job
+
+    def _receive(self, pipe: Connection) -> None:
+        """Receive an outcome from a process, and send it the next call at once."""
+        worker, job = self._busy.pop(pipe)
+        try:
+            job.outcome = pipe.recv_bytes()
+        except (EOFError, OSError):
+            self._handle_death(worker, job)
+        else:
+            self._deaths.pop(job, None)
+            self._ended.append(job)
+            if worker.calls < CALLS_PER_WORKER:
+                self._idle.append(worker)
+            else:
+                pipe.close()  # this ends the process
+        self._assign()
+
+    def _handle_death(self, worker: _Worker, job: Job[Any]) -> None:
+        """Handle the death of a process, and retry its call once."""
+        worker.pipe.close()
+        worker.process.join()
+        self._deaths[job] = self._deaths.get(job, 0) + 1
+        if self._deaths[job] < TRIES:
+            self._waiting.appendleft(job)
+            return
+        del self._deaths[job]
+        job.outcome = failed(WorkerDiedError(_cause_of_death(worker.process.exitcode)))
+        self._ended.append(job)
+
+
+def _cause_of_death(exit_code: int | None) -> str:
+    if exit_code == -signal.SIGKILL:
+        return "the worker process was killed, twice: is there enough memory?"
+    if exit_code is not None and exit_code < 0:
+        how = signal.Signals(-exit_code).name
+    else:
+        how = f"exit status {exit_code}"
+    return f"the worker process died, twice: {how}"
+
+
+def _start_process(around: Callable[[], AbstractContextManager[object]]) -> _Worker:
+    ours, theirs = get_context("spawn").Pipe()
+    process = get_context("spawn").Process(target=_work, args=(theirs, around), name="worker")
+    with interrupts_blocked():
+        process.start()
+    theirs.close()  # so that the end of the process is detected
+    return _Worker(process, ours)
+
+
+def _work(calls: Connection, around: Callable[[], AbstractContextManager[object]]) -> None:
+    """Execute calls until the parent closes the connection."""
+    with around(), suppress(EOFError):
+        end_with_parent()
+        HEARTBEAT.enable()
+        while True:
+            calls.send_bytes(executed(calls.recv_bytes()))
+    end_despite_threads(0)

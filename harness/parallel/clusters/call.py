@@ -1,0 +1,92 @@
+"""What the process of a cluster does for one run."""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from splitbrain import catalog
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.run import Plan, Progress, RunResult
+from splitbrain.parallel.clusters.process import LINE_BYTES, OWN
+from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.deadline import interrupting_runs_when, stopping_runs_when
+from splitbrain.runs.hosts.kept_hosts import KeptHosts
+from splitbrain.store.run_copy import RunCopy, keep_summary
+
+_HOSTS = KeptHosts()
+
+
+@cache
+def _freeze_modules() -> None:
+    """Spare the garbage collector all that was imported before the first run."""
+    gc.freeze()
+
+
+class NoHostsError(HarnessError):
+    """A run on another machine ended before it had hosts."""
+
+
+@dataclass(frozen=True, slots=True)
+class Call(NullMonitor):
+    """A run for a worker, and its monitor there."""
+
+    act: Callable[..., RunResult]
+    """Takes the plan, `store` and `monitor`, like `execute`."""
+    plan: Plan
+    store: Path
+    digest: Callable[[RunResult], object] | None = None
+    """Returns what the caller needs in place of the evidence; valid runs are then not sent back."""
+    keeps_hosts: bool = False
+    """Whether `act` also takes `hosts`, the `KeptHosts` of the process, for embedded hosts."""
+
+    def perform(self) -> tuple[Any, RunCopy | None]:
+        """Return the result or its digest, and the files if the store is on another machine."""
+        if OWN.folder is None:
+            return self._digested(self._run(self.store)), None
+        with TemporaryDirectory(dir=OWN.folder) as store:
+            try:
+                result = self._run(Path(store))
+            except HarnessError as error:
+                raise NoHostsError(str(error)) from error
+            phases = {phase.name for _, phase in result.evidence.phases or ()}
+            if result.failure is not None and "install" not in phases:
+                raise NoHostsError(result.failure)
+            digest = self._digested(result)
+            if self.digest is not None and result.valid:
+                keep_summary(result.path)
+            return digest, RunCopy.of(result.path)
+
+    def progress(self, moment: Progress) -> None:
+        OWN.shared.had_load |= moment.phase == "main"
+        done = f"{moment.counts.get('ok', 0):,} ok"
+        state = moment.waits_for if moment.phase == "up" and moment.waits_for else done
+        parts = (f"{moment.phase} {moment.phase_elapsed_s:.0f} s", state, *moment.active)
+        OWN.shared.line = "; ".join(parts).encode(errors="replace")[:LINE_BYTES]
+
+    def _run(self, store: Path) -> RunResult:
+        if OWN.obstacle is not None:
+            raise HarnessError(OWN.obstacle)
+        if self.keeps_hosts:
+            _freeze_modules()
+        elif not catalog.cluster_kind(self.plan.cluster).has_lasting_hosts:
+            OWN.kept.close()
+        OWN.kept.callback(_HOSTS.close)
+        kept = {"hosts": _HOSTS} if self.keeps_hosts else {}
+        with (
+            stopping_runs_when(lambda: OWN.shared.stops),
+            interrupting_runs_when(lambda: OWN.shared.is_interrupted),
+            _HOSTS.in_use(),
+        ):
+            result = self.act(self.plan, store=store, monitor=self, **kept)
+        OWN.shared.had_load = True  # or as much as it will get
+        return result
+
+    def _digested(self, result: RunResult) -> object:
+        return self.digest(result) if self.digest else replace(result, evidence=Evidence())

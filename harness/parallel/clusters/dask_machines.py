@@ -1,0 +1,158 @@
+"""A `Machine` on each worker of a Dask cluster.
+
+Runs are not tasks of Dask: how many fit is measured and not a number of threads, they show their
+progress, and they are asked to stop. But Dask retires workers and closes schedulers that have no
+tasks, so each worker in use holds one task that only waits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from multiprocessing import current_process
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+from distributed import Client, Worker, secede
+
+from splitbrain.controller.background import in_background
+from splitbrain.core.crash import error_text
+from splitbrain.core.errors import HarnessError
+from splitbrain.parallel.calls.dask_executor import COUNT_S, LEAVE_S, connected
+from splitbrain.parallel.calls.job import ExecutorLostError
+from splitbrain.parallel.calls.origin import difference, installed
+from splitbrain.parallel.clusters.machine import Machine, Report
+from splitbrain.parallel.clusters.received_files import receive
+
+POLL_S = 0.25
+LEASE_S = 60.0
+"""A worker that hears nothing of the command for so long ends its runs."""
+
+Opening = tuple[int | None, bool, bytes, str]
+"""The arguments of `Machine`, and those of `receive`."""
+_leased: dict[str, tuple[Machine, float]] = {}
+"""On a worker: its machines, each with the end of its lease."""
+
+
+class DaskMachines:
+    """Follows the workers of a scheduler. Raises: UsageError if there is no scheduler."""
+
+    def __init__(self, address: str, opening: Opening) -> None:
+        self._address, self._opening, self._client = address, opening, connected(address)
+        self._known: dict[str, RemoteMachine] = {}
+        self._due_s = 0.0
+        self._first_task = self._client.submit(int, pure=False)
+        """Makes an adaptive cluster start a worker if it has none."""
+
+    def joined(self) -> Iterator[tuple[str, RemoteMachine]]:
+        """Yield the workers that are new, by address. Raises: ExecutorLostError."""
+        if time.monotonic() < self._due_s:
+            return
+        self._due_s = time.monotonic() + COUNT_S
+        try:
+            present = self._client.nthreads().keys()
+        except Exception as error:
+            message = f"the Dask cluster at {self._address} was lost: {error_text(error)}"
+            raise ExecutorLostError(message) from error
+        for name in self._known.keys() - present:
+            self._known.pop(name).close()
+        for name in present - self._known.keys():
+            self._known[name] = RemoteMachine(self._client, name, self._opening)
+            yield name, self._known[name]
+
+    def close(self) -> None:
+        end_s = time.monotonic() + LEAVE_S
+        for machine in self._known.values():
+            machine.thread.join(max(0, end_s - time.monotonic()))
+        self._client.close(LEAVE_S)
+
+
+class RemoteMachine:
+    """Stands for a worker's `Machine`; a thread talks to it, so that a slow one delays no other."""
+
+    def __init__(self, client: Client, name: str, opening: Opening) -> None:
+        self._client, self._name = client, name
+        self._lock = threading.Lock()
+        self._calls: dict[int, bytes] = {}
+        self._stopped: Mapping[int, bool] = {}
+        self._report = Report()
+        self._error: str | None = None
+        self.thread = threading.Thread(target=self._talk, args=(opening,), daemon=True)
+        self.thread.start()
+
+    def exchange(self, calls: Mapping[int, bytes], stopped: Mapping[int, bool]) -> Report:
+        """As for `Machine`. Raises: ExecutorLostError if the worker cannot be used."""
+        with self._lock:
+            self._calls, self._stopped = {**self._calls, **calls}, stopped
+            report, self._report = self._report, replace(self._report, ended={})
+        if self._error is not None and not report.ended:
+            raise ExecutorLostError(self._error)
+        return report
+
+    def close(self) -> None:
+        self._error = self._error or "it has left"
+
+    def _talk(self, opening: Opening) -> None:
+        key, holding = uuid4().hex, None
+        try:
+            if (other := difference("it", self._ask(installed))) is not None:
+                self._error = other
+                return
+            self._ask(_open, key, opening)
+            holding = self._client.submit(_hold, key, key=f"splitbrain-{key}", workers=[self._name])
+            while self._error is None:
+                with self._lock:
+                    calls, self._calls = self._calls, {}
+                report = self._ask(_exchange, key, calls, self._stopped)
+                with self._lock:
+                    self._report = replace(report, ended={**self._report.ended, **report.ended})
+                time.sleep(POLL_S)
+            self._ask(_close, key)
+        except Exception as error:  # noqa: BLE001 - whatever the worker raised
+            self._error = error_text(error)
+        if holding is not None:
+            holding.release()
+
+    def _ask(self, act: Callable[..., object], *given: object) -> Any:  # noqa: ANN401
+        return self._client.run(act, *given, workers=[self._name])[self._name]
+
+
+async def _open(key: str, opening: Opening, dask_worker: Worker) -> None:
+    current_process().daemon = False  # daemonic processes may not have children
+    folder = Path(dask_worker.local_directory, f"splitbrain-{key}").resolve()
+    await asyncio.to_thread(receive, *opening[2:], folder)
+    machine = Machine(*opening[:2], folder)
+    _leased[key] = machine, time.monotonic() + LEASE_S
+
+    def expire() -> None:
+        # Python waits for child processes when the worker ends.
+        while time.monotonic() < _leased[key][1] and threading.main_thread().is_alive():
+            time.sleep(POLL_S)
+        _leased.pop(key)[0].close()
+        shutil.rmtree(folder, ignore_errors=True)
+
+    in_background(expire, "lease")
+
+
+def _hold(key: str) -> None:
+    """Be a task for as long as a machine is leased, without occupying a thread of the worker."""
+    secede()
+    while key in _leased:
+        time.sleep(POLL_S)
+
+
+async def _exchange(key: str, calls: Mapping[int, bytes], stopped: Mapping[int, bool]) -> Report:
+    if key not in _leased:
+        raise HarnessError(f"it heard nothing of this command for {LEASE_S:g} s")
+    _leased[key] = _leased[key][0], time.monotonic() + LEASE_S
+    return await asyncio.to_thread(_leased[key][0].exchange, calls, stopped)
+
+
+async def _close(key: str) -> None:
+    await asyncio.to_thread(_leased[key][0].close)
+    _leased[key] = _leased[key][0], 0.0

@@ -1,0 +1,93 @@
+"""The clusters of one machine, each in a process of its own."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from multiprocessing.sharedctypes import RawValue
+from pathlib import Path
+
+from splitbrain.cluster.embedded.network_namespace import machine_network
+from splitbrain.controller.background import in_background
+from splitbrain.linux import free_shared_memory
+from splitbrain.machine_load import free_memory, sample
+from splitbrain.parallel.calls.job import Job
+from splitbrain.parallel.calls.local_executor import LEAVING_S, LocalExecutor
+from splitbrain.parallel.clusters.capacity import Capacity
+from splitbrain.parallel.clusters.process import Shared, working
+
+SAMPLE_S = 0.5
+RESTORING_S = 150.0
+"""How long a process may take to restore the hosts that it has kept, if they outlive it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The state of a machine. ended, lines: outcomes and progress, by the number of the call."""
+
+    width: int = 0
+    ended: Mapping[int, bytes | None] = field(default_factory=dict)
+    lines: Mapping[int, str] = field(default_factory=dict)
+
+
+class Machine:
+    """workers: the number of clusters; None measures how many fit. The rest: as for `working`."""
+
+    def __init__(self, workers: int | None, is_private: bool, folder: Path | None = None) -> None:
+        self._workers = workers
+        self._working = partial(working, is_private=is_private, folder=folder)
+        self._leaving_s = LEAVING_S if is_private else RESTORING_S
+        self._capacity = Capacity((0.0, 0.0) if workers else _free())  # only Linux can measure
+        self._sampled_s = 0.0
+        self._idle: list[tuple[LocalExecutor, Shared]] = []
+        self._busy: dict[int, tuple[LocalExecutor, Shared]] = {}
+
+    def exchange(self, calls: Mapping[int, bytes], stopped: Mapping[int, bool]) -> Report:
+        """Start packed calls, ask the runs of others to stop, and report without waiting.
+
+        stopped: for each of those runs, whether a Ctrl-C is the reason.
+        """
+        ended = {}
+        with machine_network():  # new processes return there to install packages
+            for number, call in calls.items():
+                process, shared = self._busy[number] = (self._idle or [self._new()]).pop()
+                shared.stops, shared.is_interrupted, shared.line = False, False, b"starting"
+                process.take(Job((), call))
+            self._measure()
+            for number, (process, shared) in [*self._busy.items()]:
+                shared.stops = number in stopped
+                shared.is_interrupted = shared.stops and stopped[number]
+                for job in process.done(0):
+                    ended[number] = job.outcome
+                    self._idle.append(self._busy.pop(number))
+        while self._idle and len(self._idle) + len(self._busy) > self._capacity.width:
+            self._idle.pop()[0].close()
+        lines = {n: shared.line.decode(errors="ignore") for n, (_, shared) in self._busy.items()}
+        return Report(self._capacity.width, ended, lines)
+
+    def close(self) -> None:
+        """End all processes, and their hosts with them."""
+        processes = [process for process, _ in (*self._idle, *self._busy.values())]
+        self._idle, self._busy = [], {}
+        for closed in [in_background(process.close, "close") for process in processes]:
+            closed.result()
+
+    def _new(self) -> tuple[LocalExecutor, Shared]:
+        shared = RawValue(Shared)
+        return LocalExecutor(1, partial(self._working, shared), self._leaving_s), shared
+
+    def _measure(self) -> None:
+        """Set the width. The first run is alone until its load: it installs what all need."""
+        loaded = sum(shared.had_load for _, shared in self._busy.values())
+        if self._workers and loaded:
+            self._capacity.width = self._workers
+        elif not (self._workers or self._idle) and time.monotonic() > self._sampled_s + SAMPLE_S:
+            self._sampled_s = time.monotonic()
+            self._capacity.measure(sample(), _free(), loaded)
+
+
+def _free() -> tuple[float, float]:
+    """Return the free memory, and the room for the hosts' disks."""
+    return free_memory(), free_shared_memory()

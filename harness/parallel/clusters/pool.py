@@ -1,0 +1,217 @@
+"""Gives runs to the machines that have room, and to others if a machine is lost."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import count
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
+
+from splitbrain import catalog
+from splitbrain.core.errors import HarnessError, InterruptedRunError
+from splitbrain.core.run import Plan, RunResult
+from splitbrain.parallel.calls.executor import needing_dask
+from splitbrain.parallel.calls.job import ExecutorLostError, Job, WorkerDiedError, packed
+from splitbrain.parallel.calls.local_executor import TRIES
+from splitbrain.parallel.clusters.call import Call, NoHostsError
+from splitbrain.parallel.clusters.machine import Machine, Report
+from splitbrain.parallel.clusters.sent_files import archive_of
+from splitbrain.runs.batch import Pending, starting_with
+from splitbrain.runs.deadline import is_interrupted, time_is_up
+from splitbrain.runs.hosts.kept_hosts import release_hosts
+from splitbrain.signals import collected_interrupts
+from splitbrain.store.run_directory import load_run
+
+if TYPE_CHECKING:
+    from splitbrain.parallel.clusters.dask_machines import RemoteMachine
+
+POLL_S = 0.15
+ALONE_S = 60.0
+"""For how long a pool without a machine waits for one."""
+
+
+@dataclass(slots=True, eq=False)
+class Run:
+    """A submitted call. outcome: what it returned or raised; None until it ends."""
+
+    call: Call
+    outcome: Any = None
+    is_alone: bool = False
+    """Whether it gets a machine to itself."""
+    is_stopped: bool = False
+    losses: int = 0
+
+
+@dataclass(slots=True)
+class _Member:
+    machine: Machine | RemoteMachine
+    runs: dict[int, Run] = field(default_factory=dict)
+    report: Report = field(default_factory=Report)
+    had_hosts: bool = False
+
+    def has_room_for(self, run: Run) -> bool:
+        is_shared = not any(one.is_alone for one in (run, *self.runs.values()))
+        return len(self.runs) < self.report.width and (is_shared or not self.runs)
+
+
+class Pool:
+    """The clusters of a command. While it is entered, it performs all `batch.started` runs.
+
+    plans: they name the cluster and all files that runs need. workers: as for `Machine`. dask: the
+    address of a scheduler, whose workers are used in place of this machine.
+    """
+
+    def __init__(
+        self, plans: Sequence[Plan], store: Path, workers: int | None, dask: str | None = None
+    ) -> None:
+        self.say: Callable[[str], object] = lambda _: None
+        self.on_progress: Callable[[], None] = lambda: None
+        self._plans, self._store, self._workers, self._dask = plans, store, workers, dask
+        self._members: dict[str, _Member] = {}
+        self._joined: Callable[[], Iterable[tuple[str, RemoteMachine]]] = tuple
+        self._waiting: list[Run] = []
+        self._numbers = count()
+        self._why_alone = f"start one: dask worker {dask}"
+        self._has_lost_one = False
+        self._stack = ExitStack()
+
+    def __enter__(self) -> Self:
+        release_hosts()  # the workers are other processes, which reserve the hosts themselves
+        is_private = catalog.cluster_kind(self._plans[0].cluster).network == "private"
+        if self._dask is None:
+            self._members[""] = _Member(Machine(self._workers, is_private))
+        else:
+            with needing_dask():
+                from splitbrain.parallel.clusters.dask_machines import DaskMachines  # noqa: PLC0415
+            files = archive_of(self._plans, self._store), str(Path.cwd())
+            machines = DaskMachines(self._dask, (self._workers, is_private, *files))
+            self._stack.callback(machines.close)
+            self._joined = machines.joined
+        self._gives_up_s = time.monotonic() + ALONE_S
+        self._stack.callback(self.dismiss)
+        self._stack.enter_context(starting_with(self._started))
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    @property
+    def width(self) -> int:
+        return sum(member.report.width for member in self._members.values())
+
+    @property
+    def lost_workers(self) -> str | None:
+        """A line that says so while all machines are gone, after there had been some."""
+        return self._no_worker() if self._has_lost_one and not self._members else None
+
+    def _no_worker(self) -> str:
+        return f"{self._dask} has no usable worker: {self._why_alone}"
+
+    def lines(self) -> list[str]:
+        """Return a line for each cluster that performs a run."""
+        return [
+            f"{name} seed {run.call.plan.seed}, {run.call.plan.workload}: {line}".lstrip()
+            for name, member in self._members.items()
+            for number, run in member.runs.items()
+            if (line := member.report.lines.get(number))
+        ]
+
+    def submit(self, call: Call, *, is_alone: bool = False) -> Run:
+        self._waiting.append(Run(call, is_alone=is_alone))
+        return self._waiting[-1]
+
+    def poll(self) -> None:
+        """Start and stop runs, and set the outcomes of those that ended; it takes a moment.
+
+        Raises: ExecutorLostError if no machine is left.
+        """
+        self._members |= {name: _Member(machine) for name, machine in self._joined()}
+        for run in self._waiting:
+            if run.is_stopped:
+                run.outcome = InterruptedRunError("stopped before it began")
+        self._waiting = [run for run in self._waiting if run.outcome is None]
+        for name, member in [*self._members.items()]:
+            # One that was killed may be started again; one that cannot make hosts stays so.
+            self._gives_up_s = time.monotonic() + ALONE_S * member.had_hosts
+            try:
+                self._exchange(member)
+            except (ExecutorLostError, NoHostsError) as error:
+                self._leave_out(name, error)
+        if not self._members and time.monotonic() >= self._gives_up_s:
+            raise ExecutorLostError(self._no_worker())
+        self.on_progress()
+        time.sleep(POLL_S)
+
+    def dismiss(self) -> None:
+        """End all runs and machines at once."""
+        while self._members:
+            self._members.popitem()[1].machine.close()
+
+    def _exchange(self, member: _Member) -> None:
+        calls = {}
+        while self._waiting and member.has_room_for(self._waiting[0]):
+            run = member.runs[number := next(self._numbers)] = self._waiting.pop(0)
+            calls[number] = packed(run.call.perform, ())
+        stopped = {n: is_interrupted() for n, run in member.runs.items() if run.is_stopped}
+        member.report = member.machine.exchange(calls, stopped)
+        for number, outcome in member.report.ended.items():
+            run = member.runs[number]
+            try:
+                value, copy = Job[Any]((), b"", outcome).result()
+            except HarnessError as error:
+                if isinstance(error, NoHostsError) and not member.had_hosts:
+                    raise
+                run.outcome = error
+            else:
+                member.had_hosts = True
+                run.outcome = replace(value, path=copy.write_to(run.call.store)) if copy else value
+            del member.runs[number]
+
+    def _leave_out(self, name: str, error: HarnessError) -> None:
+        member, is_lost = self._members.pop(name), isinstance(error, ExecutorLostError)
+        member.machine.close()
+        self._has_lost_one |= member.had_hosts or is_lost
+        what = "is left out" if is_lost else "cannot make hosts"
+        self._why_alone = f"the worker {name} {what}: {error}"
+        self.say(self._why_alone)
+        for run in member.runs.values():
+            run.losses += is_lost
+            if run.losses < TRIES:
+                self._waiting.insert(0, run)
+            else:
+                run.outcome = WorkerDiedError("its worker was lost, twice")
+
+    @contextmanager
+    def _started(
+        self, act: Callable[..., RunResult], plans: Sequence[Plan], store: Path
+    ) -> Iterator[Sequence[Pending]]:
+        runs = [self.submit(Call(act, plan, store)) for plan in plans]
+        try:
+            yield [partial(self._result, run, runs) for run in runs]
+        finally:
+            for run in runs:
+                run.is_stopped = True
+            with collected_interrupts() as pressed:
+                while self._members and not pressed and any(run.outcome is None for run in runs):
+                    self.poll()
+            if pressed:
+                self.dismiss()
+                raise KeyboardInterrupt
+
+    def _result(self, run: Run, batch: Sequence[Run]) -> RunResult:
+        """Wait for a run. The first Ctrl-C stops its whole batch, the second ends all at once."""
+        with collected_interrupts() as pressed:
+            while run.outcome is None and len(pressed) <= 1:
+                self.poll()
+                for other in batch if pressed or time_is_up() else ():
+                    other.is_stopped = True
+        if run.outcome is None:
+            self.dismiss()
+        if not isinstance(run.outcome, RunResult):
+            raise KeyboardInterrupt if pressed else run.outcome
+        result = replace(run.outcome, evidence=load_run(run.outcome.path).evidence)
+        return replace(result, interrupted=True) if pressed else result

@@ -1,0 +1,68 @@
+"""Chooses the files of this machine that runs on other machines need."""
+
+from __future__ import annotations
+
+import io
+import os
+import sys
+import tarfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from splitbrain import catalog
+from splitbrain.core.errors import UsageError
+from splitbrain.core.plugin import unwrapped
+from splitbrain.core.run import Plan
+from splitbrain.parallel.calls.origin import plugin_files
+
+FOLDER_BYTES = 200 * 2**20
+"""Of a plug-in's folder that is larger, only Python files and named programs are sent."""
+_INSTALLED = ("/usr/bin", "/usr/sbin", "/usr/lib", sys.prefix)
+
+
+def archive_of(plans: Sequence[Plan], store: Path) -> bytes:
+    """Return a tar archive of what plans need, by absolute path. Raises: UsageError."""
+    names = {name for plan in plans for name in plan.names()}
+    sources = {name if name.endswith(".py") else name.rpartition(":")[0] for name in names}
+    paths = {*plugin_files(names), *(path for plan in plans for path in _named(plan))}
+    for source in filter(None, sources):
+        module = Path(source if source.endswith(".py") else f"{source.replace('.', '/')}.py")
+        if module.exists() or module.with_suffix("").is_dir():
+            files = [*_files_in(module.parent.resolve(), store.resolve())]
+            paths.update(files if sum(map(os.path.getsize, files)) < FOLDER_BYTES else [module])
+    paths = {form for path in paths for form in (path.resolve(), path.parent.resolve() / path.name)}
+    packed = io.BytesIO()
+    try:
+        with tarfile.open(fileobj=packed, mode="w") as tar:
+            for path in sorted(paths):
+                if path.exists() and paths.isdisjoint(path.parents):
+                    tar.add(path)
+    except OSError as error:
+        raise UsageError(f"a file cannot be sent to the workers: {error}") from error
+    return packed.getvalue()
+
+
+def _named(plan: Plan) -> Iterator[Path]:
+    """Yield the home, mounts, `--commands`, and programs that options or the system's file name."""
+    system = catalog.system(plan.system, plan.options, seed=plan.seed)
+    named = (*plan.files(), *system.mounts, plan.parameters.get("directory"))
+    yield from (Path(str(path)) for path in named if path)
+    values: list[object] = [*plan.options.values()]
+    if not catalog.is_builtin("system", plan.system):
+        own = unwrapped(system)
+        for holder in (own, type(own), sys.modules.get(type(own).__module__)):
+            values += getattr(holder, "__dict__", {}).values()
+    for value in values:
+        is_file = isinstance(value, str | Path) and os.path.isfile(value)  # noqa: PTH113 - any text
+        if is_file and os.access(path := Path(str(value)), os.X_OK):
+            yield from [path] * (not str(path.resolve()).startswith(_INSTALLED))
+
+
+def _files_in(folder: Path, store: Path) -> Iterator[Path]:
+    """Yield the files below a folder, without hidden ones, stores and virtual environments."""
+    for parent, folders, files in os.walk(folder):
+        if Path(parent) != folder and (Path(parent) == store or "pyvenv.cfg" in files):
+            folders.clear()
+            continue
+        folders[:] = [name for name in folders if not name.startswith((".", "__pycache__"))]
+        yield from filter(Path.is_file, (Path(parent, name) for name in files if name[0] != "."))

@@ -1,0 +1,1 @@
+"""Runs inside an emulated machine, which repeat exactly."""

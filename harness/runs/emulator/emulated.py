@@ -1,0 +1,329 @@
+"""Performs a run in an emulated machine, and brings its evidence into the run directory."""
+
+from __future__ import annotations
+
+import contextlib
+import pickle
+import shutil
+import tempfile
+import time
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import fields, replace
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from splitbrain import catalog
+from splitbrain.cluster.replay.cluster import Replay
+from splitbrain.cluster.replay.guest_files import files_of_plugin, tree, used_modules
+from splitbrain.cluster.replay.image import (
+    Image,
+    SavedState,
+    boot_error,
+    ensure_image,
+    images_folder,
+    saved_state,
+)
+from splitbrain.cluster.replay.machine import Machine, Saved, qemu_version
+from splitbrain.cluster.replay.own_machine import OwnMachine, Step
+from splitbrain.cluster.replay.private_files import apparent_secrets
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.control import Control
+from splitbrain.controller.experiment import Experiment, RunOutcome
+from splitbrain.core.errors import HarnessError, InterruptedRunError, UsageError
+from splitbrain.core.evidence import MACHINE
+from splitbrain.core.fault import Schedule
+from splitbrain.core.journal import Header, Phase
+from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin_calls import is_users
+from splitbrain.core.run import Monitor, Plan, Progress
+from splitbrain.core.system import needed_packages
+from splitbrain.core.value import Value
+from splitbrain.nemeses.branch import Branch
+from splitbrain.nemeses.upgrade import Upgrade
+from splitbrain.parallel.calls.origin import plugin_files, require_relative, write_files
+from splitbrain.runs.emulator.guest import (
+    FILES,
+    OUTCOME,
+    PROGRESS,
+    SAID,
+    Ended,
+    GuestRequest,
+    Settings,
+)
+from splitbrain.runs.preparation.plan import default_workload
+from splitbrain.sources import sources_hash
+from splitbrain.store.run_directory import RunDirectory, load_run, plan_from_value, plan_to_value
+
+CONSOLE = "machine.log"
+"""The file in the run directory with what the emulated machine wrote to its console."""
+_POLL_S = 0.1
+_DEFAULT_LOAD: Mapping[str, Any] = {
+    item.name: item.default
+    for item in fields(Plan)
+    if item.name in ("time_limit_s", "rate_hz", "interval_s", "drawing", "scenarios", "failover_s")
+}
+_WHY = ("setting {system} up, once for all seeds", "running up to the branch, once for all seeds")
+_MISSED = "the branch was not reached: change its condition, or its `seed`, which leads there"
+_INSIDE = "embedded"
+"""The cluster that the same plan names inside the machine."""
+_SLOW = ("cassandra", "hazelcast", "kafka", "rabbitmq", "zookeeper")
+"""Systems on the virtual machines of Java and Erlang, which need much processor time to start."""
+_FOLDER = "/run/splitbrain/work"
+"""The working directory in the machine, if the plan needs no files from here."""
+
+
+class MachineRunner:
+    """Continues emulated machines from saved states, and stores what they send in a run."""
+
+    def __init__(self, run: RunDirectory, monitor: Monitor, control: Control) -> None:
+        self._run = run
+        self._monitor = monitor
+        self._control = control
+
+    def reach(self, state: SavedState, earlier: Saved, message: bytes) -> Ended | None:
+        """Make a state from an earlier one, unless it exists; return the end of a run before it."""
+        ended = None
+        if not state.exists:
+            with state.creating(earlier) as own:
+                ended = None if state.exists else self.resume(state.image, own, message, state)
+        if ended is None:
+            state.touch()
+        return ended
+
+    def resume(
+        self, image: Image, saved: Saved, message: bytes, keep: SavedState | None = None
+    ) -> Ended | None:
+        """Continue from a saved state until the run has ended; None if it was saved instead.
+
+        keep: save the state there when the guest stops itself.
+        """
+        with (
+            tempfile.TemporaryDirectory(prefix="splitbrain-replay-") as folder,
+            Machine(Path(folder), memory_mb=image.memory_mb) as machine,
+        ):
+            machine.resume(image.kernel, message, saved, is_own=keep is not None)
+            try:
+                ended = self._follow(machine)
+            finally:
+                shutil.copyfile(machine.console, self._run.path / CONSOLE)
+            if ended is None and keep is not None:
+                machine.save(saved)
+                keep.keep()
+            return ended
+
+    def _follow(self, machine: Machine) -> Ended | None:
+        """Take what the guest sends until its run has ended; None if it stopped to be saved."""
+        for kind, data in self._frames(machine):
+            if kind == SAID:
+                self._monitor.message(data.decode())
+            elif kind == PROGRESS:
+                self._monitor.progress(msgspec.json.decode(data, type=Progress))
+            elif kind == FILES:
+                files = msgspec.msgpack.decode(zlib.decompress(data), type=dict[str, bytes])
+                for name in files:
+                    require_relative(Path(name))
+                write_files(files, self._run.path)
+            elif kind == OUTCOME:
+                return msgspec.msgpack.decode(data, type=Ended)
+        if machine.state() == "stopped":
+            return None
+        raise boot_error(machine)
+
+    def _frames(self, machine: Machine) -> Iterator[tuple[bytes, bytes]]:
+        pending = b""
+        with machine.output.open("rb") as output:
+            while True:
+                is_over = machine.state(_POLL_S) != "running"
+                pending += output.read()
+                while (end := pending.find(b"\n")) >= 0:
+                    kind, _, size = pending[:end].partition(b" ")
+                    after = end + 1 + int(size)
+                    if len(pending) < after:
+                        break
+                    yield kind, pending[end + 1 : after]
+                    pending = pending[after:]
+                if is_over:
+                    return
+                if self._control.stopped:
+                    message = "stopped; an emulated run leaves nothing before its end"
+                    raise InterruptedRunError(message)
+
+
+class EmulatedLifecycle(MachineRunner):
+    """Like `Lifecycle`, for a run that takes place in an emulated machine."""
+
+    def __init__(
+        self, experiment: Experiment, run: RunDirectory, monitor: Monitor, control: Control
+    ) -> None:
+        super().__init__(run, monitor, control)
+        self._experiment = experiment
+
+    def perform(self) -> RunOutcome:
+        """Perform the run and return its outcome."""
+        try:
+            return self._performed()
+        except HarnessError as error:
+            return self._failed(error)
+
+    def _failed(self, error: HarnessError) -> RunOutcome:
+        """Return the outcome of a run that did not take place, and record why."""
+        interrupted = isinstance(error, InterruptedRunError)
+        reason, now_ns = one_line(error), time.monotonic_ns()
+        with contextlib.closing(self._run.create_journal()) as journal:
+            journal.append(Header(run=self._run.path.name, wall_s=time.time(), time_ns=now_ns))
+            journal.append(Phase(name="done", time_ns=now_ns, reason=reason))
+        evidence = load_run(self._run.path).evidence
+        failure = None if interrupted else str(error)
+        return RunOutcome(
+            evidence=evidence, schedule=None, failure=failure, interrupted=interrupted
+        )
+
+    def _performed(self) -> RunOutcome:
+        """Continue from the last saved state that the plan passes, and save those it lacks."""
+        if self._experiment.plan.system in _SLOW:
+            self._monitor.message("its first run takes ten minutes or more on --cluster replay")
+        image = self._image()
+        plan = as_stored(self._inside(schedule=self._experiment.schedule))
+        here = Path.cwd()
+        modules = used_modules(plan.names(), plugin_files(plan.names()))
+        sources = {str(here / path): path.read_bytes() for path in modules}
+        folder = str(here) if sources else _FOLDER
+        self._run.begin()
+        saved, steps = image.saved, list[Step]()
+        for number, step in enumerate(saved_steps(plan, self._experiment.plan.kinds())):
+            state = saved_state(image, repr((plan_to_value(step), folder, sources)))
+            if not state.exists:
+                self._monitor.message(_WHY[number].format(system=plan.system))
+            message = pickle.dumps(GuestRequest(step, sources, folder, stops=number == 0))
+            steps += [Step(saved.path.name, message)] if number else []
+            if (ended := self.reach(state, saved, message)) is not None:
+                self._record(image, steps, sources)
+                is_other = step.seed != plan.seed  # without the branch it is that seed's run
+                missed = _MISSED if number and is_other else None
+                return self._outcome(replace(ended, failure=ended.failure or missed), image)
+            saved = state.saved
+        steps.append(Step(saved.path.name, pickle.dumps(GuestRequest(plan, sources, folder))))
+        self._record(image, steps, sources)
+        ended = self.resume(image, saved, steps[-1].message)
+        assert ended is not None
+        return self._outcome(ended, image)
+
+    def _record(self, image: Image, steps: list[Step], sources: Iterable[str]) -> None:
+        """Record how the run can be repeated in this machine, if the system was set up."""
+        if not steps:
+            return
+        files, cache = [*self._homes(), *sources], images_folder().parent
+        own = [Path(name) for name in files if not Path(name).is_relative_to(cache)]  # no releases
+        OwnMachine(
+            image=image.name,
+            fingerprint=SavedState(image, image.path / steps[0].state).fingerprint,
+            steps=steps,
+            qemu=qemu_version(),
+            files=files,
+            secrets=[*apparent_secrets(path for top in own for path in tree(top))],
+        ).write(self._run)
+
+    def _homes(self) -> Sequence[str]:
+        cluster = self._experiment.cluster
+        assert isinstance(cluster, Replay)
+        return (*cluster.homes, *files_of_plugin(self._experiment.system))
+
+    def _outcome(self, ended: Ended, image: Image) -> RunOutcome:
+        stored = load_run(self._run.path)
+        made_s = int(image.saved.devices.stat().st_mtime)
+        machine: Value = {"image": image.name, "made_s": made_s, "sources": sources_hash()}
+        facts = {**stored.evidence.facts, MACHINE: machine}
+        self._run.write_json("facts.json", facts)
+        return RunOutcome(
+            evidence=replace(stored.evidence, facts=facts),
+            schedule=stored.schedule,
+            failure=ended.failure,
+            refused=ended.refused,
+            interrupted=ended.interrupted,
+        )
+
+    def _inside(self, **changes: Any) -> Plan:  # noqa: ANN401 - as `Plan` declares them
+        """Return the plan for the machine, which has the files of a release, and no links to it."""
+        plan = self._experiment.plan
+        home = None if plan.home is None else str(Path(plan.home).resolve())
+        return replace(plan, cluster=_INSIDE, home=home, release=None, **changes)
+
+    def _image(self) -> Image:
+        experiment, plan = self._experiment, self._experiment.plan
+        cluster = experiment.cluster
+        assert isinstance(cluster, Replay)
+        packages = needed_packages(experiment.system, has_home=plan.home is not None)
+        cluster.require_packages(packages)
+        settings = Settings(
+            node_count=plan.node_count,
+            disk=cluster.disk,
+            mounts=tuple(cluster.homes),
+            warm_up=self._warm_up(),
+        )
+        return ensure_image(
+            packages,
+            self._homes(),
+            purpose=repr(settings),
+            message=pickle.dumps(settings),
+            say=self._monitor.message,
+            stopped=lambda: self._control.stopped,
+        )
+
+    def _warm_up(self) -> Plan:
+        """Return a plan that needs the same code; of a system of one's own only the common part."""
+        plan = self._inside()
+        system = plan.system if catalog.is_builtin("system", plan.system) else "raft"
+        return Plan(
+            system=system,
+            workload=default_workload(system, seed=0),
+            cluster=_INSIDE,
+            nemeses=("partition", "kill", "pause", "clock"),
+            home=plan.home if system == plan.system else None,
+        )
+
+
+def as_stored(plan: Plan) -> Plan:
+    """Return the plan as a replay reads it: equal plans are then equal in every byte if pickled."""
+    return plan_from_value(msgspec.json.decode(msgspec.json.encode(plan_to_value(plan))))
+
+
+def set_up_plan(plan: Plan, kinds: Sequence[str]) -> Plan:
+    """Return the plan by which the system is set up, without what only concerns the load.
+
+    kinds: those of faults that were given, not drawn: they are needed even if no nemesis is named.
+    """
+    needed = filter(_changes_set_up, (*plan.nemeses, *kinds))
+    return replace(
+        plan,
+        nemeses=tuple(dict.fromkeys((*needed, Branch.kind))),
+        seed=0,
+        schedule=Schedule(()),
+        resolved=None,
+        operations=None,
+        **_DEFAULT_LOAD,
+    )
+
+
+def _changes_set_up(name: str) -> bool:
+    """Return whether a nemesis, or one of a package, needs something before the daemons start."""
+    nemeses = map(catalog.nemesis, catalog.expanded([name])[0])
+    return any(
+        implemented(nemesis.prepare) or is_users(nemesis) or isinstance(nemesis, Upgrade)
+        for nemesis in nemeses
+    )
+
+
+def saved_steps(plan: Plan, kinds: Sequence[str]) -> Sequence[Plan]:
+    """Return the plans up to each state that is saved: set up, and at the branch if there is one.
+
+    kinds: as for `set_up_plan`. Raises: UsageError if there are several branches.
+    """
+    up = set_up_plan(plan, kinds)
+    branches = [fault for fault in plan.schedule or () if fault.kind == Branch.kind]
+    if len(branches) > 1:
+        raise UsageError(f"a schedule can have one branch, not {len(branches)}")
+    seeds = [Branch().read_parameters(fault).seed for fault in branches]
+    return (up, *(replace(plan, seed=seed) for seed in seeds))

@@ -1,0 +1,199 @@
+"""The program inside the emulated machine: brings hosts up, waits to be saved, performs one run.
+
+It reads a message from the host when it boots, and another one when it continues from the saved
+state; it answers by a serial line, in frames of a line with kind and length, and the content.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import logging
+import os
+import pickle
+import random
+import struct
+import subprocess
+import sys
+import threading
+import zlib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import cache, partial
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.cluster.embedded.cluster import Embedded
+from splitbrain.cluster.replay import timekeeper
+from splitbrain.cluster.replay.message import read_halt, read_message
+from splitbrain.controller.control import Control
+from splitbrain.controller.experiment import Experiment, RunOutcome
+from splitbrain.controller.hosts import FreshHosts, Specs
+from splitbrain.controller.lifecycle import Lifecycle
+from splitbrain.core.run import Plan, Progress
+from splitbrain.parallel.calls.origin import Files, write_files
+from splitbrain.runs.preparation.prepare import drawn_later, prepare
+from splitbrain.store.run_directory import RunDirectory, resolved_of
+
+OUTPUT = Path("/dev/ttyS1")
+SAID, PROGRESS, FILES, OUTCOME = b"said", b"progress", b"files", b"outcome"
+"""Kinds of frames: a message to the user, the progress, the run's files, and the outcome."""
+
+_RUN = Path("/run/splitbrain/run")
+_PATIENCE = 10
+_SEED_BYTES = 32
+_RNDADDENTROPY, _RNDRESEEDCRNG = 0x40085203, 0x5207
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """What the machine is booted for. warm_up: prepared before it is saved, which saves time."""
+
+    node_count: int
+    disk: str
+    mounts: tuple[str, ...]
+    warm_up: Plan
+
+
+@dataclass(frozen=True, slots=True)
+class GuestRequest:
+    """A run to perform.
+
+    sources: plug-ins, by absolute path. folder: the working directory. stops: whether the machine
+    stops when the system is set up, to be saved. It then continues with another request, whose plan
+    has the same system and workload.
+    """
+
+    plan: Plan
+    sources: Files
+    folder: str
+    stops: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """What a `RunOutcome` says beside its evidence, which is in the run's files."""
+
+    failure: str | None
+    refused: bool
+    interrupted: bool
+
+
+class _Reporter:
+    """Sends frames to the host; it is also the monitor of the run."""
+
+    def __init__(self) -> None:
+        self._output = OUTPUT.open("wb")
+        self._lock = threading.Lock()
+
+    def send(self, kind: bytes, data: bytes) -> None:
+        with self._lock:
+            self._output.write(b"%s %d\n" % (kind, len(data)))
+            self._output.write(data)
+            self._output.flush()
+
+    def message(self, text: str) -> None:
+        self.send(SAID, text.encode())
+
+    def started(self, plan: Plan, path: Path) -> None: ...
+
+    def progress(self, moment: Progress) -> None:
+        self.send(PROGRESS, msgspec.json.encode(moment))
+
+
+class _BootedHosts(FreshHosts):
+    """Hosts that were brought up before the machine was saved."""
+
+    def bring_up(self, note: Callable[[str], None]) -> None: ...
+
+    def start(self, specs: Specs) -> Mapping[str, float] | None:
+        """Start the daemons with more time to get ready, since programs start slowly here."""
+        patient = {
+            node: [replace(one, ready_timeout_s=one.ready_timeout_s * _PATIENCE) for one in listed]
+            for node, listed in specs.items()
+        }
+        return self.cluster.start(patient)
+
+
+@dataclass(frozen=True, slots=True)
+class _Branches:
+    """Saves the machine at a branch, and continues with the faults of another seed."""
+
+    lifecycle: Lifecycle
+    experiment: Experiment
+
+    def branch(self) -> int:
+        plan, first = _next_request().plan, self.experiment
+        self.lifecycle.add_faults(partial(drawn_later, plan, first.system, first.cluster))
+        return plan.seed
+
+
+def _next_request() -> GuestRequest:
+    """Stop the machine, and return the request with which it continues."""
+    subprocess.run(("stop-machine",), check=True)
+    request: GuestRequest = pickle.loads(read_message())
+    _seed(request.plan.seed)
+    if not request.stops:
+        os.write(_timekeeper(), read_halt())
+    return request
+
+
+@cache
+def _timekeeper() -> int:
+    return timekeeper.start(RunDirectory(_RUN).journal_path)
+
+
+def main() -> None:
+    """Bring the hosts up, stop the machine, and perform the run that the next message names."""
+    logging.basicConfig(level=logging.INFO, stream=sys.stderr)
+    settings: Settings = pickle.loads(read_message())
+    _timekeeper()
+    prepare(settings.warm_up)
+    cluster = Embedded(settings.node_count, settings.disk)
+    if settings.mounts:
+        cluster.mount(settings.mounts)
+    with cluster.entered():
+        cluster.up()
+        request = _next_request()
+        reporter = _Reporter()
+        outcome = _perform(request, cluster, reporter)
+        _send_outcome(outcome, reporter)
+
+
+def _perform(request: GuestRequest, cluster: Embedded, reporter: _Reporter) -> RunOutcome:
+    Path(request.folder).mkdir(parents=True, exist_ok=True)
+    write_files(request.sources, Path("/"))
+    os.chdir(request.folder)
+    _RUN.mkdir(parents=True)
+    experiment = replace(prepare(request.plan).experiment, cluster=cluster)
+    before_load = (lambda: prepare(_next_request().plan).experiment) if request.stops else None
+    hosts, run = _BootedHosts(cluster), RunDirectory(_RUN)
+    lifecycle = Lifecycle(experiment, run, reporter, Control(), hosts, before_load=before_load)
+    cluster.branches = _Branches(lifecycle, experiment)
+    return lifecycle.perform()
+
+
+def _send_outcome(outcome: RunOutcome, reporter: _Reporter) -> None:
+    run = RunDirectory(_RUN)
+    run.write_evidence(replace(outcome.evidence, history=None))
+    run.write_json("resolved.json", [item.to_value() for item in resolved_of(outcome.evidence)])
+    found = (path for path in sorted(_RUN.rglob("*")) if path.is_file())
+    files = {path.relative_to(_RUN).as_posix(): path.read_bytes() for path in found}
+    reporter.send(FILES, zlib.compress(msgspec.msgpack.encode(files), level=1))
+    ended = Ended(outcome.failure, outcome.refused, outcome.interrupted)
+    reporter.send(OUTCOME, msgspec.msgpack.encode(ended))
+
+
+def _seed(seed: int) -> None:
+    """Let all random numbers follow from the seed, also those of programs started from now on."""
+    random.seed(seed)
+    bits = hashlib.blake2b(str(seed).encode(), digest_size=_SEED_BYTES).digest()
+    with Path("/dev/urandom").open("wb") as source:
+        entropy = struct.pack("ii", _SEED_BYTES * 8, _SEED_BYTES) + bits
+        fcntl.ioctl(source, _RNDADDENTROPY, entropy)
+        fcntl.ioctl(source, _RNDRESEEDCRNG)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,131 @@
+"""Repeats a run in its own emulated machine: to its end, or up to a time at which it is entered."""
+
+from __future__ import annotations
+
+import contextlib
+import tempfile
+import zlib
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from multiprocessing.connection import Connection
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.cluster.replay.cluster import Replay
+from splitbrain.cluster.replay.image import SavedState, boot_error
+from splitbrain.cluster.replay.machine import Machine, qemu_version
+from splitbrain.cluster.replay.own_machine import OwnMachine
+from splitbrain.cluster.replay.timekeeper import Halted
+from splitbrain.controller.control import Control
+from splitbrain.core.errors import HarnessError, UsageError
+from splitbrain.core.evidence import MACHINE, Evidence
+from splitbrain.core.fault import BRANCH
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.run import Monitor, RunResult
+from splitbrain.report.durations import NS_PER_S, moment_text
+from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.emulator.emulated import MachineRunner
+from splitbrain.runs.execute import keep
+from splitbrain.runs.hosts.held import require_node
+from splitbrain.runs.replay import RepeatedRun
+from splitbrain.store.run_directory import RunDirectory, create_run, load_run
+from splitbrain.verdicts.check import CHECKERS, check_path
+from splitbrain.verdicts.options import CheckOptions
+
+_POLL_S = 0.1
+
+
+def replay_exactly(repeated: RepeatedRun, store: Path, monitor: Monitor) -> RunResult:
+    """Repeat a run in its own machine; nothing of its system is needed on this computer.
+
+    Raises: UsageError if the machine is gone, HarnessError if it fails.
+    """
+    own = _own_machine(repeated.path, monitor.message)
+    run = create_run(store, repeated.plan)
+    with run.under_way():
+        monitor.started(repeated.plan, run.path)
+        monitor.message("in the run's own machine, with the software and files that it had then")
+        runner = MachineRunner(run, monitor, Control())
+        state = _reached(own, len(own.steps) - 1, repeated.path, runner)
+        runner.resume(state.image, state.saved, own.steps[-1].message)
+        own.write(run)
+        run.write(CHECKERS, (repeated.path / CHECKERS).read_bytes())
+        run.write_json(
+            "facts.json", {**load_run(run.path).evidence.facts, MACHINE: repeated.machine}
+        )
+        run.begin()
+        try:
+            result = check_path(run.path, CheckOptions(trusts_run=True))
+        except UsageError:  # checkers from files that this computer lacks stay unknown
+            result = check_path(run.path, CheckOptions())
+        return keep(run, replace(result, trace_hash=Replay().fingerprint(run.journal_bytes())))
+
+
+@contextlib.contextmanager
+def stopped_at(
+    run: Path, node: str, at_s: float | None, say: Callable[[str], object]
+) -> Iterator[Connection]:
+    """Repeat a run up to a time, and yield the line on which the stopped machine takes a command.
+
+    at_s: from the start of the load; None for the end of the final operations.
+    Raises: UsageError if the run has no such node or time, or its machine is gone.
+    """
+    own, evidence = _own_machine(run, say), load_run(run).evidence
+    require_node(node, evidence.expected.nodes if evidence.expected else ())
+    origin_ns, halt_ns = _span(evidence, at_s)
+    branches = [life.begun_ns or 0 for life in fault_lives(evidence.faults) if life.kind == BRANCH]
+    number = 0 if halt_ns < min(branches, default=0) else len(own.steps) - 1
+    say(f"repeating the run up to {moment_text(halt_ns - origin_ns)}")
+    with tempfile.TemporaryDirectory(prefix="splitbrain-replay-") as name:
+        folder = Path(name)
+        runner = MachineRunner(RunDirectory(folder), NullMonitor(), Control())
+        state = _reached(own, number, run, runner)
+        halt_s = halt_ns / NS_PER_S
+        with Machine(folder, memory_mb=state.image.memory_mb, halt_s=halt_s) as machine:
+            machine.resume(state.image.kernel, own.steps[number].message, state.saved)
+            line = Connection(machine.shell.detach())
+            while machine.state() == "running" and not line.poll(_POLL_S):
+                pass
+            try:
+                halted = msgspec.msgpack.decode(line.recv_bytes(), type=Halted)
+            except EOFError:
+                raise boot_error(machine) from None
+            is_same = zlib.crc32(RunDirectory(run).journal_bytes()[: halted.length])
+            so_far = "the same" if is_same == halted.checksum else "NOT the same"
+            moment = moment_text(halted.time_ns - origin_ns)
+            say(f"stopped at {moment}, with all processes; so far it is {so_far} run")
+            yield line
+
+
+def _span(evidence: Evidence, at_s: float | None) -> tuple[int, int]:
+    """Return the start of the load, and the time to stop at."""
+    origin_ns, end_ns = evidence.phase_start_ns("main"), evidence.phase_start_ns("collect")
+    if origin_ns is None or end_ns is None:
+        raise UsageError("the run ended before its load", advice="its machine.log says why")
+    halt_ns = end_ns if at_s is None else origin_ns + round(at_s * NS_PER_S)
+    if halt_ns > end_ns:
+        message = f"the run ended at {moment_text(end_ns - origin_ns)}"
+        raise UsageError(message, advice="give an earlier time, or leave out --at")
+    return origin_ns, halt_ns
+
+
+def _own_machine(run: Path, say: Callable[[str], object]) -> OwnMachine:
+    own = OwnMachine.of(run)
+    assert own is not None
+    own.require_state(run)
+    if own.qemu != (here := qemu_version()):
+        say(f"warning: it may differ: the run had {own.qemu}, and here is {here}")
+    return own
+
+
+def _reached(own: OwnMachine, number: int, run: Path, runner: MachineRunner) -> SavedState:
+    """Return the state of a step; later ones than the first are made again if they are gone."""
+    state = own.require_state(run)
+    state.touch()
+    state.image.keep()
+    for earlier in range(number):
+        before, state = state, own.state(state.image, earlier + 1)
+        if runner.reach(state, before.saved, own.steps[earlier].message) is not None:
+            raise HarnessError("the repeated run differs: it did not reach its branch")
+    return state

@@ -1,0 +1,150 @@
+"""Holds the hosts of an invalid run, and finds held hosts for `shell` and `cleanup`.
+
+Whoever holds hosts listens on a socket in a directory that only this user can enter.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, wait
+from contextlib import AbstractContextManager
+from functools import partial
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+import platformdirs
+
+from splitbrain.cluster.shell import LocalSession, Request, Session, serve
+from splitbrain.core.errors import UsageError
+from splitbrain.core.facets import CLIENTS
+
+if TYPE_CHECKING:
+    from splitbrain.core.cluster import Cluster
+    from splitbrain.runs.hosts.lingering import LingeringHosts
+
+_END = b"end"
+_POLL_S = 0.2
+_ENDING_S = 5.0
+
+
+class Held(msgspec.Struct, frozen=True):
+    """What a holder says first: its run, and the `--cluster` of that."""
+
+    run: str
+    cluster: str
+
+
+def hold(hosts: LingeringHosts, held: Held, limit_s: float, ready: Callable[[], None]) -> None:
+    """Serve shells until the time is over, `end_held` asks, or Ctrl-C; then take the hosts down.
+
+    ready: called once they can be entered.
+    """
+    path, ended = _socket_of(Path(held.run)), threading.Event()
+    answers: dict[socket.socket, Future[None]] = {}
+    ending: list[Connection] = []
+
+    def answer(caller: socket.socket) -> None:
+        line = Connection(os.dup(caller.fileno()))
+        line.send_bytes(msgspec.msgpack.encode(held))
+        if (message := line.recv_bytes()) == _END:
+            ending.append(line)
+            ended.set()
+            return
+        request = msgspec.msgpack.decode(message, type=Request)
+        with line, caller:
+            serve(line, partial(_session, hosts.cluster, request))
+
+    with socket.socket(socket.AF_UNIX) as listener, contextlib.suppress(KeyboardInterrupt):
+        with contextlib.chdir(path.parent):  # the path of a socket must be short
+            listener.bind(path.name)
+        listener.listen()
+        listener.settimeout(_POLL_S)
+        ready()
+        deadline_s = time.monotonic() + limit_s
+        while not ended.is_set() and time.monotonic() < deadline_s:
+            with contextlib.suppress(TimeoutError):
+                caller, _ = listener.accept()
+                answers[caller] = hosts.inside(partial(answer, caller))
+    path.unlink(missing_ok=True)
+    for caller in answers:
+        with contextlib.suppress(OSError):
+            caller.shutdown(socket.SHUT_RD)  # ends its command
+    wait(answers.values(), _ENDING_S)
+    problems: list[str] = []
+    hosts.close(problems.append)
+    for line in ending:
+        with contextlib.suppress(OSError):
+            line.send_bytes("; ".join([f"ended the held hosts of {held.run}", *problems]).encode())
+
+
+def _session(cluster: Cluster, request: Request) -> AbstractContextManager[Session]:
+    if request.node not in cluster.topology.nodes:
+        require_node(request.node, cluster.topology.nodes)
+        argv = request.on_terminal(request.argv)
+        return contextlib.nullcontext(LocalSession(argv, request.folder, request.environment))
+    host = cluster.host(request.node)
+    if hasattr(host, "session"):
+        session: AbstractContextManager[Session]
+        session = host.session(request.on_terminal(request.argv, "python3"))
+        return session
+    if hasattr(host, "entry_command"):
+        entry = host.entry_command(request.argv, is_terminal=request.terminal is not None)
+        return contextlib.nullcontext(LocalSession(request.on_terminal(entry)))
+    message = f"the hosts of the cluster {cluster.name} cannot be entered"
+    advice = "give them a method `entry_command` (`splitbrain manual extend/cluster`)"
+    raise UsageError(message, advice=advice)
+
+
+def require_node(node: str, nodes: tuple[str, ...]) -> None:
+    """Check that a name is that of a node or of the clients. Raises: UsageError if not."""
+    if node not in (*nodes, CLIENTS):
+        raise UsageError(f"there is no node {node!r}; there are {', '.join(nodes)} and {CLIENTS}")
+
+
+def holders(run: Path | None = None) -> Iterator[tuple[Connection, Held]]:
+    """Yield a line to each holder of hosts, the newest first; run: only to that of this run."""
+    for path in sorted(_folder().glob("*"), reverse=True) if run is None else [_socket_of(run)]:
+        with socket.socket(socket.AF_UNIX) as caller:
+            try:
+                with contextlib.chdir(path.parent):
+                    caller.connect(path.name)
+                line = Connection(caller.detach())
+                held = msgspec.msgpack.decode(line.recv_bytes(), type=Held)
+            except (OSError, EOFError):  # it has ended, or was killed
+                path.unlink(missing_ok=True)
+                continue
+        yield line, held
+
+
+def end_held(cluster: str | None, run: Path | None = None) -> Iterator[str]:
+    """End held hosts, and yield a line for each run. cluster, run: only those of this one."""
+    for line, held in holders(run):
+        with line, contextlib.suppress(OSError, EOFError):
+            if cluster is None or source_of(cluster) == held.cluster:
+                line.send_bytes(_END)
+                yield line.recv_bytes().decode()
+
+
+def source_of(cluster: str) -> str:
+    """Return a value of `--cluster` that means the same in every working directory."""
+    return os.path.realpath(cluster) if os.path.isfile(cluster) else cluster  # noqa: PTH113
+
+
+def _socket_of(run: Path) -> Path:
+    """Return the path of a run's socket, whose name begins with the time as that of the run."""
+    return _folder() / f"{run.name[:20]}-{hashlib.sha256(os.fsencode(run)).hexdigest()[:16]}"
+
+
+def _folder() -> Path:
+    folder = platformdirs.user_state_path("splitbrain") / "held"
+    with contextlib.suppress(OSError):
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return folder

@@ -1,0 +1,240 @@
+"""Keeps hosts from one run to the next, and in hunts the system's daemons where that is safe.
+
+Setting hosts up can take longer than a run. So the runs of one process share them: on Vagrant and
+SSH hosts all runs within `keeping_hosts`, and on embedded hosts the runs of a hunt.
+
+The next run of a hunt uses the same daemons if it tests the same system with the same options, if
+its operations have keys, which are then new ones, and if the run before ended well: all faults
+healed, the system settled, and none of them could have left damage. Every other run starts its own
+daemons without data. Hosts that cannot be made ready for that are taken down and set up anew.
+
+A user's workload shares no daemons unless it sets `tolerates_old_data`: an application may remember
+more than keys, such as the tokens of requests.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextvars import ContextVar
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any, cast
+
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.hosts import CleanEnd, RunHosts, Specs
+from splitbrain.core.cluster import Cluster, daemons_of
+from splitbrain.core.effects import TRANSIENT
+from splitbrain.core.errors import HarnessError, InterruptedRunError
+from splitbrain.core.evidence import OLD_DATA, Evidence
+from splitbrain.core.observed import observed_in
+from splitbrain.core.operation import TXN, Vocabulary
+from splitbrain.core.plugin import implemented
+from splitbrain.core.run import Plan
+from splitbrain.core.system import System
+from splitbrain.core.value import canonical
+from splitbrain.runs.preparation.prepare import Prepared
+from splitbrain.workloads.derived import Names, NewKeys
+
+if TYPE_CHECKING:  # it loads SSH, which simulated runs do not need
+    from splitbrain.cluster.ssh_cluster import SshCluster
+
+KEYS_BETWEEN_RUNS = 10**9
+
+_IN_USE: ContextVar[KeptHosts | None] = ContextVar("kept_hosts", default=None)
+
+
+@dataclass(slots=True)
+class KeptHosts(RunHosts):
+    """The hosts of the latest run, as `RunHosts`. Use it in one thread, and `close` it."""
+
+    _cluster: SshCluster[Any] | None = None
+    _network: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
+    _is_set_up: bool = False
+    """Whether the cluster has come up completely."""
+    _has_run: bool = False
+    """Whether a run is under way on it."""
+    _system: System | None = None
+    """The system of the latest run."""
+    _has_daemons: bool = False
+    """Whether its daemons may serve the next run."""
+    _setup: str = ""
+    """What the next run must have in common with it."""
+    _runs: int = 0
+    """The number of runs that its daemons have served."""
+    _data_dirs: dict[str, Mapping[str, tuple[str, ...]]] = field(default_factory=dict)
+    """For each system, where runs have traced the data of its daemons."""
+
+    @contextlib.contextmanager
+    def in_use(self) -> Iterator[None]:
+        """Let the runs that this thread executes on Vagrant and SSH hosts share these."""
+        token = _IN_USE.set(self)
+        try:
+            yield
+        finally:
+            _IN_USE.reset(token)
+
+    def placed(self, experiment: Experiment, *, shares_daemons: bool) -> Experiment:
+        """Return an experiment on the kept hosts, with new keys if their daemons are used again."""
+        cluster = self._cluster_for(cast("SshCluster[Any]", experiment.cluster))
+        setup = _setup_of(experiment)
+        shares_daemons = (
+            shares_daemons and experiment.tolerates_old_data and not cluster.is_attached
+        )
+        self._has_daemons &= shares_daemons and self._setup == setup
+        self._has_daemons &= has_keys(experiment.vocabulary)
+        self._setup = setup
+        if self._system is not None and self._has_daemons:
+            workload = NewKeys(experiment.workload, Names(self._runs * KEYS_BETWEEN_RUNS))
+            facts = (
+                {**experiment.facts, OLD_DATA: True}
+                if experiment.has_users_workload
+                else experiment.facts
+            )
+            experiment = replace(experiment, system=self._system, workload=workload, facts=facts)
+        else:
+            self._system, self._runs = experiment.system, 0
+        # Traces and dumps are complete only once the daemons have stopped.
+        has_evidence = implemented(self._system.trace_path) or implemented(self._system.dump)
+        cluster.keeps_daemons = shares_daemons and not has_evidence
+        return replace(experiment, cluster=cluster, plan=self._with_data_dirs(experiment.plan))
+
+    def _cluster_for(self, wanted: SshCluster[Any]) -> SshCluster[Any]:
+        """Return the kept cluster if it can stand in for the wanted one; else keep that one."""
+        if self._cluster is not None and self._cluster.can_stand_in_for(wanted):
+            self._cluster.stand_in_for(wanted)
+            return self._cluster
+        self.close()
+        self._cluster, wanted.is_kept = wanted, True
+        if not wanted.outlives_run:  # such hosts exist only while their network is entered
+            wanted.needs_lease = False  # saves a Python process, and a connection to each host
+            self._network.enter_context(wanted.entered())
+        return wanted
+
+    def note_data_dirs(self, plan: Plan, evidence: Evidence) -> None:
+        """Remember where a run has traced the daemons' data, so that later runs need not."""
+        observed = observed_in(evidence)
+        if observed.data_dirs and not observed.on_lasting_hosts:
+            self._data_dirs[_system_of(plan)] = observed.data_dirs
+
+    def _with_data_dirs(self, plan: Plan) -> Plan:
+        """Complete a plan that was made before the first run of its hunt had ended."""
+        known = self._data_dirs.get(_system_of(plan), {})
+        return replace(plan, data_dirs={**known, **plan.data_dirs}) if plan.observes else plan
+
+    def bring_up(self, note: Callable[[str], None]) -> Specs | None:
+        cluster, self._has_run = self._placed_on(), True
+        if self._system is not None and self._has_daemons:
+            specs = daemons_of(self._system, cluster)
+            try:
+                cluster.continue_daemons(specs)
+            except HarnessError as error:
+                note(f"the daemons of the run before are not used: {error}")
+            else:
+                return specs
+        was_set_up, self._is_set_up = self._is_set_up, False
+        if not (was_set_up and _is_renewed(cluster, note)):
+            cluster.up()
+        self._is_set_up = True
+        return None
+
+    def start(self, specs: Specs) -> Mapping[str, float] | None:
+        return self._placed_on().start(specs)
+
+    def take_down(self, clean: CleanEnd | None) -> None:
+        cluster = self._placed_on()
+        self._runs += 1
+        self._has_daemons = clean is not None and cluster.keeps_daemons and _is_harmless(clean)
+        try:
+            if not self._has_daemons:
+                was_set_up, self._is_set_up = self._is_set_up, False
+                self._is_set_up = was_set_up and cluster.end_run(is_clean=clean is not None)
+                if not self._is_set_up:
+                    cluster.down()
+        finally:
+            self._has_run = False
+
+    def _placed_on(self) -> SshCluster[Any]:
+        assert self._cluster is not None, "call `placed` first"
+        return self._cluster
+
+    def close(self) -> None:
+        """Remove the hosts, or restore them if they are the user's; warn if that fails."""
+        if self._has_run:  # the user has pressed Ctrl-C so often that nothing is to be cleaned up
+            return
+        cluster, self._cluster = self._cluster, None
+        self._has_daemons = self._is_set_up = False
+        try:
+            with self._network:
+                if cluster is not None:
+                    cluster.down()
+        except HarnessError as error:
+            sys.stderr.write(f"splitbrain: teardown: {error}\n")
+
+
+@contextlib.contextmanager
+def keeping_hosts() -> Iterator[None]:
+    """Set Vagrant and SSH hosts up once for all runs of this context, or of an outer one."""
+    if _IN_USE.get() is not None:
+        yield
+        return
+    with contextlib.closing(KeptHosts()) as hosts, hosts.in_use():
+        yield
+
+
+def on_kept_hosts(
+    ready: Prepared, *, shares_daemons: bool = False
+) -> tuple[Prepared, KeptHosts | None]:
+    """Return a run on the hosts of `keeping_hosts`, and those; None if it needs its own."""
+    hosts = _IN_USE.get()
+    if hosts is None or not _is_lasting(ready.experiment.cluster):
+        return ready, None
+    experiment = hosts.placed(ready.experiment, shares_daemons=shares_daemons)
+    return replace(ready, experiment=experiment), hosts
+
+
+def release_hosts() -> None:
+    """Restore the hosts that this thread keeps, so that another process can reserve them."""
+    if (hosts := _IN_USE.get()) is not None:
+        hosts.close()
+
+
+def has_keys(vocabulary: Vocabulary) -> bool:
+    """Return whether operations have keys, so that another run can use new ones."""
+    return vocabulary.keyed or TXN.name in vocabulary
+
+
+def _is_lasting(cluster: Cluster) -> bool:
+    """Return whether its hosts can be kept. An attached system may have none that are entered."""
+    return cluster.cluster_kind.has_lasting_hosts and cluster.outlives_run
+
+
+def _is_renewed(cluster: SshCluster[Any], note: Callable[[str], None]) -> bool:
+    """Make kept hosts ready for a run. If one was restarted or halted since, take all down."""
+    try:
+        cluster.renew()
+    except InterruptedRunError:
+        raise
+    except HarnessError as error:
+        note(f"the hosts of the run before are set up anew: {error}")
+        with contextlib.suppress(HarnessError):  # `up` removes what is left, or says why it cannot
+            cluster.down()
+        return False
+    return True
+
+
+def _is_harmless(run: CleanEnd) -> bool:
+    # Log files that a system names itself cannot be emptied for the next run.
+    has_own_logs = any(spec.logs for specs in run.specs.values() for spec in specs)
+    return not has_own_logs and run.effects <= TRANSIENT
+
+
+def _system_of(plan: Plan) -> str:
+    return canonical([plan.system, plan.home, plan.release])
+
+
+def _setup_of(experiment: Experiment) -> str:
+    """Return what two experiments must have in common to use the same daemons."""
+    plan = experiment.plan
+    arms = any(implemented(nemesis.prepare) for nemesis in experiment.nemeses.values())
+    return canonical([_system_of(plan), {**plan.options}, arms])

@@ -1,0 +1,97 @@
+"""Hosts that outlast their run, so that they can be looked at once it is judged invalid."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future, wait
+from queue import SimpleQueue
+from typing import Any
+
+from splitbrain.controller.background import in_background
+from splitbrain.controller.hosts import CleanEnd, FreshHosts, RunHosts, Specs, T
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.errors import HarnessError
+from splitbrain.signals import collected_interrupts
+
+_WAIT_S = 0.1
+
+
+class LingeringHosts(RunHosts):
+    """Hosts that stay up until `close`, if their run got as far as collecting evidence.
+
+    The run's thread stays as well: it is in the cluster's network, and processes end with it.
+    kept: those of earlier runs, which get them back in the end; by default they are new.
+    """
+
+    def __init__(
+        self, cluster: Cluster, *, keeps_daemons: bool, kept: RunHosts | None = None
+    ) -> None:
+        self.cluster = cluster
+        self._hosts = kept or FreshHosts(cluster)
+        self.specs: Specs | None = None
+        """The daemons; None if there are no hosts to look at."""
+        self._keeps_daemons = keeps_daemons
+        self._stack = contextlib.ExitStack()
+        self._calls: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
+        self._lingering: Future[None] | None = None
+
+    def in_thread(self, perform: Callable[[], T]) -> Future[T]:
+        performed: Future[T] = Future()
+
+        def linger() -> None:
+            with self._stack:
+                outcome = perform()
+                self._lingering = started.result()
+                performed.set_result(outcome)
+                for call in iter(self._calls.get, None):
+                    call()
+
+        started: Future[Future[None]] = Future()
+        started.set_result(in_background(linger, "run"))
+        return performed
+
+    def entered(self, cluster: Cluster) -> contextlib.AbstractContextManager[None]:
+        self._stack.enter_context(cluster.entered())
+        return contextlib.nullcontext()
+
+    def bring_up(self, note: Callable[[str], None]) -> Specs | None:
+        return self._hosts.bring_up(note)
+
+    def start(self, specs: Specs) -> Mapping[str, float] | None:
+        return self._hosts.start(specs)
+
+    def stop(self, cluster: Cluster, specs: Specs) -> None:
+        self.specs = specs
+        if not self._keeps_daemons:
+            cluster.stop()
+
+    def take_down(self, clean: CleanEnd | None) -> None:
+        if self.specs is None:
+            self._hosts.take_down(clean)
+        else:
+            self._stack.callback(self._hosts.take_down, clean)
+
+    def inside(self, act: Callable[[], T]) -> Future[T]:
+        """Call a function in a new thread that can reach the nodes."""
+        started: Future[Future[T]] = Future()
+        self._calls.put(lambda: started.set_result(in_background(act, "inside")))
+        return started.result()
+
+    def close(self, say: Callable[[str], object]) -> None:
+        """Take the hosts down; idempotent. The second Ctrl-C ends the wait for that."""
+        lingering, self._lingering = self._lingering, None
+        self._calls.put(None)
+        if lingering is not None and is_done(lingering, presses=2):
+            try:
+                lingering.result()
+            except HarnessError as error:
+                say(f"teardown: {error}")
+
+
+def is_done(future: Future[Any], *, presses: int) -> bool:
+    """Wait until a future is done, or Ctrl-C was pressed so often; return whether it is done."""
+    with collected_interrupts() as pressed:
+        while len(pressed) < presses and not future.done():
+            wait([future], _WAIT_S)
+    return future.done()

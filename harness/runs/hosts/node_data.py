@@ -1,0 +1,99 @@
+"""Copies the data directories and core dumps of the nodes into the directory of a run."""
+
+from __future__ import annotations
+
+import contextlib
+import gzip
+import io
+import math
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from rich.filesize import decimal
+
+from splitbrain.cluster.parallel import on_nodes
+from splitbrain.controller.hosts import Specs
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.names import file_name
+from splitbrain.store.unpacking import unpack
+
+DATA = "data"
+_MB = 1 << 20
+_LIMIT_S = 120.0
+_MORE = "raise --keep-data for its largest files"
+_UNDECLARED = (
+    "no data files were kept, since it is not known where the service has them: "
+    'add `data_dirs=("/PATH",)` to the DaemonSpec'
+)
+_EMPTY_BYTES = 20
+"""What gzip makes of nothing: without files there is no archive."""
+# Arguments: the limit in bytes, the run's age in minutes, whose core dumps ("all", or those
+# "marked" with the environment of the run's daemons), directories. Small files come first, so
+# that a large one does not displace them. The working directory of a daemon, where a core dump goes
+# unless the kernel names another, is / or one with its data.
+_PACK = r"""
+limit=$1 age=$2 whose=$3; shift 3
+for program in find ls tr xargs tar gzip head; do
+    command -v $program >/dev/null || { echo "there is no program $program" >&2; exit 1; }
+done
+read -r pattern </proc/sys/kernel/core_pattern
+cores=${pattern%%\%*}
+{
+    [ $# = 0 ] || find -H "$@" -type f -exec ls -1Srd {} +
+    set --
+    [ "$whose" = all ] ||
+        set -- -exec grep -qF "SPLITBRAIN_DAEMON=$(cat /run/splitbrain/run-token)/" {} ';'
+    find "/${cores#/}"* -maxdepth 0 -type f -mmin "-$age" "$@" -print
+} 2>/dev/null | tr '\n' '\0' | xargs -0r tar -cf - 2>/dev/null | gzip -1 | head -c "$limit"
+"""
+
+
+def keep_data(
+    cluster: Cluster, specs: Specs, run: Path, *, limit_mb: float, age_s: float
+) -> Sequence[str]:
+    """Copy the files of all nodes, at most `limit_mb` of each; return lines that say what is there.
+
+    age_s: the time since the run began; older core dumps are not its own.
+    """
+    folder, limit = run / DATA, int(limit_mb * _MB)
+    remarks: dict[str, str] = {}
+    without_paths: set[str] = set()
+
+    def copy(node: str) -> int:
+        paths = [path for spec in specs.get(node, ()) for path in spec.data_dirs]
+        whose = "marked" if cluster.outlives_run else "all"
+        try:
+            paths = [*dict.fromkeys((*paths, *cluster.data_paths(node)))]
+            if not paths:
+                without_paths.add(node)
+            argv = (
+                "sh",
+                "-c",
+                _PACK,
+                "pack",
+                str(limit),
+                str(math.ceil(age_s / 60)),
+                whose,
+                *paths,
+            )
+            packed = cluster.host(node).run(argv, timeout_s=_LIMIT_S * cluster.topology.pace).stdout
+            folder.mkdir(mode=0o700, exist_ok=True)  # on the nodes few users may read them
+            # Unlike tarfile it inflates bit by bit: a log may be 64 MB of zeros.
+            stream = gzip.GzipFile(fileobj=io.BytesIO(packed))
+            size, is_whole = unpack(stream, folder / file_name(node), limit)
+        except (HarnessError, OSError) as error:
+            remarks[node] = f"the data of {node} was not kept: {error}"
+            return 0
+        if len(packed) >= limit or (not is_whole and len(packed) > _EMPTY_BYTES):
+            remarks[node] = f"{node} has more than {limit_mb:g} MB of data: {_MORE}"
+        return size
+
+    total = sum(on_nodes(cluster.topology.nodes, copy).values())
+    with contextlib.suppress(KeyError, ValueError, OSError):  # whoever called sudo may read it
+        os.lchown(folder, int(os.environ["SUDO_UID"]), -1)
+    kept = [f"the data of the nodes is in {folder} ({decimal(total)})"] * (total > 0)
+    if cluster.is_attached and cluster.uses_data_dirs and without_paths >= specs.keys():
+        kept.append(_UNDECLARED)
+    return [*kept, *(remarks[node] for node in sorted(remarks))]

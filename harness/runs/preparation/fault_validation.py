@@ -1,0 +1,185 @@
+"""Validates the faults of a plan before the run: their starts, parameters and targets.
+
+Resolving a target is pure and can be tried; a target that matches nothing yet may do so in a run.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+from splitbrain.catalog.contracts import plugin_code
+from splitbrain.controller.faults.testbed import make_testbed
+from splitbrain.core.cluster import Cluster, daemons_of
+from splitbrain.core.errors import ContractError, FaultError, HarnessError, UsageError
+from splitbrain.core.fault import (
+    ClusterView,
+    Fault,
+    ResolvedFault,
+    Schedule,
+    Start,
+    When,
+)
+from splitbrain.core.host import Topology
+from splitbrain.core.names import did_you_mean
+from splitbrain.core.nemesis import Nemesis, resolved_by
+from splitbrain.core.plugin import implemented
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.simulated import SimulatedCluster, require_simulated
+from splitbrain.core.system import DaemonSpec, System
+from splitbrain.core.value import Value
+
+
+def require_faults(
+    schedule: Schedule,
+    nemeses: Mapping[str, Nemesis],
+    system: System,
+    cluster: Cluster,
+    seed: int,
+) -> None:
+    """Check that each fault of a schedule can start, and has known parameters and a valid target.
+
+    Raises: UsageError or ContractError for one that cannot be used.
+    """
+    nodes = cluster.topology.nodes
+    primaries = nodes[:1] if implemented(system.primaries) else ()
+    has_daemons = any("daemon" in fault.params for fault in schedule)
+    daemons = _daemons(system, cluster, seed) if has_daemons else {}
+    for fault in schedule:
+        view = ClusterView(
+            nodes=nodes,
+            primaries=primaries,
+            rng=Keyed.of(seed, fault.id),
+            roles=cluster.topology.roles,
+            daemons=daemons,
+        )
+        nemesis = nemeses[fault.kind]
+        with plugin_code(f"the fault {fault.id!r}"), naming_fault(fault):
+            _require_start(fault.start, system, nodes)
+            if nemesis.params is not None:
+                _require_params(
+                    nemesis.params, fault, {name for at in daemons.values() for name in at}
+                )
+            try:
+                resolved_by(nemesis, fault, view)
+            except UsageError:
+                raise
+            except HarnessError:
+                pass  # it can be resolved only during a run
+            _require_supported(nemesis, fault, system, cluster)
+
+
+def require_resolved(
+    resolved: Sequence[ResolvedFault],
+    nemeses: Mapping[str, Nemesis],
+    system: System,
+    cluster: Cluster,
+) -> None:
+    """Check that the nodes hit by another run's faults exist, and that each fault can start.
+
+    Raises: UsageError for one that cannot be used.
+    """
+    nodes = cluster.topology.nodes
+    _require_nodes(resolved, nodes)
+    for item in resolved:
+        with naming_fault(item.fault):
+            _require_start(item.fault.start, system, nodes)
+            _require_supported(nemeses[item.fault.kind], item.fault, system, cluster)
+
+
+@contextlib.contextmanager
+def naming_fault(fault: Fault) -> Iterator[None]:
+    """Add the fault's id to an error message that does not contain it."""
+    try:
+        yield
+    except ContractError:
+        raise
+    except UsageError as error:
+        text = str(error)
+        message = text if repr(fault.id) in text else f"the fault {fault.id!r}: {text}"
+        raise FaultError(message) from error
+
+
+def _require_supported(nemesis: Nemesis, fault: Fault, system: System, cluster: Cluster) -> None:
+    if not implemented(nemesis.refused):
+        return
+    reason = nemesis.refused(fault, make_testbed(system, cluster))
+    if reason is not None:
+        raise UsageError(reason)
+
+
+def _require_start(start: Start, system: System, nodes: Sequence[str]) -> None:
+    if not isinstance(start, When):
+        return
+    condition = start.condition
+    if condition.node is not None and condition.node not in nodes:
+        message = f"start: there is no node {condition.node!r}; there are {', '.join(nodes)}"
+        raise UsageError(message)
+    if condition.source == "trace" and implemented(system.trace_path) is None:
+        raise UsageError(f"start: the system {system.name!r} writes no traces to wait for")
+
+
+def _require_params(params: Collection[str], fault: Fault, daemons: set[str]) -> None:
+    unknown = sorted(set(fault.params) - set(params))
+    if unknown:
+        known = ", ".join(sorted(params)) or "none"
+        raise UsageError(f"params: there is no {unknown[0]!r} of {fault.kind}; there are {known}")
+    daemon = fault.params.get("daemon")
+    if not isinstance(daemon, str):
+        return  # all daemons; the nemesis refuses other types
+    if daemons and daemon not in daemons:
+        message = f"params: there is no daemon {daemon!r}; {did_you_mean(daemon, sorted(daemons))}"
+        raise UsageError(message)
+
+
+def _daemons(system: System, cluster: Cluster, seed: int) -> Mapping[str, Sequence[str]]:
+    """Return the names of each node's daemons; none if they are known only during a run."""
+    specs: Mapping[str, Sequence[DaemonSpec]] = {}
+    with contextlib.suppress(Exception):  # the system may need to see its hosts first
+        if isinstance(cluster, SimulatedCluster):
+            specs = cluster.deploy(require_simulated(system), seed)
+        elif cluster.daemons_of(cluster.topology.nodes[0]):
+            specs = daemons_of(system, cluster)
+        else:
+            nodes = cluster.topology.nodes
+            # A system may tell its nodes apart by their addresses.
+            addresses = {node: f"127.0.0.{number}" for number, node in enumerate(nodes, 1)}
+            topology = Topology(addresses=addresses, roles=cluster.topology.roles)
+            specs = {node: system.daemons(node, topology) for node in nodes}
+    return {node: [spec.name for spec in items] for node, items in specs.items()}
+
+
+def _require_nodes(resolved: Sequence[ResolvedFault], nodes: Sequence[str]) -> None:
+    named_alike = _named_like(nodes)
+    is_node = _named_like([*nodes, *(node for item in resolved for node in item.nodes)])
+    for item in resolved:
+        involved = (*item.nodes, *filter(is_node.fullmatch, _strings_in(item.detail)))
+        unknown = next((node for node in involved if node not in nodes), None)
+        if unknown is None:
+            continue
+        advice = "set --nodes to the number of nodes of that run"
+        if not named_alike.fullmatch(unknown):
+            advice = "use --schedule instead of --resolved, which selects the nodes again"
+        raise UsageError(
+            f"the fault {item.fault.id!r} involved {unknown}, and there are only "
+            f"{', '.join(nodes)}: {advice}"
+        )
+
+
+def _named_like(nodes: Iterable[str]) -> re.Pattern[str]:
+    """Return a pattern for names that differ from these only in their numbers: n7 matches n1."""
+    return re.compile("|".join(re.sub(r"\d+", r"\\d+", re.escape(node)) for node in nodes))
+
+
+def _strings_in(detail: Value) -> Iterator[str]:
+    """Yield all strings in the decisions of a nemesis, which may name nodes."""
+    if isinstance(detail, str):
+        yield detail
+    elif isinstance(detail, Mapping):
+        for name, item in detail.items():
+            yield name
+            yield from _strings_in(item)
+    elif isinstance(detail, (list, tuple)):
+        for item in detail:
+            yield from _strings_in(item)

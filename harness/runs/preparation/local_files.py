@@ -1,0 +1,142 @@
+"""Gives a system and its hosts the files of this machine that a plan names."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from splitbrain import catalog
+from splitbrain.cluster.embedded.network_namespace import machine_network
+from splitbrain.core.cluster import Cluster, can_mount, daemons_of
+from splitbrain.core.errors import ESCAPES, ContractError, PluginTimeoutError, UsageError
+from splitbrain.core.role_systems import parts_of
+from splitbrain.core.run import Plan
+from splitbrain.core.system import (
+    ReleaseSource,
+    System,
+)
+from splitbrain.releases.cache import fetch_release, has_release, release_path
+from splitbrain.runs.preparation.python_files import python_files
+
+logger = logging.getLogger(__name__)
+progress = logging.getLogger("splitbrain.progress")
+
+
+def with_release(plan: Plan, system: System, say: Callable[[str], None] = progress.info) -> Plan:
+    """Return the plan with the directory of its release as home; it is fetched if it is missing.
+
+    Raises: UsageError if the system has no releases, or not this one, SetupError when it cannot be
+    fetched.
+    """
+    for part in parts_of(system).values():
+        use_home(part, with_release(replace(plan, home=None, release=None), part, say).home)
+    release = plan.release or _default_release(plan, system)
+    if release is None:
+        return plan
+    source = releases_of(system)
+    if not has_release(source, release):
+        with machine_network():
+            fetch_release(source, release, say)
+    return replace(plan, release=release, home=str(release_path(source, release)))
+
+
+def _default_release(plan: Plan, system: System) -> str | None:
+    """Return the system's default release, unless the plan or the cluster has programs."""
+    has_own = catalog.cluster_kind(plan.cluster).has_programs
+    if plan.home is not None or has_own or plan.cluster_options.get("attach"):
+        return None
+    return system.default_release
+
+
+def releases_of(system: System) -> ReleaseSource:
+    """Return where the releases of a system come from. Raises: UsageError if it has none."""
+    releases = system.releases
+    if releases is None:
+        message = f"there are no releases of {system.name} to fetch"
+        raise UsageError(message, advice="download one, and name its directory with --home")
+    return releases
+
+
+def use_home(system: System, home: str | None) -> None:
+    """Make a system run the programs of `home`, if there is one.
+
+    Raises: UsageError if the system cannot do that.
+    """
+    if home is None:
+        return
+    if not hasattr(system, "home"):
+        message = f"the system {system.name} cannot run other programs than its own"
+        raise UsageError(message, advice="leave out --home, or give its class an attribute `home`")
+    system.home = home
+
+
+def mount_files(plan: Plan, system: System, cluster: Cluster, homes: Collection[str] = ()) -> None:
+    """Let the hosts have the home and mounts of a plan and its system, and its daemons' Python.
+
+    homes: the directories of further releases.
+
+    Raises: UsageError for a path that does not exist, for programs that are missing in the home,
+    and for a cluster whose hosts cannot have files of this machine.
+    """
+    left_out = mounts_left_out(system, cluster)
+    declared = [path for path in system.mounts if path not in left_out]
+    declared += filter(None, (getattr(part, "home", None) for part in parts_of(system).values()))
+    paths = {Path(path).resolve() for path in (*plan.files(), *homes, *declared)}
+    if cluster.hidden_dirs and not catalog.is_builtin("system", plan.system):
+        paths |= _python_of_daemons(system, cluster, paths)
+    if not paths:
+        return
+    for path in sorted(paths):
+        if not path.exists() or "\n" in str(path):
+            message = f"there is no {path} on this machine"
+            raise UsageError(message, advice="name an existing file or directory")
+    if plan.cluster_options.get("attach"):
+        message = "the system already runs on these hosts, with its own files"
+        raise UsageError(message, advice="leave out --home and --mount, or --attach")
+    if cluster.mount is None or cluster.is_attached:
+        message = f"a {cluster.name} cluster has no hosts that could have files of this machine"
+        raise UsageError(message, advice="use --cluster embedded, or leave out --home and --mount")
+    cluster.mount([str(path) for path in sorted(paths) if not paths & {*path.parents}])
+    if plan.home is not None:
+        require_programs(system, cluster)
+
+
+def _python_of_daemons(system: System, cluster: Cluster, named: Collection[Path]) -> set[Path]:
+    """Return the hidden files that daemons need. The run reports a mistake in `daemons` later."""
+    hidden = [*map(Path, cluster.hidden_dirs)]
+    try:
+        specs = [spec for of_node in daemons_of(system, cluster).values() for spec in of_node]
+        return {path for spec in specs for path in python_files(spec, hidden, named)}
+    except PluginTimeoutError:
+        raise
+    except ESCAPES:
+        logger.debug("the files of daemons are unknown before there are hosts", exc_info=True)
+        return set()
+
+
+def mounts_left_out(system: System, cluster: Cluster) -> Mapping[str, str]:
+    """Return a warning for each path in a system's `mounts` that its hosts cannot have.
+
+    They are not refused, since a system may mean something else by that name.
+    """
+    why = "it is not on this machine" if can_mount(cluster) else "this cluster mounts no files"
+    return {
+        path: f"{str(path)!r} of the system's 'mounts' is ignored: {why}"
+        for path in system.mounts
+        if not (can_mount(cluster) and Path(path).exists())
+    }
+
+
+def require_programs(system: System, cluster: Cluster) -> None:
+    """Look for the programs before there are hosts, so that missing ones are reported early.
+
+    The system may need its hosts first; other errors are therefore ignored.
+    """
+    try:
+        daemons_of(system, cluster)
+    except (ContractError, UsageError):
+        raise
+    except ESCAPES:
+        logger.debug("no daemons before there are hosts", exc_info=True)

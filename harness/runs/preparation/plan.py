@@ -1,0 +1,275 @@
+"""Makes the plan of a run from the user's options; all defaults are applied here."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import MappingProxyType
+
+from splitbrain import catalog
+from splitbrain.core.errors import HarnessError, PluginTimeoutError, UsageError
+from splitbrain.core.fault import At, DrawContext, Fault, Schedule
+from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin_calls import with_timeout
+from splitbrain.core.roles import node_count
+from splitbrain.core.run import FOR_FAILOVER, LIMITS, Plan
+from splitbrain.core.schedule_validation import require_startable
+from splitbrain.core.value import Value
+from splitbrain.core.workload import MOST_CONTENDERS
+from splitbrain.nemeses.even_schedule import TURNS_FROM
+from splitbrain.nemeses.failover_schedule import draws_timetable, least_load_s
+from splitbrain.runs.preparation.prepare import failover_of
+from splitbrain.store.run_directory import read_resolved, read_schedule
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PlanOptions:
+    """The options of `splitbrain run`; None if not given.
+
+    nemeses: kinds and packages; () for no faults. schedule: a value, a file or a stored run.
+    resolved: a file or a stored run. concurrency: a number, or a string such as "2n" for two per
+    node.
+    """
+
+    cluster: str
+    system: str | None = None
+    workload: str | None = None
+    nemeses: tuple[str, ...] | None = None
+    bug: str | None = None
+    schedule: Schedule | Path | None = None
+    resolved: Path | None = None
+    node_count: int | None = None
+    time_limit_s: float | None = None
+    concurrency: int | str | None = None
+    client_processes: int | None = None
+    rate_hz: float | None = None
+    interval_s: float | None = None
+    drawing: str | None = None
+    operation_timeout_s: float | None = None
+    plugin_timeout_s: float | None = None
+    seed: int | None = None
+    checkers: tuple[str, ...] = ()
+    options: Mapping[str, Value] = field(default_factory=dict)
+    parameters: Mapping[str, Value] = field(default_factory=dict)
+    cluster_options: Mapping[str, Value] = field(default_factory=dict)
+    home: Path | None = None
+    release: str | None = None
+    mounts: tuple[Path, ...] = ()
+
+
+def make_plan(options: PlanOptions, base: Plan | None = None) -> Plan:
+    """Return the plan for these options, with defaults filled in.
+
+    A bug brings its own system, workload and directed schedule; named nemeses replace the schedule,
+    and a schedule brings the kinds that it needs. base: the plan of a stored run or of a known
+    finding, which replaces the defaults.
+    Raises: UsageError for names that do not exist, or for options that cannot be combined.
+    """
+    with with_timeout(options.plugin_timeout_s or (base.plugin_timeout_s if base else None)):
+        return _plan(options, base)
+
+
+def _plan(options: PlanOptions, base: Plan | None) -> Plan:
+    _require_cluster_options(options)
+    plan = _defaults(options) if base is None else _repeated(base, options)
+    plain = {*LIMITS, "seed", "drawing"} - {"concurrency"}
+    given = {name: getattr(options, name) for name in plain}
+    plan = replace(plan, **{name: item for name, item in given.items() if item is not None})
+    if base is None:
+        plan = with_two_clients_per_node(plan)
+    plan = replace(
+        plan,
+        concurrency=_concurrency(options.concurrency, plan),
+        checkers=(*plan.checkers, *options.checkers),
+        options={**plan.options, **options.options},
+        parameters={**plan.parameters, **options.parameters},
+        cluster_options={**plan.cluster_options, **options.cluster_options},
+        mounts=(*plan.mounts, *(str(path.resolve()) for path in options.mounts)),
+    )
+    plan = with_faults(with_programs(plan, options), options)
+    is_new = base is None and options.bug is None
+    return _fitted(plan, options) if is_new and plan.nemeses and not plan.kinds() else plan
+
+
+def with_two_clients_per_node(plan: Plan) -> Plan:
+    """Return a plan with two clients for each node, or as many as one key may have."""
+    least = min(2 * plan.node_count, MOST_CONTENDERS) if plan.contended else 1
+    return replace(plan, concurrency=max(plan.concurrency, least))
+
+
+def _fitted(plan: Plan, options: PlanOptions) -> Plan:
+    """Return a plan with random faults whose drawing and time limit fit the system."""
+    kinds = catalog.expanded(plan.nemeses)[0]
+    if not catalog.cluster_kind(plan.cluster).reproducible:  # or its faults keep to fixed times
+        # On a system that others may be using, the time limit is a promise.
+        is_virtual = catalog.cluster_kind(plan.cluster).is_virtual
+        plan = replace(plan, overtime=is_virtual or not plan.cluster_options.get("attach"))
+        is_free = options.drawing is None and options.interval_s is None
+        are_few = 0 < len(kinds) <= TURNS_FROM
+        if is_free and are_few and not any(_has_own_times(kind, plan) for kind in kinds):
+            plan = replace(plan, drawing=FOR_FAILOVER)
+    if plan.drawing != FOR_FAILOVER or options.time_limit_s is not None:
+        return plan
+    system = catalog.system(plan.system, plan.options, seed=plan.seed)
+    least_s = math.ceil(least_load_s(len(kinds), failover_of(system)) / 5) * 5.0
+    return replace(plan, time_limit_s=max(plan.time_limit_s, least_s))
+
+
+def _has_own_times(name: str, plan: Plan) -> bool:
+    """Return whether the faults of a nemesis must come at the times that it draws."""
+    try:
+        nemesis = catalog.nemesis(name)
+        if nemesis.own_times is not None or catalog.is_builtin("nemesis", name):
+            return bool(nemesis.own_times)
+        system = catalog.system(plan.system, plan.options, seed=plan.seed)
+        context = DrawContext(
+            nodes=tuple(f"n{number}" for number in range(1, plan.node_count + 1)),
+            time_limit_s=plan.time_limit_s,
+            powers=frozenset({"primaries"} if implemented(system.primaries) else ()),
+            commands=tuple(system.admin_commands),
+        )
+        return draws_timetable(nemesis, context)
+    except PluginTimeoutError:
+        raise
+    except HarnessError:
+        return True  # preparing the run reports what is wrong with it
+
+
+def with_programs(plan: Plan, options: PlanOptions) -> Plan:
+    """Return the plan with the home or the release that was given, if any."""
+    if options.home is not None and options.release is not None:
+        raise UsageError("--home and --release cannot be combined")
+    if options.home is not None:
+        return replace(plan, home=str(options.home.resolve()), release=None)
+    return plan if options.release is None else replace(plan, home=None, release=options.release)
+
+
+def default_workload(
+    system: str, seed: int, options: Mapping[str, Value] = MappingProxyType({})
+) -> str:
+    """Return the default workload of a system, which is created with its options for it."""
+    return str(catalog.system(system, options, seed=seed).default_workload)
+
+
+def _default_nodes(system: str, seed: int, options: PlanOptions) -> int | None:
+    """Return the default number of nodes of a system that the user named, if it declares one."""
+    if options.node_count is not None:
+        return None
+    tested = catalog.system(system, options.options, seed=seed)
+    return node_count(tested.roles) or tested.usual_nodes
+
+
+def nodes_of_roles(plan: Plan) -> int | None:
+    """Return the number of nodes that a plan must have for its roles; None without roles."""
+    fixed = catalog.node_count_of(plan.cluster)
+    if fixed is not None and catalog.cluster(plan.cluster, node_count=fixed).roles:
+        return fixed
+    return node_count(catalog.system(plan.system, plan.options, seed=plan.seed).roles)
+
+
+def _defaults(options: PlanOptions) -> Plan:
+    seed = int.from_bytes(os.urandom(4), "big") if options.seed is None else options.seed
+    if options.bug is None:
+        system = options.system or "raft"
+        nodes = catalog.node_count_of(options.cluster) or _default_nodes(system, seed, options)
+        count = options.node_count or nodes
+        plan = Plan(
+            system=system,
+            workload=options.workload or default_workload(system, seed, options.options),
+            nemeses=options.nemeses
+            if options.nemeses is not None
+            else catalog.usual_faults(options.cluster, options.cluster_options, count),
+            cluster=options.cluster,
+            contended=True,
+            rate_hz=catalog.rate_of(options.cluster),
+            seed=seed,
+        )
+        return replace(plan, node_count=nodes or plan.node_count)
+    bug = catalog.bug(options.bug)
+    if options.system not in (None, bug.system):
+        raise UsageError(f"the bug {bug.name!r} is one of {bug.system}, not of {options.system}")
+    plan = catalog.plan_of_bug(bug, seed=seed, cluster=options.cluster)
+    plan = replace(plan, workload=options.workload or plan.workload)
+    if options.nemeses is None:
+        return plan
+    return replace(plan, nemeses=options.nemeses, schedule=None, contended=True)
+
+
+def _repeated(plan: Plan, options: PlanOptions) -> Plan:
+    """Return the plan of a stored run; on another cluster without its cluster options."""
+    has_base = options.system is not None and catalog.is_subclass(options.system, plan.system)
+    if has_base:  # the same database, with changes of the user
+        plan = replace(plan, system=str(options.system))
+    own = {
+        "system": None if has_base else options.system,
+        "workload": options.workload,
+        "nemesis": options.nemeses,
+        "bug": options.bug,
+    }
+    other = next((name for name, given in own.items() if given is not None), None)
+    if other is not None:
+        message = f"--replay and --finding determine the {other}: leave out --{other}"
+        advice = f"or name a subclass of {plan.system}" if other == "system" else None
+        raise UsageError(message, advice=advice)
+    is_same = plan.cluster == options.cluster
+    return plan if is_same else replace(plan, cluster=options.cluster, cluster_options={})
+
+
+def with_faults(plan: Plan, options: PlanOptions) -> Plan:
+    """Return the plan with the schedule or the resolved faults that were given, if any."""
+    schedule, kinds = options.schedule, options.nemeses or ()
+    if schedule is not None and options.resolved is not None:
+        raise UsageError("--schedule and --resolved cannot be combined")
+    if options.resolved is not None:
+        resolved = read_resolved(options.resolved)
+        if options.resolved.is_dir():
+            plan = _long_enough(plan, [item.fault for item in resolved], options)
+        return replace(plan, resolved=resolved, schedule=None, nemeses=kinds)
+    if schedule is None:
+        return plan
+    if isinstance(schedule, Path):
+        plan = _long_enough(plan, read_schedule(schedule), options) if schedule.is_dir() else plan
+        schedule = read_schedule(schedule, time_limit_s=plan.time_limit_s)
+    else:
+        require_startable(schedule, plan.time_limit_s)
+    return replace(plan, schedule=schedule, resolved=None, nemeses=kinds)
+
+
+def _long_enough(plan: Plan, faults: Iterable[Fault], options: PlanOptions) -> Plan:
+    """Return the plan with time for the faults of a run whose load was longer than the default."""
+    late = [
+        fault.start.s + (fault.duration_s or 1.0)
+        for fault in faults
+        if isinstance(fault.start, At) and fault.start.s >= plan.time_limit_s
+    ]
+    if not late or options.time_limit_s is not None:
+        return plan
+    return replace(plan, time_limit_s=float(math.ceil(max(late) + 0.1)))
+
+
+def _require_cluster_options(options: PlanOptions) -> None:
+    own = catalog.cluster_kind(options.cluster).options
+    for name in () if own is None else options.cluster_options.keys() - own:
+        having = {
+            n: kind for n, kind in catalog.cluster_kinds().items() if name in (kind.options or ())
+        }
+        if having:
+            homes = (
+                " or ".join(n for n, kind in having.items() if not kind.patterns) or "HOSTS.toml"
+            )
+            message = f"--{name} is for --cluster {homes} alone, not for {options.cluster}"
+            message += ": leave it out"
+            raise UsageError(message)
+
+
+def _concurrency(given: int | str | None, plan: Plan) -> int:
+    if not isinstance(given, str):
+        return plan.concurrency if given is None else given
+    number, per_node = (given[:-1], plan.node_count) if given.endswith("n") else (given, 1)
+    if not (number.isdecimal() and number.isascii() and 1 <= int(number) * per_node <= 1000):
+        message = f"--concurrency {given!r} is neither a number from 1 to 1000 nor one like `2n`"
+        raise UsageError(message)
+    return int(number) * per_node

@@ -1,0 +1,669 @@
+"""Builds everything that a plan names, without starting anything.
+
+All mistakes in names and numbers are found here, before there are hosts.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, cast
+
+from msgspec import json, structs
+
+from splitbrain import catalog
+from splitbrain.catalog.contracts import plugin_code, require_daemons
+from splitbrain.checkers.shared.adapter import CheckerAdapter, adapted
+from splitbrain.controller.experiment import Experiment, Probe, UnreadKeys
+from splitbrain.controller.faults.episode_player import Overtime
+from splitbrain.controller.faults.testbed import left_out, make_testbed, require_allowed
+from splitbrain.core.cluster import (
+    Cluster,
+    daemons_of,
+)
+from splitbrain.core.effects import STOPPING, declared_effects
+from splitbrain.core.episode import Episodes, failover_s
+from splitbrain.core.errors import ESCAPES, ContractError, PluginError, UsageError
+from splitbrain.core.evidence import OLD_DATA, OWN_READ, PLAN_WARNINGS, Evidence
+from splitbrain.core.fault import BRANCH, After, At, DrawContext, Fault, Schedule
+from splitbrain.core.guarantee import FACT, UNPROMISED
+from splitbrain.core.nemesis import Nemesis, by_kind
+from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin_adapter import warnings_of
+from splitbrain.core.plugin_calls import is_users, with_timeout
+from splitbrain.core.role_systems import leading_roles, parts_of
+from splitbrain.core.roles import ROLES, assigned, named, split_aim
+from splitbrain.core.run import ALL_DRAWINGS, CATCH_UP, DRAWINGS, FOR_FAILOVER, LIMITS, Plan
+from splitbrain.core.simulated import (
+    SimulatedCluster,
+    client_cores,
+    require_hosted,
+    require_simulated,
+)
+from splitbrain.core.system import (
+    System,
+    compares_replicas,
+    recovery_bound_s,
+)
+from splitbrain.core.value import Value, require_value
+from splitbrain.core.verdict import Checker
+from splitbrain.core.workload import Load
+from splitbrain.coverage.goals import Goal, goals_of
+from splitbrain.nemeses.branch import Branch
+from splitbrain.nemeses.drawing import draw
+from splitbrain.nemeses.failover_schedule import FailoverEpisodes
+from splitbrain.nemeses.node_fault import NodeFault, clients_reason
+from splitbrain.references import why_only_here
+from splitbrain.runs import client_process
+from splitbrain.runs.preparation.contention import contention_facts
+from splitbrain.runs.preparation.fault_validation import (
+    naming_fault,
+    require_faults,
+    require_resolved,
+)
+from splitbrain.runs.preparation.local_files import (
+    mount_files,
+    mounts_left_out,
+    use_home,
+    with_release,
+)
+from splitbrain.runs.preparation.upgrade_releases import with_upgrades
+from splitbrain.verdicts.checked_level import with_level
+from splitbrain.workloads.derived import Names, NewKeys, Replayed
+from splitbrain.workloads.readers import WithReaders, own_timeouts, reader_count
+from splitbrain.workloads.workload import Workload
+
+logger = logging.getLogger(__name__)
+
+ALWAYS = ("stats", "faults", "recovery", "logs")
+"""The checkers that judge every run, whatever its workload and system."""
+ENOUGH_FAULTS = 3
+"""A run of a hunt counts if this many faults took hold, even if it missed most others."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Prepared:
+    """A plan with all its names resolved to objects, and the checkers that will judge the run.
+
+    recipes: the names and parameters from which the checkers can be created again. goals: events
+    that should occur in some run. warnings: about the plan; each run of it reports them too.
+    """
+
+    experiment: Experiment
+    checkers: tuple[Checker, ...]
+    recipes: tuple[Value, ...]
+    goals: tuple[Goal, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+def prepare(plan: Plan) -> Prepared:
+    """Build everything that a plan names, and draw its faults if it has none.
+
+    Raises: UsageError or ContractError for the first name or number that cannot be used.
+    """
+    _require_limits(plan)
+    with with_timeout(plan.plugin_timeout_s):
+        return _prepared(plan)
+
+
+def _prepared(plan: Plan) -> Prepared:
+    _require_planted(plan)
+    system = catalog.system(plan.system, plan.options, seed=plan.seed)
+    plan = with_release(plan, system)
+    use_home(system, plan.home)
+    workload = catalog.workload(plan.workload)
+    has_users_workload, near_misses = is_users(workload), warnings_of(workload)
+    own_clients = workload if implemented(workload.clients) else None
+    cluster = cluster_for_systems(
+        plan.cluster, plan.node_count, plan.cluster_options, system, guesses_leader=plan.observes
+    )
+    asked_nodes = len(cluster.topology.client_nodes)
+    readers = reader_count(plan, workload.vocabulary, asked_nodes)
+    contention = contention_facts(plan, workload, writers=plan.concurrency - readers)
+    nemeses, optional = _nemeses(plan, system, cluster)
+    if not cluster.daemons_of(cluster.topology.nodes[0]):
+        require_daemons(system, plan.system, is_attached=cluster.is_attached)
+    if not cluster.cluster_kind.is_simulated:
+        require_hosted(system)
+    require_allowed(nemeses, optional, cluster)
+    mount_files(plan, system, cluster, homes=with_upgrades(plan, system, cluster, nemeses))
+    cluster.require_memory(system.needed_memory_mb)
+    cluster.precheck()
+    vocabulary = workload.vocabulary if own_clients else vocabulary_of(workload, system, cluster)
+    _require_final_read(workload, vocabulary)
+    _require_spreadable(plan, system, cluster, vocabulary)
+    workload = _derived(workload, plan, cluster, readers)
+    schedule = _schedule(plan, system, cluster, nemeses, optional)
+    load = Load(
+        seed=plan.seed,
+        nodes=cluster.topology.client_nodes,
+        concurrency=plan.concurrency,
+        time_limit_s=plan.time_limit_s,
+        rate_hz=plan.rate_hz,
+        params=plan.parameters,
+        functions=frozenset(vocabulary.functions),
+        contended=plan.contended,
+    )
+    load, level, unpromised = with_level(system, workload, load, cluster.topology)
+    if own_clients is not None:
+        own_clients.precheck(load, cluster)
+    always = _always(system, cluster)
+    spare = _spare_kinds(plan, nemeses, optional)
+    required = _required_faults(plan, nemeses, spare)
+    checkers = _checkers(plan, system, workload, load, always=always, required_faults=required)
+    with plugin_code(f"{plan.workload}: setup"):
+        workload.setup(load)  # reports invalid parameters before there are hosts
+    warnings = (
+        *warnings_of(system, *parts_of(system).values(), *nemeses.values(), *checkers),
+        *near_misses,
+        *filter(None, [why_only_here(plan.names())]),
+        *mounts_left_out(system, cluster).values(),
+    )
+    facts: dict[str, Value] = {} if level is None else {FACT: level.to_value()}
+    facts |= {**contention, **_plan_facts(plan, workload, cluster)}
+    if has_users_workload and isinstance(workload, NewKeys):
+        facts[OLD_DATA] = True
+    if unpromised is not None:
+        names = {adapted(checker).name for checker in workload.checkers(load)} - {
+            *ALWAYS,
+            *plan.checkers,
+        }
+        facts[UNPROMISED] = dict.fromkeys(sorted(names), unpromised)
+        warnings += (f"{unpromised}: an anomaly makes the run unknown, not invalid",)
+    experiment = Experiment(
+        plan=plan,
+        cluster=cluster,
+        system=system,
+        workload=workload,
+        has_users_workload=has_users_workload,
+        tolerates_old_data=workload.tolerates_old_data or not has_users_workload,
+        own_clients=own_clients,
+        vocabulary=vocabulary,
+        load=load,
+        nemeses=nemeses,
+        optional=optional,
+        schedule=schedule,
+        client_module=client_process.__name__,
+        facts={**facts, PLAN_WARNINGS: [*warnings]} if warnings else facts,
+        checkers=tuple(str(checker.name) for checker in checkers),
+        roles=cluster.topology.roles,
+        own_timeouts=own_timeouts(plan, readers, asked_nodes),
+        overtime=_overtime(plan, system, cluster, checkers, nemeses, spare=spare),
+        missing_keys=partial(_missing_keys, checkers),
+        probe=_probe,
+        unread_keys=None if own_clients else _unread_keys,
+    )
+    recipes = tuple(_recipe(checker) for checker in checkers)
+    with plugin_code(f"{plan.system}: goals"):
+        goals = goals_of(system)
+    return Prepared(
+        experiment=experiment, checkers=checkers, recipes=recipes, goals=goals, warnings=warnings
+    )
+
+
+def _probe(evidence: Evidence, bound_s: float) -> Probe | None:
+    from splitbrain.verdicts.failing_nodes import probe_of  # noqa: PLC0415 - slow
+
+    return probe_of(evidence, bound_s)
+
+
+def _unread_keys(evidence: Evidence, bound_s: float) -> UnreadKeys | None:
+    from splitbrain.verdicts.failing_nodes import unread_keys  # noqa: PLC0415 - slow
+
+    return unread_keys(evidence, bound_s)
+
+
+def _missing_keys(
+    checkers: Sequence[Checker], evidence: Evidence, keys: Sequence[Value]
+) -> Sequence[Value]:
+    from splitbrain.verdicts.missing_data import keys_to_read_again  # noqa: PLC0415 - slow
+
+    return keys_to_read_again(checkers, evidence, keys)
+
+
+def _plan_facts(plan: Plan, workload: Workload, cluster: Cluster) -> Mapping[str, Value]:
+    facts: dict[str, Value] = {}
+    if plan.rate_hz and plan.operations is None:
+        facts["rate_hz"] = plan.rate_hz
+    if workload.final_read != Workload.final_read:
+        facts[OWN_READ] = workload.final_read
+    if cluster.topology.roles:
+        facts[ROLES] = json.decode(json.encode(cluster.topology.roles))
+    return facts
+
+
+def _derived(workload: Workload, plan: Plan, cluster: Cluster, readers: int) -> Workload:
+    """Return a workload with the plan's operations or readers, and new keys if data is left."""
+    if plan.operations is not None:
+        workload = Replayed(workload, plan.operations)
+    elif readers:
+        workload = WithReaders(workload, readers)
+    # Undeclared data stays on hosts that outlive a run if they cannot show who created it.
+    may_stay = plan.observes and cluster.cluster_kind.exists_once
+    if cluster.is_attached or (may_stay and not catalog.is_builtin("system", plan.system)):
+        # The next run may follow at once, so the first key must grow faster than keys are used.
+        return NewKeys(workload, Names(time.time_ns() // 100_000))
+    return workload
+
+
+def _always(system: System, cluster: Cluster) -> Sequence[str]:
+    """Return the checkers of every run that can judge this one."""
+    applies = {
+        "logs": _has_logs(system, cluster),
+        "convergence": compares_replicas(system, cluster.topology),
+    }
+    return [name for name in (*ALWAYS, "convergence") if applies.get(name, True)]
+
+
+def cluster_for_systems(
+    name: str,
+    node_count: int,
+    options: Mapping[str, Value],
+    system: System | None = None,
+    *,
+    guesses_leader: bool = False,
+) -> Cluster:
+    """Create a cluster whose topology a system may see before there are hosts.
+
+    A system's `client` may connect at once, and the default route would take that off the machine.
+    Raises: UsageError if its nodes do not fit the system's roles.
+    """
+    cluster = catalog.cluster(name, node_count=node_count, options=options)
+    cluster.withhold_addresses()
+    system = System() if system is None else system
+    if roles := assigned(system.roles, cluster.roles, cluster.topology.nodes):
+        leading = leading_roles(system, roles, guesses=guesses_leader)
+        cluster.assign_roles(
+            {name: structs.replace(role, leader=name in leading) for name, role in roles.items()}
+        )
+    return cluster
+
+
+def vocabulary_of(workload: Workload, system: System, cluster: Cluster) -> Vocabulary:
+    """Return the operations of a workload that a system supports.
+
+    Systems declare these in `functions`; a system without it that refuses clients for all
+    operations gets only those that the workload requires.
+    Raises: UsageError if the workload requires more than the system supports.
+    """
+    whole = workload.vocabulary
+    spare = frozenset(workload.optional)
+    functions = system.functions
+    if implemented(workload.process) and not whole.functions:
+        return _all_operations(workload, system, cluster)
+    if functions is not None:
+        lacking = set(whole.functions) - set(functions)
+        needed = sorted(lacking - spare)
+        if needed:
+            raise UsageError(
+                f"the workload {workload.name!r} needs the operation {needed[0]!r}, and the system "
+                f"{system.name!r} has {', '.join(sorted(functions)) or 'none'}",
+                advice=_workload_advice(functions),
+            )
+        whole = whole.without(lacking)
+    less = whole.without(spare)
+    try:
+        _require_client(system, cluster, whole)
+    except UsageError as error:
+        if less == whole or isinstance(error, PluginError):
+            raise
+        _require_client(system, cluster, less)
+        return less
+    return whole
+
+
+def _all_operations(workload: Workload, system: System, cluster: Cluster) -> Vocabulary:
+    """Return the vocabulary of a workload that names none.
+
+    Raises: UsageError if the system needs the names, as ours do to choose a data type.
+    """
+    advice = 'name the operations in the workload: `vocabulary = Vocabulary.of("read", "write")`'
+    if not is_users(system):
+        raise UsageError(f"the workload {workload.name!r} has no vocabulary", advice=advice)
+    whole = Vocabulary.of(*sorted(system.functions or ()))
+    try:
+        _require_client(system, cluster, whole)
+    except (ContractError, PluginError):
+        raise
+    except UsageError as error:
+        raise UsageError(str(error), advice=advice) from error
+    return whole
+
+
+def _require_final_read(workload: Workload, vocabulary: Vocabulary) -> None:
+    if implemented(workload.final) or not vocabulary.functions:
+        return
+    if (f := workload.final_read) not in vocabulary:
+        raise UsageError(
+            f"the workload {workload.name!r} has no operation {f!r} for its final reads",
+            advice=f"set `final_read` to one of {', '.join(vocabulary.functions)}",
+        )
+
+
+def _workload_advice(functions: Collection[str]) -> str:
+    """Return how to choose a workload that needs only these operations."""
+    fitting = []
+    for name in catalog.WORKLOADS:
+        workload = catalog.workload(name)
+        spare = frozenset(workload.optional)
+        if set(workload.vocabulary.functions) - spare <= set(functions):
+            fitting.append(name)
+    if not fitting:
+        return "no built-in workload fits: name your own with --workload or `default_workload`"
+    advice = (
+        f'use --workload {fitting[0]}, or set `default_workload = "{fitting[0]}"` in the system'
+    )
+    if len(fitting) > 1:
+        advice += f" (it also has the operations of {', '.join(fitting[1:])})"
+    return advice
+
+
+def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) -> None:
+    """Create clients before there are hosts, so that the system's refusal is reported early.
+
+    The system may need its hosts first; other errors are therefore ignored.
+    """
+    if isinstance(cluster, SimulatedCluster):
+        with plugin_code(system.name):
+            client_cores(system, vocabulary, cluster.topology)
+        return
+    try:
+        system.client(vocabulary, cluster.topology)
+    except UsageError:
+        raise
+    except ESCAPES:
+        logger.debug("no clients before there are hosts", exc_info=True)
+
+
+def share_memory(system: System, workload: Workload, vocabulary: Vocabulary) -> bool:
+    """Return whether the clients of a run must be in one process."""
+    return bool(implemented(workload.clients) or system.clients_share(vocabulary))
+
+
+def _require_spreadable(
+    plan: Plan, system: System, cluster: Cluster, vocabulary: Vocabulary
+) -> None:
+    """Refuse several client processes if the clients share memory."""
+    if plan.client_processes == 1 or cluster.cluster_kind.is_simulated:
+        return
+    if share_memory(system, catalog.workload(plan.workload), vocabulary):
+        message = f"the clients of {system.name} share memory in the workload {plan.workload}"
+        raise UsageError(message, advice="leave --client-processes out")
+
+
+def _require_limits(plan: Plan) -> None:
+    times = ("patient_timeout_s", "reader_timeout_s", "failover_s")
+    own = dict.fromkeys(times, LIMITS["operation_timeout_s"])
+    for name, (least, most) in {**LIMITS, **own}.items():
+        value = getattr(plan, name)
+        if value is not None and not least <= value <= most:
+            raise UsageError(f"{name} must be from {least:g} to {most:g}, not {value:g}")
+    if plan.drawing not in ALL_DRAWINGS:
+        raise UsageError(f"drawing must be one of {', '.join(ALL_DRAWINGS)}, not {plan.drawing!r}")
+
+
+def _require_planted(plan: Plan) -> None:
+    """Refuse a plan that names a bug without any option of it: its run would not have the bug."""
+    if plan.bug is None:
+        return
+    options = catalog.bug(plan.bug).options
+    if not options.keys() & plan.options.keys():
+        message = f"the plan names the bug {plan.bug!r} without enabling it"
+        advice = "create it with catalog.plan_of_bug, or copy the bug's options"
+        raise UsageError(message, advice=advice)
+
+
+def _nemeses(
+    plan: Plan, system: System, cluster: Cluster
+) -> tuple[Mapping[str, Nemesis], frozenset[str]]:
+    """Return the nemeses that a plan names or its faults need, and the optional kinds."""
+    names, optional = catalog.expanded(plan.nemeses)
+    later = [name for name in names if name in optional and name in catalog.PACKAGED_SINCE]
+    found = dict(by_kind(catalog.nemesis(name) for name in names if name not in later))
+    # Kinds that packages got later change only the faults of plans in which they can take hold.
+    useful = [
+        kind for kind in later if kind not in found and _is_useful(kind, plan, system, cluster)
+    ]
+    added = useful if useful or found else later  # the run says why none of them works
+    found |= {kind: catalog.nemesis(kind) for kind in added}
+    faults = list(plan.schedule or ()) + [item.fault for item in plan.resolved or ()]
+    for fault in faults:
+        if fault.kind not in found:
+            with naming_fault(fault):
+                found[fault.kind] = catalog.nemesis(fault.kind)
+    return found, optional.difference(later).union(added) - {fault.kind for fault in faults}
+
+
+def _is_useful(kind: str, plan: Plan, system: System, cluster: Cluster) -> bool:
+    """Return whether the plan's packages have a kind, and the system has what it acts on."""
+    if catalog.PACKAGED_SINCE[kind] > plan.package_edition or cluster.cluster_kind.is_simulated:
+        return False
+    nemesis = cast("NodeFault[Any]", catalog.nemesis(kind))
+    if cluster.is_attached and nemesis.changes_programs:  # their owner has to ask for that
+        return False
+    with plugin_code(plan.system):
+        testbed = make_testbed(system, cluster)
+    return getattr(testbed, nemesis.facet) is not None
+
+
+def _schedule(
+    plan: Plan,
+    system: System,
+    cluster: Cluster,
+    nemeses: Mapping[str, Nemesis],
+    optional: frozenset[str],
+) -> Schedule:
+    """Return the schedule of the plan, or draw one, and check that all its faults can be used.
+
+    For real hosts, unsupported faults are known only during the run, which leaves them out.
+    """
+    available = dict(nemeses)
+    if isinstance(cluster, SimulatedCluster):
+        with plugin_code(plan.system):
+            cluster.deploy(require_simulated(system), plan.seed)
+        with plugin_code(f"the nemeses {', '.join(nemeses)}"):
+            for kind in left_out(nemeses, optional, make_testbed(system, cluster), cluster):
+                del available[kind]
+    if plan.resolved is not None:
+        require_resolved(plan.resolved, nemeses, system, cluster)
+        return Schedule(tuple(item.fault for item in plan.resolved))
+    schedule = plan.schedule or Schedule(())
+    if _is_drawn(plan) and not plan.plays_scenarios:
+        for branch in schedule:
+            plan = replace(plan, seed=Branch().read_parameters(branch).seed)
+        kinds = [nemesis for kind, nemesis in available.items() if kind != BRANCH]
+        schedule = Schedule((*schedule, *_drawn(plan, system, cluster, kinds)))
+    require_faults(schedule, nemeses, system, cluster, plan.seed)
+    return schedule
+
+
+def _is_drawn(plan: Plan) -> bool:
+    """Return whether the faults of a plan are drawn: it has none, or only a branch."""
+    return plan.resolved is None and (plan.schedule is None or plan.schedule.kinds == (BRANCH,))
+
+
+def _drawn(plan: Plan, system: System, cluster: Cluster, nemeses: Sequence[Nemesis]) -> Schedule:
+    """Return random faults for a plan."""
+    return draw(plan.drawing, nemeses, plan.seed, draw_context(plan, system, cluster))
+
+
+def failover_of(system: System) -> float:
+    """Return how long a system needs to fail over, on plain hardware."""
+    return failover_s(system.facts, recovery_bound_s(system.facts))
+
+
+def _overtime(
+    plan: Plan,
+    system: System,
+    cluster: Cluster,
+    checkers: Sequence[Checker],
+    nemeses: Mapping[str, Nemesis],
+    *,
+    spare: frozenset[str],
+) -> Overtime | None:
+    """Return what a load needs to go on after its time limit; None if it must not."""
+    from splitbrain.checkers.every_run.stats import Stats  # noqa: PLC0415 - slow
+
+    if not (plan.overtime and nemeses) or plan.operations is not None or BRANCH in nemeses:
+        return None
+    context, is_drawn = draw_context(plan, system, cluster), _is_drawn(plan)
+
+    def episodes(available: Sequence[Nemesis], pace: float) -> Episodes:
+        kinds = available if is_drawn else ()
+        return FailoverEpisodes(kinds, plan.seed, replace(context, pace=pace))
+
+    floor = max((item.floor_during for item in checkers if isinstance(item, Stats)), default=0)
+    all_stop = all(STOPPING & declared_effects(nemesis) for nemesis in nemeses.values())
+    can_answer = len(context.nodes) > 1 or not all_stop
+    return Overtime(
+        episodes=episodes,
+        replaces_schedule=is_drawn and plan.drawing == FOR_FAILOVER,
+        failover_s=context.failover_s,
+        floor=floor if can_answer else 0,
+        optional=spare,
+    )
+
+
+def draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
+    """Return what nemeses may know when they draw faults for a plan."""
+    interval = {} if plan.interval_s is None else {"interval_s": plan.interval_s}
+    powers = {"primaries"} if implemented(system.primaries) or plan.observes else set()
+    if clients_reason(make_testbed(system, cluster)) is None:
+        powers.add("clients")
+    return DrawContext(
+        nodes=cluster.topology.nodes,
+        time_limit_s=plan.time_limit_s,
+        powers=frozenset(powers),
+        events=tuple(structs.replace(goal.condition, count=1) for goal in goals_of(system)),
+        commands=tuple(system.admin_commands),
+        failover_s=plan.failover_s or failover_of(system),
+        roles=cluster.topology.roles,
+        aims=_aims(plan, cluster),
+        clients=plan.concurrency,
+        **interval,
+    )
+
+
+def _aims(plan: Plan, cluster: Cluster) -> Mapping[str, Sequence[str]]:
+    """Return the roles that each kind aims at. Raises: UsageError for one that does not exist."""
+    aims: dict[str, list[str]] = {}
+    for name, role in map(split_aim, plan.nemeses):
+        if role is not None:
+            named(role, cluster.topology.roles)
+            for one in catalog.expanded([name])[0]:
+                aims.setdefault(catalog.nemesis(one).kind, []).append(role)
+    return aims
+
+
+def drawn_later(
+    plan: Plan, system: System, cluster: Cluster, nemeses: Mapping[str, Nemesis], passed_s: float
+) -> Schedule:
+    """Return random faults for the rest of a run, of the kinds that its plan names.
+
+    passed_s: time since the load began, from which the times of faults count.
+    """
+    left = replace(plan, time_limit_s=max(1.0, plan.time_limit_s - passed_s))
+    kinds = sorted({*catalog.expanded(plan.nemeses)[0]} & nemeses.keys())
+    if not kinds:
+        return Schedule(())
+    faults = _drawn(left, system, cluster, [nemeses[kind] for kind in kinds])
+
+    def moved(fault: Fault) -> Fault:
+        start = fault.start
+        if isinstance(start, At):
+            start = structs.replace(start, s=start.s + passed_s)
+        elif isinstance(start, After):
+            start = structs.replace(start, fault=f"later-{start.fault}")
+        elif start.after is not None:
+            start = structs.replace(start, after=f"later-{start.after}")
+        if isinstance(target := fault.target, dict):
+            references = target.keys() & {"same", "others"}
+            target = target | {name: f"later-{target[name]}" for name in references}
+        return structs.replace(fault, id=f"later-{fault.id}", start=start, target=target)
+
+    return Schedule(tuple(map(moved, faults)))
+
+
+def _spare_kinds(plan: Plan, nemeses: Collection[str], optional: frozenset[str]) -> frozenset[str]:
+    """Return the kinds that need not take hold: all, if the kinds themselves are drawn."""
+    draws_kinds = _is_drawn(plan) and plan.drawing in (*DRAWINGS[1:], CATCH_UP)
+    return frozenset(nemeses) - {BRANCH} if draws_kinds or plan.scenarios else optional
+
+
+def _required_faults(
+    plan: Plan, nemeses: Mapping[str, Nemesis], optional: frozenset[str]
+) -> Mapping[str, Value]:
+    """Return the parameters of the checker `faults`: the kinds that must have been injected.
+
+    Of the optional kinds one is enough.
+    """
+    return {
+        "enough": ENOUGH_FAULTS if plan.scenarios else None,
+        "kinds": [*sorted(nemeses.keys() - optional - {BRANCH})],
+        "of_package": [*sorted(optional)]
+        if _is_drawn(plan) or (plan.scenarios and plan.kinds())
+        else [],
+    }
+
+
+def _checkers(
+    plan: Plan,
+    system: System,
+    workload: Workload,
+    load: Load,
+    *,
+    always: Sequence[str],
+    required_faults: Mapping[str, Value],
+) -> tuple[Checker, ...]:
+    """Return the checkers of the workload, of every run, of the system, and the requested ones.
+
+    always: those of every run. required_faults: the parameters of the checker `faults`.
+    Raises: UsageError or ContractError for one that cannot be used, or a name that is taken.
+    """
+    checkers: dict[str, Checker] = {}
+    known = {"faults": required_faults, "logs": _log_lines(system)}
+    known["stats"] = {"floor_during": workload.floor.during, "floor_after": workload.floor.after}
+    with plugin_code(f"{plan.workload}: checkers"):
+        for given in workload.checkers(load):
+            checker = CheckerAdapter.of(given, plan.workload)
+            if checker.name in checkers:
+                raise ContractError(f"{plan.workload}: two checkers are named {checker.name!r}")
+            checkers[checker.name] = checker
+    own = [*map(str, system.checkers), *system.judged_by(plan.workload, plan.parameters)]
+    if system.availability is not None:
+        own.append("availability")
+    for name in dict.fromkeys((*always, *own, *plan.checkers)):
+        if name in checkers:
+            continue
+        built = catalog.checker(name, known.get(name, {}))
+        if built.name in checkers:
+            raise UsageError(f"{name}: there is another checker named {built.name!r}")
+        checkers[built.name] = built
+    return tuple(checkers.values())
+
+
+def _log_lines(system: System) -> Mapping[str, Value]:
+    """Return the parameters of the checker `logs`: the patterns that the system declares."""
+    lines = system.log_lines
+    if lines is None:
+        return {}
+    return {"alarming": list(lines.alarming), "ordinary": list(lines.ordinary)}
+
+
+def _has_logs(system: System, cluster: Cluster) -> bool:
+    """Return whether there are logs to collect: an attached system may declare none."""
+    if not cluster.is_attached:
+        return True
+    with plugin_code(f"{system.name}: daemons"):
+        specs = daemons_of(system, cluster)
+    return any(cluster.log_paths(node, spec) for node in specs for spec in specs[node])
+
+
+def _recipe(checker: Checker) -> Value:
+    with plugin_code(f"the checker {checker.name!r}: parameters"):
+        parameters = checker.parameters()
+        return {"name": checker.name, "parameters": require_value(dict(parameters))}

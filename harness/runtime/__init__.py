@@ -1,1 +1,0 @@
-"""Runs a test: lifecycle, interpreters, fault schedulers and evidence collection."""

@@ -1,0 +1,1 @@
+"""From evidence to a verdict: runs the checkers, and then applies the table in `rules`."""

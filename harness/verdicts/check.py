@@ -1,0 +1,329 @@
+"""Checks stored runs again, and histories that other programs recorded.
+
+A run names its checkers; only built-in ones are created again, so that checking another user's run
+imports none of their code.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import cast
+
+from splitbrain import catalog
+from splitbrain.core.errors import StoreError, UsageError
+from splitbrain.core.evidence import Evidence, MissingEvidence, from_history
+from splitbrain.core.history import History
+from splitbrain.core.journal import INTERRUPTED
+from splitbrain.core.names import did_you_mean
+from splitbrain.core.resource_limits import USUAL, Limits, within
+from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.value import Value
+from splitbrain.core.verdict import Checker, Verdict, valid
+from splitbrain.formats.imported import Imported
+from splitbrain.formats.read import read_history
+from splitbrain.formats.recognize import history_in
+from splitbrain.references import passing
+from splitbrain.store.expected_files import disk_bytes
+from splitbrain.store.reading import named, read_json_file, readable
+from splitbrain.store.result_file import (
+    RESULT,
+    StoredResult,
+    result_from_value,
+    result_if_readable,
+    result_to_value,
+)
+from splitbrain.store.run_directory import RunDirectory, StoredRun, is_run, load_run
+from splitbrain.verdicts.case import Case
+from splitbrain.verdicts.chosen_model import has_own_state, require_model
+from splitbrain.verdicts.files.final_reads import with_final_facts
+from splitbrain.verdicts.files.history_file import check_file
+from splitbrain.verdicts.files.meanings import IGNORED, MEANINGS
+from splitbrain.verdicts.judge import STREAMED, judge_all, judge_run, overall
+from splitbrain.verdicts.lost_evidence import (
+    missing_checkers,
+)
+from splitbrain.verdicts.options import (
+    INITIAL,
+    CheckOptions,
+    Recipes,
+    build_checker,
+    checkers_for,
+    facts_for,
+    with_facts,
+)
+from splitbrain.verdicts.rules import Rule
+
+CHECKERS = "checkers.json"
+
+
+def check_path(path: Path, options: CheckOptions, imported: Imported | None = None) -> RunResult:
+    """Check a stored run or a foreign history. imported: the history, if it was already read.
+
+    Raises: UsageError if it cannot be read, including MalformedHistoryError with file and line.
+    """
+    with readable(path):
+        if is_run(path):
+            limits = _for_run(options.limits, path)
+            return _check_run(path, dataclasses.replace(options, limits=limits))
+        return check_file(history_in(path) if path.is_dir() else path, options, imported)
+
+
+def judge(
+    evidence: Evidence | History, checker: str | type[object] | Checker, **parameters: object
+) -> Verdict:
+    """Check a history, or other evidence, with one checker: a name, a class or an instance.
+
+    parameters: of the checker, and `initial`, the value of every key before the first operation.
+    For a bare history it defaults to null. A history in which nothing was observed is unknown.
+    Raises: UsageError for an unknown checker or parameter.
+    """
+    if isinstance(evidence, History):
+        evidence = from_history(evidence, initial=None)
+    if checker == "linearizable" and isinstance(model := parameters.get("model"), type):
+        parameters["model"] = model()
+    given = cast("dict[str, Value]", parameters)
+    with passing(to_children=False) as name_of:
+        name = name_of(checker)
+        if INITIAL in given and catalog.is_builtin("checker", name):
+            evidence = with_facts({INITIAL: given.pop(INITIAL)}, evidence)
+        built = catalog.checker(name, given)
+    (verdict,) = judge_all([built], evidence).values()
+    return verdict
+
+
+def require_options(options: CheckOptions) -> None:
+    """Check that the options are valid, whatever the path.
+
+    Raises: UsageError for an unknown checker or model, ContractError for a checker that breaks its
+    contract.
+    """
+    for name, meaning in options.fields.items():
+        if meaning not in (*MEANINGS, IGNORED):
+            known = f"{', '.join(MEANINGS)} or {IGNORED}"
+            raise UsageError(f"--field {name}={meaning}: the meaning of a field is {known}")
+    if options.model is not None:
+        require_model(options.model, options.checkers)
+        if INITIAL in options.facts and has_own_state(options.model):
+            message = f"--initial is for registers: the model {options.model} has its own `initial`"
+            raise UsageError(message)
+    if options.consistency is not None and not options.checkers:
+        from splitbrain.checkers.transactions.levels import LEVELS, REGISTERS  # noqa: PLC0415 - slow to import
+
+        levels = {*LEVELS, *REGISTERS}
+        if options.consistency not in levels:
+            listed = did_you_mean(options.consistency, sorted(levels))
+            raise UsageError(f"there is no consistency level {options.consistency!r}; {listed}")
+    for name in options.checkers:
+        build_checker(name, {}, options)
+
+
+def show_path(path: Path, limits: Limits = USUAL) -> RunResult:
+    """Return a stored run with its verdicts; a run that was never judged is unknown."""
+    with readable(path), within(_for_run(limits, path), path):
+        stored = load_run(path)
+    if stored.result is None:
+        why = f"the run was not judged: do it now with `splitbrain check {path}`"
+        return _unjudged(stored, why, {})
+    with named(path / RESULT):
+        before = result_from_value(stored.result)
+    is_cut = _phases(stored)[-1:] != ["done"]
+    case = dataclasses.replace(
+        _case(stored, before),
+        verdicts=before.verdicts,
+        has_ended=before.status is overall(before.verdicts),  # else it was judged as unfinished
+        also_missing=(MissingEvidence("the end of the journal is missing", None),)
+        if is_cut
+        else (),
+    )
+    return dataclasses.replace(
+        judge_run(case),
+        goals=before.goals,
+        trace_hash=before.trace_hash,
+        repetitions=before.repetitions,
+    )
+
+
+def watch_path(path: Path) -> RunResult:
+    """Return the state of a run that is still in progress, with violations proved so far.
+
+    Only linearizability is checked: later operations cannot remove its violations.
+    Raises: UsageError naming the file that cannot be used.
+    """
+    with readable(path), within(USUAL, path):
+        stored = load_run(path)
+    verdicts: dict[str, Verdict] = {}
+    recipes = dict(_recipes(path)) if stored.evidence.history else {}
+    if STREAMED in recipes:
+        checker = build_checker(STREAMED, recipes[STREAMED], CheckOptions(limits=USUAL))
+        found = judge_all([checker], stored.evidence)
+        verdicts = {name: verdict for name, verdict in found.items() if verdict.anomalies}
+    return _unjudged(stored, "the run is still in progress", verdicts)
+
+
+def export_history(
+    source: Path,
+    target: Path,
+    *,
+    key: str | None = None,
+    failed_cas: str | None = None,
+    limits: Limits = USUAL,
+) -> tuple[int, tuple[str, ...]]:
+    """Write the history of a stored run or a foreign file to another file.
+
+    key: write only the operations on this key, without their key. Return the number of operations,
+    and a line for each thing that the format cannot express, or that other tools interpret
+    differently.
+    Raises: UsageError if the source cannot be read or the target has an unknown format, StoreError
+    if it cannot be written.
+    """
+    from splitbrain.formats.export import history_of_key, require_writable, write_history  # noqa: PLC0415
+
+    require_writable(target)
+    with readable(source), within(limits, source):
+        if is_run(source):
+            evidence = load_run(source).evidence
+        else:
+            file = history_in(source) if source.is_dir() else source
+            imported = with_final_facts(file, read_history(file, failed_cas=failed_cas))
+            evidence = from_history(imported.history, **imported.facts)
+    history = evidence.history
+    assert history is not None
+    if key is not None:
+        history = history_of_key(history, key)
+    return len(history), write_history(history, target, evidence.facts)
+
+
+def _for_run(limits: Limits, path: Path) -> Limits:
+    try:
+        return limits.for_run(disk_bytes(path))
+    except OSError:  # reading the run says what is wrong with it
+        return limits
+
+
+def _check_run(path: Path, options: CheckOptions) -> RunResult:
+    with within(options.limits, path):
+        stored = load_run(path)
+        expected = stored.evidence.expected
+        stored = dataclasses.replace(stored, evidence=with_facts(options.facts, stored.evidence))
+        has_recipes = expected is None or bool(_named(path))
+        checkers, refused = checkers_for(_recipes(path) if has_recipes else [], options, path)
+    facts = facts_for(stored.evidence.facts, options, checkers)
+    evidence = dataclasses.replace(stored.evidence, facts=facts)
+    before = result_if_readable(stored.result)
+    is_same = options == CheckOptions(limits=options.limits, minimize=options.minimize)
+    case = dataclasses.replace(
+        _case(stored, before),
+        evidence=evidence,
+        verdicts=refused,
+        is_partial=bool(options.checkers),
+        earlier=before.verdicts if before is not None and is_same else {},
+        notes=(*stored.warnings, *_unfinished(stored)),
+    )
+    result = judge_run(case, checkers)
+    if before is not None:
+        left_out = _left_out(before.verdicts, result.verdicts) if options.checkers else ()
+        result = dataclasses.replace(
+            result, goals=before.goals, warnings=(*left_out, *result.warnings)
+        )
+    if not options.checkers and not options.facts and stored.result is None:
+        result = _keep(RunDirectory(path), result)
+    if not options.minimize:
+        return result
+    from splitbrain.verdicts.files.minimize import with_minimal_histories  # noqa: PLC0415 - slow to import
+
+    return with_minimal_histories(result, checkers)
+
+
+def _left_out(earlier: Mapping[str, Verdict], verdicts: Mapping[str, Verdict]) -> Iterator[str]:
+    """Yield a warning if `--checker` has replaced checkers that had judged the run."""
+    names = [
+        name if verdict.valid else f"{name} ({verdict.status})"
+        for name, verdict in earlier.items()
+        if name not in verdicts and verdict.judges
+    ]
+    if names:
+        yield f"this verdict leaves out the run's own checkers: {', '.join(names)}"
+
+
+def _keep(run: RunDirectory, result: RunResult) -> RunResult:
+    """Store the verdicts of a run that was never judged; return them even if that fails."""
+    try:
+        run.write_json(RESULT, result_to_value(result))
+    except StoreError as error:
+        return dataclasses.replace(
+            result, notes=(*result.notes, f"the result was not stored: {error}")
+        )
+    return result
+
+
+def _case(stored: StoredRun, before: StoredResult | None) -> Case:
+    """Return a stored run with how it ended: as its result says, else as its journal does."""
+    phases, names = stored.evidence.phases, _phases(stored)
+    is_done = names[-1:] == ["done"]
+    reason = phases[-1][1].reason if phases and is_done else None
+    case = Case(
+        label=stored.path.name if stored.plan is None else _label(stored.plan),
+        path=stored.path,
+        evidence=stored.evidence,
+        plan=stored.plan,
+        schedule=stored.schedule,
+        notes=stored.warnings,
+        failure=None if reason == INTERRUPTED else reason,
+        interrupted=reason == INTERRUPTED,
+        has_ended=is_done and "final" in names and reason is None,
+        lost_checkers=missing_checkers(stored.evidence.expected, _named(stored.path)),
+    )
+    if before is None:
+        return case
+    return dataclasses.replace(
+        case, failure=before.failure, refused=before.refused, interrupted=before.interrupted
+    )
+
+
+def _unjudged(stored: StoredRun, why: str, found: Mapping[str, Verdict]) -> RunResult:
+    """Return the result of a run that has none yet, so that its evidence may be still to come."""
+    case = dataclasses.replace(
+        _case(stored, None),
+        evidence=dataclasses.replace(stored.evidence, expected=None),
+        verdicts={"run": Rule.NOT_CHECKED.apply(valid(), why), **found},
+        is_partial=True,
+    )
+    return dataclasses.replace(judge_run(case), evidence=stored.evidence)
+
+
+def _unfinished(stored: StoredRun) -> Iterator[str]:
+    """Yield the last phase of a run that has not ended: its controller was killed or still runs."""
+    phases = _phases(stored)
+    if phases and phases[-1] != "done":
+        yield f"the run did not end: its last recorded phase is {phases[-1]}"
+
+
+def _phases(stored: StoredRun) -> Sequence[str]:
+    return [phase.name for _, phase in stored.evidence.phases or ()]
+
+
+def _named(path: Path) -> frozenset[str]:
+    return (
+        frozenset(name for name, _ in _recipes(path)) if (path / CHECKERS).exists() else frozenset()
+    )
+
+
+def _recipes(path: Path) -> Recipes:
+    file = path / CHECKERS
+    if not file.exists():
+        return [("linearizable", {})]
+    value = read_json_file(file)
+    recipes: list[tuple[str, Mapping[str, Value]]] = []
+    for item in value if isinstance(value, list) else [None]:
+        parameters = item.get("parameters") if isinstance(item, dict) else None
+        if not isinstance(item, dict) or not isinstance(parameters, dict):
+            raise UsageError(f"{file} is not a list of checkers with their parameters")
+        recipes.append((str(item.get("name")), parameters))
+    return recipes
+
+
+def _label(plan: Plan) -> str:
+    """Return the names of system and workload; for a reference, the part after the colon."""
+    return f"{plan.system.rpartition(':')[2]} {plan.workload.rpartition(':')[2]}"

@@ -1,0 +1,89 @@
+"""Checks many paths, one after the other or in parallel."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from splitbrain.core.errors import UsageError
+from splitbrain.core.resource_limits import within
+from splitbrain.core.run import RunResult
+from splitbrain.formats.read import read_logs_of_clients
+from splitbrain.formats.time_order import CoarseTimesError
+from splitbrain.verdicts.check import check_path
+from splitbrain.verdicts.options import CheckOptions
+
+_NUMBER = re.compile(r"\d+")
+
+
+def check_paths(
+    paths: Sequence[Path],
+    options: CheckOptions,
+    *,
+    workers: int | None = None,
+    dask: str | None = None,
+    merge: bool | None = None,
+) -> Iterator[tuple[Path, Callable[[], RunResult]]]:
+    """Check paths, and yield each as soon as it is done.
+
+    merge: whether the paths are files of one history, each the log of a client; None: they are if
+    their names differ only in numbers, their processes differ, and each event has a time. workers:
+    number of processes; None: only this one. dask: address of a Dask scheduler whose workers are
+    used; the files are sent there, and files written next to them are sent back.
+    Raises: UsageError when the cluster cannot be used.
+    """
+    is_alike = merge is None and _have_names_of_clients(paths)
+    if merge:
+        yield paths[0], partial(check_path, paths[0], _as_one(paths, options))
+        return
+    whole = _check_of_all(paths, options) if is_alike else None
+    if whole is not None:
+        yield paths[0], whole
+        return
+    options = replace(options, is_perhaps_part=is_alike)
+    if dask is not None or workers is not None:
+        from splitbrain.verdicts import check_on_workers  # noqa: PLC0415 - most checks need none
+
+        if dask is not None:
+            yield from check_on_workers.of_dask(paths, options, dask)
+        else:
+            yield from check_on_workers.of_this_machine(paths, options, workers)
+    else:
+        for path in paths:
+            yield path, partial(check_path, path, options)
+
+
+def _have_names_of_clients(paths: Sequence[Path]) -> bool:
+    """Return whether files are named like parts of one history: `client-0.jsonl client-1.jsonl`."""
+    names = {path.parent / _NUMBER.sub("#", path.name) for path in paths}
+    return len(set(paths)) > 1 and len(names) == 1 and all(path.is_file() for path in paths)
+
+
+def _as_one(paths: Sequence[Path], options: CheckOptions) -> CheckOptions:
+    return replace(options, more_files=tuple(paths[1:]))
+
+
+def _check_of_all(paths: Sequence[Path], options: CheckOptions) -> Callable[[], RunResult] | None:
+    """Return a check of files that are parts of one history, judging by their processes and times.
+
+    None if they are separate histories.
+    """
+    imported = None
+    try:
+        with within(options.limits, paths[0]):
+            imported = read_logs_of_clients(
+                paths,
+                failed_cas=options.failed_cas,
+                is_certain=False,
+                for_own_code=options.has_own_code,
+            )
+        if imported is None:
+            return None
+    except CoarseTimesError:
+        pass  # `check_path` refuses them together, with this reason
+    except UsageError:
+        return None  # each file is then refused with its own reason
+    return partial(check_path, paths[0], _as_one(paths, options), imported)

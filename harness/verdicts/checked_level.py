@@ -1,0 +1,105 @@
+"""Chooses the consistency level that a run is checked for.
+
+A level that the user names takes precedence, then what the system guarantees under its settings,
+then the workload's default.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from splitbrain.catalog.contracts import plugin_code
+from splitbrain.core.errors import ContractError, UsageError
+from splitbrain.core.guarantee import ANY_VERSION, CheckedLevel, Guarantee, Source
+from splitbrain.core.host import Topology
+from splitbrain.core.system import System
+from splitbrain.core.value import Value
+from splitbrain.core.workload import Load
+from splitbrain.verdicts.options import Recipe
+from splitbrain.workloads.keyed import WITH_LINEARIZABLE_WRITES
+from splitbrain.workloads.workload import Workload
+
+_PARAMETERS: Mapping[str, str] = {
+    "list-append": "consistency",
+    "set": "consistency",
+    "counter": "consistency",
+    "queue": "model",
+    "monotonic": "order",
+}
+"""The parameter of each checker that takes the level of the workload with the same name."""
+_OF_REGISTERS: Mapping[str, Recipe] = {
+    "sequential": ("sequential", {}),
+    "regular": ("regular", {}),
+    "eventual": ("staleness", {"k": ANY_VERSION}),
+    **{
+        level: ("linearizable-writes", {"reads": reads})
+        for level, reads in WITH_LINEARIZABLE_WRITES.items()
+    },
+}
+
+
+def with_level(
+    system: System, workload: Workload, load: Load, topology: Topology
+) -> tuple[Load, CheckedLevel | None, str | None]:
+    """Return the load with the level to check for among its parameters, and why it was chosen.
+
+    The third value says in one line that the system promises nothing that the workload checks, if
+    so. Such a run is checked for the workload's default, and its anomalies do not count.
+    Raises: ContractError if the system guarantees a level that the workload does not know.
+    """
+    parameter = workload.level_parameter
+    named = None if parameter is None else load.params.get(parameter)
+    if named is not None:
+        setting = f"{parameter}={named}"
+        return load, CheckedLevel(level=str(named), source=Source.USER, setting=setting), None
+    promised = _promise(system, workload, topology)
+    if promised is None or promised.level is None:
+        level = _level(workload, load)
+        usual = None if level is None else CheckedLevel(level=level, source=Source.DEFAULT)
+        return load, usual, None if promised is None else _not_promised(system, workload, promised)
+    if parameter is None:
+        raise _unknown_level(system, workload, promised.level, "it has no levels to choose from")
+    changed = replace(load, params={**load.params, parameter: promised.level})
+    try:
+        _level(workload, changed)
+    except UsageError as error:
+        raise _unknown_level(system, workload, promised.level, str(error)) from error
+    checked = CheckedLevel(level=promised.level, source=Source.SYSTEM, setting=promised.setting)
+    return changed, checked, None
+
+
+def _promise(system: System, workload: Workload, topology: Topology) -> Guarantee | None:
+    """Return the system's guarantee, from its method or from a fact named after the workload."""
+    with plugin_code(f"{system.name}: guarantee"):
+        promised = system.guarantee(workload.name, topology)
+    if promised is not None:
+        return promised
+    level = system.facts.get(workload.name)
+    has_levels = workload.level_parameter is not None
+    return Guarantee(level) if has_levels and isinstance(level, str) else None
+
+
+def _level(workload: Workload, load: Load) -> str | None:
+    with plugin_code(f"{workload.name}: level"):
+        return workload.level(load)
+
+
+def _not_promised(system: System, workload: Workload, promised: Guarantee) -> str:
+    under = "" if promised.setting is None else f" with {promised.setting}"
+    return f"{system.name}{under} does not promise what the workload {workload.name!r} checks"
+
+
+def _unknown_level(system: System, workload: Workload, level: str, why: str) -> ContractError:
+    message = f"{system.name} promises {level!r} to the workload {workload.name!r}: {why}"
+    return ContractError(message)
+
+
+def at_level(recipe: Recipe, facts: Mapping[str, Value]) -> Recipe:
+    """Return the recipe for an exported history, at the level that its run was checked for."""
+    level, (name, parameters) = CheckedLevel.of_facts(facts), recipe
+    if level is None:
+        return recipe
+    if name in _PARAMETERS:
+        return name, {**parameters, _PARAMETERS[name]: level.level}
+    return _OF_REGISTERS.get(level.level, recipe) if name == "linearizable" else recipe

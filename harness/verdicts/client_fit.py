@@ -1,0 +1,117 @@
+"""Recognizes a run whose client was written for another workload.
+
+Workloads share names of operations: `read` returns a number in one and a map in another. Checkers
+would take the answers of such a client for anomalies. A client does not fit if one kind of
+operation never worked: it raised an exception in the client, or all its results had the wrong type.
+Wrong results among right ones are the system's fault, and stay anomalies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+import numpy as np
+
+from splitbrain.checkers.every_run.stats import most_frequent_error
+from splitbrain.checkers.shared.compose import unlimited
+from splitbrain.checkers.shared.phrases import shown
+from splitbrain.checkers.shared.shapes import COLLECTION, NUMBER, NUMBERS, Form
+from splitbrain.core.columns import IntegerColumn, present_in
+from splitbrain.core.evidence import Evidence, Need
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.history import OK_CODE, History
+from splitbrain.core.plugin import unwrapped
+from splitbrain.core.verdict import Checker, Verdict
+from splitbrain.service.model import client_errors
+from splitbrain.verdicts.rules import Rule
+
+LEAST_OPERATIONS = Rule.UNFIT_CLIENT["operations"]
+"""One or two odd answers do not show what a client always does."""
+_READ_RESULTS: Mapping[str, Form] = {
+    **dict.fromkeys(("accounts", "counter", "monotonic"), NUMBER),
+    **dict.fromkeys(("set", "cart"), COLLECTION),
+    "bank": NUMBERS,
+}
+"""What `read` must return, by checker."""
+_OF_REGISTERS = frozenset(
+    {"linearizable", "sequential", "regular", "causal", "staleness", "deletions"}
+)
+_WRITTEN_NUMBER = Form("a number like those written", lambda text: not text.startswith("{"))
+"""Only maps are ruled out. A list may hold siblings, and for a text the checkers have a hint."""
+
+
+def with_client_fit(
+    verdicts: Mapping[str, Verdict], checkers: Sequence[Checker], evidence: Evidence
+) -> Mapping[str, Verdict]:
+    """Return the verdicts of a run; if its client does not fit, none that relies on it accuses."""
+    history = evidence.history
+    if not history:
+        return verdicts
+    reason = next(_exceptions(history), None) or next(_wrong_results(history, checkers), None)
+    if reason is None:
+        return verdicts
+    gap = Gap(GapKind.UNFIT_CLIENT, f"the client does not fit this workload: {reason}")
+    of_client = [
+        name
+        for name, checker in zip(verdicts, checkers, strict=True)
+        if {Need.HISTORY, Need.OBSERVATIONS}.intersection(checker.needs)
+    ]
+    changed = dict(verdicts)
+    for name in of_client:
+        if verdicts[name].anomalies:
+            changed[name] = Rule.UNFIT_CLIENT.discard(verdicts[name], gap.text).with_gaps([gap])
+        elif name == of_client[0]:
+            changed[name] = verdicts[name].with_gaps([gap])
+    return changed
+
+
+def unfit_reason(verdicts: Mapping[str, Verdict]) -> str | None:
+    """Return why the client of a run did not fit its workload; None if it did."""
+    gaps = (gap for verdict in verdicts.values() for gap in verdict.gaps)
+    return next((gap.text for gap in gaps if gap.kind is GapKind.UNFIT_CLIENT), None)
+
+
+def is_standard(checker: Checker) -> bool:
+    """Return whether a checker's name says what operations mean: it is ours, with our model."""
+    if not type(unwrapped(unlimited(checker))).__module__.startswith("splitbrain.checkers."):
+        return False
+    return checker.name != "linearizable" or checker.parameters()["model"] is None
+
+
+def _exceptions(history: History) -> Iterator[str]:
+    # Unpacking or converting an argument of another form raises ValueError.
+    is_value_error = [text.startswith('"ValueError') for text in history.error.dictionary]
+    raised = client_errors(history) | np.array([*is_value_error, False])[history.error.items]
+    for f in sorted(history.functions) if raised.any() else ():
+        rows = history.is_f(f)
+        error = most_frequent_error(history, rows & raised)
+        has_worked = (rows & (history.outcome == OK_CODE)).any()
+        if error is not None and not has_worked and (rows & raised).sum() >= LEAST_OPERATIONS:
+            yield f"no {f} succeeded, and {error[1]:,} ended with {error[0]}"
+
+
+def _wrong_results(history: History, checkers: Sequence[Checker]) -> Iterator[str]:
+    names = [checker.name for checker in checkers if is_standard(checker)]
+    forms = [_READ_RESULTS[name] for name in names if name in _READ_RESULTS]
+    has_numbers = isinstance(history.result, IntegerColumn)
+    if _OF_REGISTERS.intersection(names) and not has_numbers and _writes_numbers(history):
+        forms.append(_WRITTEN_NUMBER)
+    if "echo" in names:
+        pings = history.is_f("ping") & history.took_effect
+        is_number = present_in(history.result) & ~NUMBER.misfits(history.result)
+        sent_numbers = not (pings & NUMBER.misfits(history.argument)).any()
+        if sent_numbers and pings.sum() >= LEAST_OPERATIONS and not (pings & is_number).any():
+            example = shown(history.result.value(int(pings.argmax())))
+            yield f"ping must return its argument, and returned values such as {example}"
+    for form in forms:
+        reads = history.is_f("read") & history.took_effect
+        is_wrong = reads & form.misfits(history.result)
+        is_right = reads & ~is_wrong & present_in(history.result)
+        if is_wrong.sum() >= LEAST_OPERATIONS and not is_right.any():
+            example = shown(history.result.value(int(is_wrong.argmax())))
+            yield f"read must return {form.name}, and returned values such as {example}"
+
+
+def _writes_numbers(history: History) -> bool:
+    writes = history.is_f("write")
+    return bool(writes.any()) and not (writes & NUMBER.misfits(history.argument)).any()

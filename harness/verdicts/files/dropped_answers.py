@@ -1,0 +1,112 @@
+"""Reads the parts of answers that are dropped by default, though they may show a key's value.
+
+A read that fails with "key does not exist" has seen that the key is missing, and a put may return
+the value that it replaced. Neither meaning is certain, so neither accuses without its option. But
+a file is not called valid if it has an anomaly under one of them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import replace
+
+import numpy as np
+
+from splitbrain.core.columns import Booleans, Column, iterate
+from splitbrain.core.history import FAIL_CODE, OK_CODE, OPEN, History
+from splitbrain.core.operation import Outcome
+from splitbrain.core.value import Value, canonical, same
+from splitbrain.verdicts.files.misfit import named
+
+ON_REGISTERS = frozenset({"read", "write", "cas", "append", "delete"})
+
+# Maelstrom's codes are 20 and 22. "Not found" must stand alone, or a leader may be what is missing.
+_NO_SUCH_KEY = re.compile(
+    r"^\W*20\W*(?:$|['\",])|\bcode\W+20\b|no.?such.?key|(?:err|\b)no.?key\b"
+    r"|key(?: \S+ |.?)(?:not.?found|does.?n.?t.?exist)|^\W*(?:404\W*)?(?:err)?not.?found\W*(?:$|,)",
+    re.IGNORECASE,
+)
+_OTHER_VALUE = re.compile(
+    r"^\W*22\W*(?:$|['\",])|\bcode\W+22\b|precondition.?failed", re.IGNORECASE
+)
+
+
+def has_telling_errors(history: History) -> bool:
+    """Return whether an error says that a key was missing, or held another value."""
+    return bool((_found_no_key(history) | _found_other_value(history)).any())
+
+
+def with_observed_errors(history: History, initial: Value) -> History:
+    """Return the history with such errors as reads of a missing key, and as refusals."""
+    no_key, other_value = _found_no_key(history), _found_other_value(history)
+    operations = list(history)
+    for row in np.flatnonzero(no_key | other_value):
+        answered = replace(operations[row], outcome=Outcome.OK, error=None)
+        if no_key[row]:
+            operations[row] = replace(answered, f="read", argument=None, result=initial)
+        else:
+            operations[row] = replace(answered, applied=False)
+    return History.of(operations)
+
+
+def may_return_previous(history: History, answers: Column) -> bool:
+    """Return whether most answers to writes are values of their key, unlike "OK" or revisions."""
+    if not ON_REGISTERS.issuperset(history.functions):
+        return False
+    written = times_written(history)
+    is_written = [
+        canonical([operation.key, answer]) in written
+        for operation, answer in zip(history, iterate(answers), strict=True)
+        if operation.f == "write"
+        and answer not in (None, "")
+        and not same(answer, operation.argument)
+    ]
+    return 2 * sum(is_written) > len(is_written)
+
+
+def with_previous_values(history: History, answers: Column, initial: Value) -> History:
+    """Return the history with each answered write as a compare-and-set from what it returned."""
+    written = times_written(history)
+    operations = list(history)
+    for row in np.flatnonzero(history.is_f("write") & history.took_effect):
+        write, previous = operations[row], answers.value(int(row))
+        if same(previous, write.argument):  # tables repeat the argument for an empty result
+            if written[canonical([write.key, previous])] > 1:
+                continue  # it may as well have replaced an equal value
+            previous = None
+        if previous is None or (previous == "" and canonical([write.key, ""]) not in written):
+            previous = initial
+        operations[row] = replace(write, f="cas", argument=[previous, write.argument])
+    return History.of(operations)
+
+
+def times_written(history: History) -> Counter[str]:
+    """Count the operations that may have stored each pair of a key and a value."""
+    written = Counter[str]()
+    for change in history.take(named(history, "write", "cas") & (history.outcome != FAIL_CODE)):
+        value = change.argument
+        if change.f == "cas" and isinstance(value, list) and value:
+            value = value[-1]
+        written[canonical([change.key, value])] += 1
+    return written
+
+
+def _found_no_key(history: History) -> Booleans:
+    return _failed_with(history, _NO_SUCH_KEY) & named(history, "read", "cas", "delete")
+
+
+def _found_other_value(history: History) -> Booleans:
+    return _failed_with(history, _OTHER_VALUE) & history.is_f("cas")
+
+
+def _failed_with(history: History, error: re.Pattern[str]) -> Booleans:
+    if not ON_REGISTERS.issuperset(history.functions):
+        return np.zeros(len(history), np.bool_)
+    errors = history.error.codes()
+    matches = np.array([*(bool(error.search(text)) for text in errors.dictionary), False])
+    # A change of unknown outcome may have been applied before a retry met the error.
+    is_unanswered_read = history.is_f("read") & (history.outcome != OK_CODE)
+    had_no_effect = is_unanswered_read | (history.outcome == FAIL_CODE)
+    failed: Booleans = matches[errors.items] & had_no_effect & (history.complete_index != OPEN)
+    return failed

@@ -1,0 +1,100 @@
+"""Decides which reads of sets and counters in a file were made after the system had settled."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from mmap import ACCESS_READ, mmap
+from pathlib import Path
+
+import numpy as np
+
+from splitbrain.checkers.registers.linearizability.clusters import key_numbers
+from splitbrain.checkers.shared.final_reads import FACT
+from splitbrain.core.columns import Booleans, order_by
+from splitbrain.core.errors import UsageError
+from splitbrain.core.history import History
+from splitbrain.formats.imported import Imported
+from splitbrain.formats.read import read_history
+from splitbrain.verdicts.files.jepsen_store import EDN, LOG
+
+CHECKERS = ("set", "counter")
+"""The checkers for which some reads may be final."""
+
+WITHOUT_MARKS = "jepsen-log"
+"""The format that cannot mark them."""
+
+_MARKS = ("final?", "final")
+_MARK = re.compile(rb'final\??"?\s*:?\s*true')
+_MANY = 20_000
+_RECOVERY = b"Waiting for recovery"
+"""What Maelstrom logs before the final reads."""
+
+
+def marked_reads(file: Path, imported: Imported) -> Booleans | None:
+    """Return the reads that a file marks as final, None if it marks none."""
+    name = next((name for name in _MARKS if name in imported.ignored), None)
+    if name is None or "read" not in imported.history.functions:
+        return None
+    if len(imported.history) > _MANY and file.is_file():
+        # The fields take long to read. Mostly just the last reads have marks, on both their events.
+        last = last_reads(imported.history)
+        with file.open("rb") as opened, mmap(opened.fileno(), 0, access=ACCESS_READ) as content:
+            if len(_MARK.findall(content)) == 2 * last.sum() > 0:
+                return last
+    marks = imported.ignored[name].codes()
+    is_true = np.array([*(text == "true" for text in marks.dictionary), False])[marks.items]
+    found: Booleans = is_true & imported.history.is_f("read")
+    return found if found.any() else None
+
+
+def with_final_facts(file: Path, imported: Imported) -> Imported:
+    """Return a history with facts for its export, which has no marks, that its last reads count."""
+    if marked_reads(file, imported) is None:
+        return imported
+    return replace(imported, facts={"settled": True, FACT: True, **imported.facts})
+
+
+def marked_beside(file: Path, history: History) -> Booleans | None:
+    """Return the reads of a log that history.edn beside it marks; None if it does not tell."""
+    try:
+        other = read_history(file.with_name(EDN)) if file.with_name(EDN).is_file() else None
+    except UsageError:
+        return None
+    reads = np.flatnonzero(history.is_f("read"))
+    if other is None or len(other.history) != len(history):
+        return None
+    marked = marked_reads(file.with_name(EDN), other)
+    count = 0 if marked is None else int(marked.sum())
+    # Threads log in another order than that of the history, but not across phases.
+    found = np.zeros(len(history), np.bool_)
+    found[reads[max(0, len(reads) - count) :]] = True
+    return found
+
+
+def last_reads(history: History) -> Booleans:
+    """Return the reads with which a session leaves a key, if they began after all changes."""
+    is_read, (key, _) = history.is_f("read"), key_numbers(history.key)
+    order = order_by((history.invoke_index, history.session, key))
+    ends = (np.diff(history.session[order]) != 0) | (np.diff(key[order]) != 0)
+    is_last = np.zeros(len(history), np.bool_)
+    is_last[order[np.append(ends, True)[: len(order)]]] = True
+    changed = max(
+        history.invoke_index[~is_read].max(initial=-1),
+        history.complete_index[~is_read & history.took_effect].max(initial=-1),
+    )
+    found: Booleans = is_last & is_read & (history.invoke_index > changed)
+    return found
+
+
+def ends_with_reads(history: History) -> bool:
+    """Return whether every process that did not crash ends with a read after all changes."""
+    is_last = last_reads(history)
+    crashed = history.session[history.may_take_effect & ~history.took_effect]
+    ended = np.concatenate([history.session[is_last], crashed])
+    return bool(is_last.any() and np.isin(history.session, ended).all())
+
+
+def ends_early(file: Path) -> bool:
+    """Return whether a file is the log of a test of Maelstrom that never got to its final reads."""
+    return file.name == LOG and _RECOVERY not in file.read_bytes()

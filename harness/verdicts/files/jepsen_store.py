@@ -1,0 +1,152 @@
+"""Reads what the folder of a Jepsen or Maelstrom test says about that test.
+
+jepsen.log begins with the command line and the test map, and the folder is store/NAME/TIME.
+results.edn is only compared with our verdict.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from splitbrain.core.verdict import Status
+from splitbrain.formats.edn_fields import fields_in
+from splitbrain.formats.source import STANDARD_INPUT
+from splitbrain.verdicts.options import Recipe
+
+LOG, EDN, RESULTS = "jepsen.log", "history.edn", "results.edn"
+
+_EVENTUAL = {"consistency": "eventual"}
+WORKLOADS: Mapping[str, Recipe] = {
+    **dict.fromkeys(("broadcast", "g-set"), ("set", _EVENTUAL)),
+    **dict.fromkeys(("g-counter", "pn-counter"), ("counter", _EVENTUAL)),
+    **dict.fromkeys(("lin-kv", "register", "cas-register"), ("linearizable", {})),
+    **dict.fromkeys(("txn-list-append", "list-append", "append"), ("list-append", {})),
+    **dict.fromkeys(("txn-rw-register", "rw-register", "wr"), ("rw-register", {})),
+    **{name: (name, {}) for name in ("bank", "comments", "counter", "echo", "long-fork")},
+    **{name: (name, {}) for name in ("queue", "set", "unique-ids")},
+    "causal-reverse": ("comments", {}),
+    "kafka": ("log", {}),
+}
+"""The checkers of workloads with a common meaning."""
+
+_HEAD_BYTES = 1024**2
+_RESULTS_BYTES = 4 * 1024**2
+_TIME = re.compile(r"\d{8}T\d{6}|(?:latest|current)$")
+_LEVEL = re.compile(
+    r"(?:(?:strong-session|strong|strict)-)?"
+    r"(?:serializable|snapshot-isolation|repeatable-read|read-(?:un)?committed)"
+)
+_NAME = r"[a-zA-Z][\w+.-]{0,60}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JepsenTest:
+    """What is known about the test that wrote a file."""
+
+    workload: str | None = None
+    models: tuple[str, ...] = ()
+    """The consistency models that it checked, as Elle names them."""
+    source: str = LOG
+    """Where the workload is named."""
+    models_source: str = LOG
+    initial: str | None = None
+    """The value that its model of a register begins with, as JSON."""
+    negative_balances: bool = False
+    has_log: bool = False
+
+
+def described_test(file: Path) -> JepsenTest:
+    """Return what the folder of a file says about its test."""
+    if file == STANDARD_INPUT:
+        return JepsenTest()
+    folder = file.absolute().parent.resolve()
+    if folder.parent.name == "independent":  # the part of one key
+        folder = folder.parent.parent
+    is_own = file.suffix == ".log" and file.name != LOG  # such as the output of a terminal
+    log = (_head(file) if is_own else "") or _head(folder / LOG)
+    name = folder.parent.name if _TIME.match(folder.name) else ""
+    if not name and (file.name == LOG or file.name.startswith(("history.edn", "history.txt"))):
+        name = folder.name
+    command = _search(r"Command line:\s*\n(.*)", log)
+    test = _search(r"(?s)Running test:\s*(\{.*?)(?:\n\s*\n|\Z)", log)
+    workload = (
+        _entry("workload", f":({_NAME})", test)
+        or _option("-w|--workload", command)
+        or _workload_in(_entry("name", r'"([^"\n]*)"', test))
+    )
+    models = (
+        _entry("expected-consistency-model", f":({_NAME})", test)
+        or _option("--expected-consistency-model", command)
+        or _entry("consistency-models", r"[\[(#{]+([^\])}]*)", test)
+        or _option("--consistency-models?", command)
+        or _entry("isolation", f":({_NAME})", test)
+        or _option("--isolation", command)
+    )
+    levels = _LEVEL.findall(name)
+    return JepsenTest(
+        workload=_search(f"^({_NAME})", workload) or _workload_in(name) or None,
+        models=tuple(dict.fromkeys(re.findall(_NAME, models) or levels * (len(levels) == 1))),
+        source=(file.name if is_own else LOG) if workload else "the folder",
+        models_source=(file.name if is_own else LOG) if models else "the folder",
+        initial=_entry("model", r"[^\s{]*\{:value (nil|0|-?[1-9]\d{0,17})\}", test).replace(
+            "nil", "null"
+        )
+        or None,
+        negative_balances=bool(_entry(r"negative-balances\?", "(true)", test)),
+        has_log=bool(test),
+    )
+
+
+def difference(file: Path, status: Status) -> str | None:
+    """Return a line if results.edn beside a file has another verdict."""
+    text = "" if file == STANDARD_INPUT else _head(file.with_name(RESULTS), _RESULTS_BYTES).strip()
+    if not text.startswith("{") or not text.endswith("}"):
+        return None
+    try:
+        fields = dict(fields_in(text))
+        parts = {name: dict(fields_in(part)) for name, part in fields.items() if part[0] == "{"}
+    except ValueError:
+        return None
+    known = {"true": Status.VALID, "false": Status.INVALID, ":unknown": Status.UNKNOWN}
+    theirs = known.get(fields.get(":valid?", ""), status)
+    if theirs is status:
+        return None
+    failed = [name for name, part in parts.items() if part.get(":valid?") == "false"]
+    because = f" because of {', '.join(failed)}" if failed else ""
+    return f"{RESULTS} differs: it says {theirs.value}{because}; verdicts are not taken from it"
+
+
+def _head(path: Path, size: int = _HEAD_BYTES) -> str:
+    try:
+        if not path.is_file():
+            return ""
+        with path.open("rb") as file:
+            return file.read(size).decode(errors="replace").replace("\r", "")
+    except OSError:
+        return ""
+
+
+def _search(pattern: str, text: str) -> str:
+    match = re.search(pattern, text)
+    return match[1] if match else ""
+
+
+def _entry(key: str, value: str, test: str) -> str:
+    """Return an entry of the test map. Those of nested maps are indented further."""
+    return _search(rf"(?m)^ ?[ {{]:{key}\s+{value}", test)
+
+
+def _option(names: str, command: str) -> str:
+    """Return the value of an option; as in Jepsen, the last one counts."""
+    values: list[str] = re.findall(rf"(?:^|\s)(?:{names})[ =]+['\"]?:?([\w+.,:-]+)", command)
+    return values[-1] if values else ""
+
+
+def _workload_in(name: str) -> str:
+    """Return the longest name of a workload that is a word of a test's name, or ends one."""
+    words = name.split()
+    found = [own for own in WORKLOADS for word in words if f"-{word}".endswith(f"-{own}")]
+    return max(found, key=len, default="")

@@ -1,0 +1,191 @@
+"""Gives the fields and values of a file the meaning that options say."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+
+from splitbrain.checkers.registers.linearizability.clusters import key_numbers
+from splitbrain.checkers.shared.numbering import holds
+from splitbrain.core.columns import Booleans, Column, blank, coded, iterate, present_in, stacked
+from splitbrain.core.errors import UsageError
+from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
+from splitbrain.core.names import did_you_mean
+from splitbrain.core.value import from_canonical, quoted
+from splitbrain.formats.imported import Imported, Topic
+from splitbrain.formats.operation_names import FINAL, RETURNING
+from splitbrain.formats.pairing import renumbered
+from splitbrain.verdicts.files import final_reads
+from splitbrain.verdicts.files.initial_value import written_values
+from splitbrain.verdicts.files.misfit import named, without_outcomes
+from splitbrain.verdicts.options import CheckOptions
+
+KEY, OK, ACKNOWLEDGED, IGNORED = "key", "ok", "acknowledged", "ignored"
+
+VALUE = "value"
+"""Among the ignored fields, what writes completed with. As the name in `--field`, the argument."""
+
+RESULT = "result"
+"""As the name in `--field`, the answer to an operation that changes something."""
+
+FAILED = ("false", '"fail"', '"failed"', '"failure"', '"error"', '":fail"', '":error"')
+"""What a flag of success holds if the operation failed, as canonical texts."""
+
+
+def with_meanings(imported: Imported, options: CheckOptions) -> Imported:
+    """Return the history with the meaning that options give to its fields and values.
+
+    Raises: UsageError for a field that the file does not have, or that needs a meaning.
+    """
+    history, notes = imported.history, []
+    for name, meaning in options.fields.items():
+        column = field_named(imported, name)
+        if meaning != IGNORED:
+            what, apply = MEANINGS[meaning]
+            history = apply(history, column)
+            notes.append(f"{quoted(name)} read as {what}")
+    if not options.has_own_code and not imported.checkers:
+        _require_values(history, imported, options)
+        if "acquire" in history.functions and RESULT not in options.fields:
+            history, about_locks = _with_declined_locks(history, field_named(imported, RESULT))
+            notes += about_locks
+    if options.written == "completed" and VALUE in imported.ignored:
+        history = _as_completed(history, imported.ignored[VALUE])
+        notes.append("writes stored the value that they completed with")
+    if options.missing not in (None, "null"):
+        is_missing = holds(history.result, from_canonical(str(options.missing)))
+        history = replace(history, result=_either(is_missing, blank(len(history)), history.result))
+        notes.append(f"the result {quoted(str(options.missing))} means that there was nothing")
+    if options.failed_cas == "dropped" and imported.format == final_reads.WITHOUT_MARKS:
+        history = _as_failed(history, history.is_f("cas") & ~history.applied)
+    if options.written == "completed":
+        imported = imported.not_assuming(Topic.WRITTEN_VALUE)
+    if options.fields.keys() >= imported.ignored.keys() - {VALUE, FINAL}:
+        imported = imported.not_assuming(Topic.IGNORED_FIELDS)
+    return replace(imported, history=history).assuming(*notes)
+
+
+def field_named(imported: Imported, name: str) -> Column:
+    """Return the field that `--field` names. Raises: UsageError if there is none."""
+    history, ignored = imported.history, imported.ignored
+    if name == VALUE:
+        return history.argument
+    if name in ignored:
+        return ignored[name]
+    if name != RESULT:
+        known = did_you_mean(name, sorted({*ignored, VALUE, RESULT}))
+        raise UsageError(f"--field: the file has no ignored field {name!r}; {known}")
+    nothing = blank(len(history))
+    answer = _either(named(history, *RETURNING, "txn"), nothing, history.result)
+    if not present_in(answer).any() and VALUE not in ignored:
+        return nothing
+    answer = _either(present_in(answer), answer, ignored.get(VALUE, nothing))
+    is_echo = np.equal(*np.split(key_numbers(stacked([answer, history.argument]))[0], 2))
+    return _either(is_echo, nothing, answer)
+
+
+def _require_values(history: History, imported: Imported, options: CheckOptions) -> None:
+    """Refuse to take every write for one of null while another field may have its value."""
+    writes = named(history, "write", "append", "enqueue")
+    if writes.any() and not present_in(history.argument)[writes].any():
+        others = [name for name in imported.ignored if name not in options.fields]
+        if names := [quoted(n) for n in others if present_in(imported.ignored[n])[writes].any()]:
+            raise UsageError(
+                f"no write has a value: if it is in {' or '.join(names)}, add --field NAME=value, "
+                "otherwise --field NAME=ignored"
+            )
+
+
+def _with_declined_locks(history: History, answers: Column) -> tuple[History, list[str]]:
+    """Return the history in which acquires that were declined have failed, and notes about it."""
+    notes = []
+    is_refused = history.is_f("acquire") & holds(history.result, False)
+    if is_refused.any():
+        history = _as_failed(history, is_refused)
+        notes.append("an acquire that returned false has failed")
+    is_declined = _without_token(history, answers)
+    if is_declined.any():
+        history = _as_failed(history, is_declined)
+        notes.append("an acquire that returned no token has failed (else: --field result=ignored)")
+    return history, notes
+
+
+def _without_token(history: History, answers: Column) -> Booleans:
+    """Return the acquires that got no token where others got one, and that were not released."""
+    acquired = history.is_f("acquire") & history.took_effect
+    has_token = present_in(answers) & ~holds(answers, "")
+    if not (acquired & has_token).any():
+        return np.zeros(len(history), np.bool_)
+    key = key_numbers(history.key)[0]
+    order = np.lexsort((history.invoke_index, key, history.session))
+    earlier, later = order[:-1], order[1:]
+    is_next = (history.session[earlier] == history.session[later]) & (key[earlier] == key[later])
+    is_release = history.is_f("release") & history.took_effect & ~holds(answers, False)
+    declined: Booleans = acquired & ~has_token
+    declined[earlier[is_next & is_release[later]]] = False
+    return declined
+
+
+def _as_failed(history: History, which: Booleans) -> History:
+    outcome = np.where(which, FAIL_CODE, history.outcome).astype(np.int8)
+    return replace(history, outcome=outcome, applied=history.applied | which)
+
+
+def _as_completed(history: History, completed: Column) -> History:
+    is_change = ~history.is_f("read")
+    is_told = is_change & history.took_effect & present_in(completed)
+    found = replace(history, argument=_either(is_told, completed, history.argument))
+    if "write" not in history.functions or not (is_change & (history.outcome == INFO_CODE)).any():
+        return found
+    # A write without a completion stored a value that only its readers know.
+    known, read = {*written_values(found).codes().dictionary}, history.result.codes()
+    is_new = np.array([*(text not in known for text in read.dictionary), False])[read.items]
+    return without_outcomes(found, np.flatnonzero(is_new & ~is_change))
+
+
+def _either(which: Booleans, chosen: Column, other: Column) -> Column:
+    rows = np.arange(len(which))
+    return stacked([other, chosen]).take(np.where(which, rows + len(rows), rows))
+
+
+def _with_key(history: History, column: Column) -> History:
+    if not present_in(history.key).any():
+        return replace(history, key=column)
+    pairs = zip(iterate(column), iterate(history.key), strict=True)
+    return replace(history, key=coded([[first, second] for first, second in pairs]))
+
+
+def _with_value(history: History, column: Column) -> History:
+    returns = named(history, *RETURNING)
+    is_result = returns & history.took_effect & ~present_in(history.result)
+    return replace(
+        history,
+        argument=_either(~returns & ~present_in(history.argument), column, history.argument),
+        result=_either(is_result, column, history.result),
+    )
+
+
+def _denied(history: History, column: Column) -> Booleans:
+    flags = column.codes()
+    has_failed = np.array([*(text.lower() in (*FAILED, "0") for text in flags.dictionary), False])
+    found: Booleans = has_failed[flags.items] & (history.outcome == OK_CODE)
+    return found
+
+
+def _with_failures(history: History, column: Column) -> History:
+    return _as_failed(history, _denied(history, column))
+
+
+def _with_timeouts(history: History, column: Column) -> History:
+    found = without_outcomes(history, np.flatnonzero(_denied(history, column)))
+    return replace(found, process=renumbered(found.process, found.outcome)[0])
+
+
+MEANINGS = {
+    KEY: ("the key", _with_key),
+    VALUE: ("the value", _with_value),
+    OK: ("success", _with_failures),
+    ACKNOWLEDGED: ("success, or else an unknown outcome", _with_timeouts),
+}
+"""The meanings that `--field` can give, besides `IGNORED`."""

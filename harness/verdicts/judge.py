@@ -1,0 +1,157 @@
+"""The one way from evidence to a result, for `run`, `check`, `show`, replays and hunts.
+
+1. Each checker judges the evidence. `show` takes the stored verdicts instead.
+2. The rules of `rules.py` apply in the order of their rows: first those for each checker's verdict,
+   then those for the whole run.
+3. The status is that of the worst verdict, and the result lists every rule that applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from splitbrain.checkers.shared.compose import judging
+from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
+from splitbrain.core.resource_limits import no_collection
+from splitbrain.core.run import RunResult
+from splitbrain.core.spill_file import drop_mapped_pages
+from splitbrain.core.verdict import AppliedRule, Checker, Status, Verdict, valid, worst
+from splitbrain.findings.crash_signatures import with_logged_signatures
+from splitbrain.findings.explained import known_findings
+from splitbrain.signals import raise_noted
+from splitbrain.verdicts.case import Case
+from splitbrain.verdicts.failed_plugins import first_mistake
+from splitbrain.verdicts.lost_evidence import stored_verdicts
+from splitbrain.verdicts.rule_steps import RUN_STEPS, VERDICT_STEPS, Checked
+from splitbrain.verdicts.rules import Action, Rule, Stage
+
+STREAMED = "linearizable"
+"""The checker whose violations can be proved during a run."""
+
+_MAKE_UNKNOWN = {str(rule) for rule in Rule if rule.value.action in (Action.DOUBT, Action.WITHDRAW)}
+
+
+def judge_run(case: Case, checkers: Sequence[Checker] = ()) -> RunResult:
+    """Return the result of a run or a history file, after these checkers and all rules."""
+    evidence = case.evidence
+    verdicts: Mapping[str, Verdict] = {
+        **judge_all(checkers, evidence),
+        **stored_verdicts(case.verdicts, evidence.expected, case.missing),
+    }
+    for rule in Rule.of(Stage.RUN):
+        verdicts = RUN_STEPS[rule](verdicts, case)
+    doubts = tuple(_doubts_of_result(case, verdicts))
+    status = overall(verdicts, sound=not doubts)
+    result = RunResult(
+        label=case.label,
+        path=case.path,
+        status=status,
+        verdicts=verdicts,
+        rules=(*_applied_rules(verdicts), *doubts),
+        evidence=evidence,
+        plan=case.plan,
+        schedule=case.schedule,
+        failure=case.failure,
+        refused=case.refused,
+        mistake=first_mistake(verdicts, evidence),
+        interrupted=case.interrupted,
+        notes=case.notes,
+    )
+    if evidence.phases is None:  # a history file
+        return result
+    from splitbrain.verdicts.retries import retry_hint  # noqa: PLC0415 - slow to import
+    from splitbrain.verdicts.warnings import warnings_of  # noqa: PLC0415
+
+    return replace(
+        result,
+        warnings=(*warnings_of(evidence, verdicts.values()), *retry_hint(result)),
+        known_findings=known_findings(case.plan, verdicts, evidence),
+    )
+
+
+def judge_all(checkers: Sequence[Checker], evidence: Evidence) -> Mapping[str, Verdict]:
+    """Run each checker, and apply the rules for single verdicts."""
+    if not checkers:
+        return {}
+    missing = missing_evidence(evidence)
+    can_run = all(item.need is not None for item in missing)
+    verdicts: Mapping[str, Verdict] = dict(_decided(checkers, evidence, can_run=can_run))
+    checked = Checked(dict(zip(verdicts, checkers, strict=True)), evidence, missing)
+    for rule in Rule.of(Stage.VERDICT):
+        verdicts = VERDICT_STEPS[rule](rule, verdicts, checked)
+    return _explained(verdicts, checked)
+
+
+def overall(verdicts: Mapping[str, Verdict], *, sound: bool = True) -> Status:
+    """Return the status of a whole run; a run that ended early is at best unknown."""
+    status = worst(verdicts.values())
+    return status if sound or status is Status.INVALID else Status.UNKNOWN
+
+
+def failed_later(result: RunResult, failure: str) -> RunResult:
+    """Return the result of a run that failed after it was judged, as when it cannot be stored."""
+    if result.failure is not None:
+        return result
+    return replace(result, failure=failure, rules=(*result.rules, Rule.ENDED_EARLY.record(failure)))
+
+
+def _decided(
+    checkers: Sequence[Checker], evidence: Evidence, *, can_run: bool
+) -> Iterator[tuple[str, Verdict]]:
+    """Yield the checkers' own verdicts; after Ctrl-C the rest are unknown.
+
+    can_run: False if evidence is missing that all depend on. Its rule then makes them unknown.
+    """
+    is_over = False
+    for name, decide in judging(checkers, with_gaps(evidence)):
+        verdict = valid()
+        drop_mapped_pages()
+        try:
+            raise_noted()
+            if can_run and not is_over:
+                with no_collection():
+                    verdict = decide()
+        except KeyboardInterrupt:
+            is_over = True
+        if is_over:
+            verdict = Rule.NOT_CHECKED.apply(verdict, "interrupted before it was judged")
+        yield name, verdict
+
+
+def _explained(verdicts: Mapping[str, Verdict], checked: Checked) -> Mapping[str, Verdict]:
+    """Complete the explanations and signatures of anomalies. This changes no status."""
+    verdicts = with_logged_signatures(verdicts)
+    if not checked.evidence.phases:  # a history file has no client of ours
+        return verdicts
+    from splitbrain.verdicts.one_connection import with_lone_observers  # noqa: PLC0415 - slow
+
+    return {
+        name: with_lone_observers(verdict, checked.checkers[name], checked.evidence.history)
+        for name, verdict in verdicts.items()
+    }
+
+
+def _doubts_of_result(case: Case, verdicts: Mapping[str, Verdict]) -> Iterator[AppliedRule]:
+    """Yield why a result cannot be valid, even if all its verdicts are."""
+    if case.failure is not None:
+        yield Rule.ENDED_EARLY.record(case.failure)
+    elif case.interrupted:
+        yield Rule.ENDED_EARLY.record("the run was interrupted")
+    elif not case.has_ended:
+        yield Rule.ENDED_EARLY.record("the run did not reach its end")
+    elif not any(verdict.judges for verdict in verdicts.values()):
+        yield Rule.NOTHING_CHECKED.record("nothing was checked")
+
+
+def _applied_rules(verdicts: Mapping[str, Verdict]) -> Iterator[AppliedRule]:
+    """Yield the records of all verdicts, so that each unknown one has a rule that explains it."""
+    for name, verdict in verdicts.items():
+        records = [*verdict.rules]
+        known = {(record.rule, record.text) for record in records}
+        gaps = (gap for gap in verdict.gaps if (gap.kind, gap.text) not in known)
+        records += [AppliedRule(rule=str(gap.kind), text=gap.text) for gap in gaps]
+        is_explained = any(record.rule in _MAKE_UNKNOWN for record in records)
+        if verdict.status is Status.UNKNOWN and verdict.judges and not is_explained:
+            records.append(Rule.UNDECIDED.record(verdict.reasons[0]))
+        yield from (replace(record, checker=name) for record in records)

@@ -1,0 +1,120 @@
+"""Limits verdicts if evidence of a run is missing: what depends on it is not valid."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from splitbrain import catalog
+from splitbrain.core.errors import HarnessError
+from splitbrain.core.evidence import ExpectedEvidence, MissingEvidence, Need
+from splitbrain.core.gaps import Gap
+from splitbrain.core.verdict import Checker, Status, Verdict, valid
+from splitbrain.verdicts.rules import Rule
+
+EVIDENCE = "evidence"
+"""The name under which missing evidence is reported among the checkers."""
+KEPT = "found when the run was first judged; evidence has been lost since"
+
+
+def affecting(
+    missing: Sequence[MissingEvidence], checker: Checker | str
+) -> tuple[MissingEvidence, ...]:
+    """Return the missing evidence that a checker depends on. checker: may be a built-in's name."""
+    needs = _needs_of(checker) if isinstance(checker, str) else _declared(checker)
+    return tuple(item for item in missing if item.affects(needs))
+
+
+def limited(rule: Rule, verdict: Verdict, missing: Sequence[MissingEvidence]) -> Verdict:
+    """Return a verdict that does not claim more than the evidence allows.
+
+    missing: of the kind that the rule is named after.
+    """
+    if missing:
+        verdict = rule.withdraw(
+            verdict, missing[0].text, [*filter(rule.may_excuse, verdict.anomalies)]
+        )
+    return not_valid(verdict, missing)
+
+
+def not_valid(verdict: Verdict, missing: Sequence[MissingEvidence]) -> Verdict:
+    """Return the verdict, with unknown instead of valid if anything is missing."""
+    if not missing:
+        return verdict
+    return verdict.with_gaps(Gap(item.kind, item.text) for item in missing)
+
+
+def with_missing_evidence(
+    verdicts: Mapping[str, Verdict], missing: Sequence[MissingEvidence]
+) -> Mapping[str, Verdict]:
+    """Add an unknown verdict that lists the missing evidence, if any."""
+    if not missing:
+        return verdicts
+    name = EVIDENCE
+    while name in verdicts:
+        name += "#"
+    listed = Rule.INCOMPLETE_RUN.apply(not_valid(valid(), missing), missing[0].text)
+    return {name: listed, **verdicts}
+
+
+def missing_checkers(
+    expected: ExpectedEvidence | None, named: Collection[str]
+) -> Mapping[str, MissingEvidence]:
+    """Return the checkers that must judge a run and are missing from checkers.json.
+
+    named: those in the file; empty if the file is missing.
+    """
+    text = "checkers.json is missing, so the parameters of this checker are unknown"
+    if named:
+        text = "this checker is missing from checkers.json"
+    names = expected.checkers if expected is not None else ()
+    return {name: MissingEvidence(text, None) for name in names if name not in named}
+
+
+def stored_verdicts(
+    verdicts: Mapping[str, Verdict],
+    expected: ExpectedEvidence | None,
+    missing: Sequence[MissingEvidence],
+) -> Mapping[str, Verdict]:
+    """Return the verdicts stored with a run, limited by the evidence that still exists.
+
+    The stored list of missing evidence is left out, since it is made anew.
+    """
+    if not missing:
+        return verdicts
+    own = () if expected is None else expected.checkers
+    return {
+        name: not_valid(verdict, affecting(missing, name))
+        for name, verdict in verdicts.items()
+        if name in own or name.rstrip("#") != EVIDENCE
+    }
+
+
+def with_earlier_findings(
+    verdicts: Mapping[str, Verdict], earlier: Mapping[str, Verdict]
+) -> Mapping[str, Verdict]:
+    """Keep the anomalies that were found while the evidence was complete.
+
+    verdicts: of a run that has lost evidence. earlier: those that are stored with it.
+    """
+    found = {
+        name: Rule.FOUND_EARLIER.apply(verdict, KEPT)
+        for name, verdict in earlier.items()
+        if verdict.status is Status.INVALID
+        and (name not in verdicts or verdicts[name].status is not Status.INVALID)
+    }
+    return {**verdicts, **found}
+
+
+def _declared(checker: Checker) -> frozenset[Need]:
+    return frozenset(checker.needs)
+
+
+def _needs_of(name: str) -> frozenset[Need]:
+    """Return the needs of a built-in checker; all kinds for any other, which is not imported."""
+    name = name.partition("#")[0]
+    if catalog.is_builtin("checker", name):
+        try:
+            return _declared(catalog.checker(name, {}))
+        except HarnessError:
+            pass
+    return frozenset(Need)

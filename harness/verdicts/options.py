@@ -1,0 +1,173 @@
+"""The options of a check, and the checkers and facts that follow from them."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from splitbrain import catalog
+from splitbrain.checkers.shared.compose import Limited
+from splitbrain.core.errors import UsageError
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.guarantee import FACT, UNPROMISED, CheckedLevel, Source
+from splitbrain.core.names import did_you_mean
+from splitbrain.core.resource_limits import PARAMETERS, USUAL, Limits
+from splitbrain.core.value import Value, require_value
+from splitbrain.core.verdict import Checker, Verdict, valid
+from splitbrain.store.reading import named
+from splitbrain.verdicts.chosen_model import is_own, model_of
+from splitbrain.verdicts.rules import Rule
+
+WITH_CONSISTENCY = ("list-append", "rw-register")
+"""The checkers that have a parameter `consistency`."""
+
+INITIAL = "initial"
+"""The fact that holds the value of every key before the first operation."""
+
+Recipe = tuple[str, Mapping[str, Value]]
+"""A checker by name, with its parameters."""
+
+Recipes = Sequence[Recipe]
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class CheckOptions:
+    """The options of a check.
+
+    Those without a description are as the options of `splitbrain check`, and None if not given.
+    """
+
+    checkers: tuple[str, ...] = ()
+    """Names; empty means those of the run, or for a foreign history the one that fits its
+    operations. A checker that the run also has gets the run's parameters."""
+    model: str | None = None
+    consistency: str | None = None
+    failed_cas: str | None = None
+    parameters: Mapping[str, Value] = dataclasses.field(default_factory=dict)
+    """For the checkers that have them."""
+    facts: Mapping[str, Value] = dataclasses.field(default_factory=dict)
+    """Facts about the system, such as `initial`, the value of every key before the first operation;
+    they override those of a run or a file."""
+    fields: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """As `--field`: the meaning of fields of a file that are not read otherwise."""
+    written: str | None = None
+    errors: str | None = None
+    deleted: str | None = None
+    final_reads: str | None = None
+    missing: str | None = None
+    """As `--missing`, in canonical JSON."""
+    preloaded: bool | None = None
+    minimize: bool = False
+    """Also find and store minimal histories that are invalid in the same way."""
+    limits: Limits = USUAL
+    """For reading a path, and for each checker; limits named in a run or a file are ignored."""
+    trusts_run: bool = False
+    """Import the checkers of a run even if they are not built in."""
+    more_files: tuple[Path, ...] = ()
+    """Further files of the same history, each the log of one client."""
+    is_perhaps_part: bool = False
+    """The file's name suggests that it is the log of one client; if it is not valid, the report
+    says how to merge such files."""
+
+    @property
+    def has_own_code(self) -> bool:
+        """Whether a model or a checker is not a built-in one."""
+        named = [("checker", name) for name in self.checkers]
+        named += [("model", self.model)] if self.model else []
+        return not all(catalog.is_builtin(role, name) for role, name in named)
+
+
+def with_facts(facts: Mapping[str, Value], evidence: Evidence) -> Evidence:
+    """Return the evidence with additional or changed facts about the system.
+
+    Raises: UsageError for a fact that is not a JSON value.
+    """
+    try:
+        known = {name: require_value(value) for name, value in facts.items()}
+    except ValueError as error:
+        raise UsageError(f"{', '.join(facts)}: {error}") from error
+    return dataclasses.replace(evidence, facts={**evidence.facts, **known}) if known else evidence
+
+
+def facts_for(
+    facts: Mapping[str, Value], options: CheckOptions, checkers: Sequence[Checker]
+) -> Mapping[str, Value]:
+    """Return a run's facts, with the requested consistency level instead of the run's own."""
+    level = options.consistency
+    if options.checkers or level is not None:  # what the user asks for counts, promised or not
+        facts = {name: value for name, value in facts.items() if name != UNPROMISED}
+    if level is not None and any(checker.name in WITH_CONSISTENCY for checker in checkers):
+        checked = CheckedLevel(level=level, source=Source.USER, setting=f"consistency={level}")
+        return {**facts, FACT: checked.to_value()}
+    if options.checkers or options.model is not None or options.parameters:
+        return {name: value for name, value in facts.items() if name != FACT}
+    return facts
+
+
+def checkers_for(
+    recipes: Recipes, options: CheckOptions, path: Path
+) -> tuple[list[Checker], dict[str, Verdict]]:
+    """Return the checkers that were requested, else those that a run or a file names.
+
+    Of the latter, those that are not built in, or whose model is not, are returned as unknown
+    verdicts.
+    """
+    with named(path):
+        if options.checkers:
+            own = dict(recipes)
+            checkers = [
+                build_checker(name, own.get(name, {}), options) for name in options.checkers
+            ]
+            _require_known(options.parameters, checkers)
+            return checkers, {}
+        foreign = {name: why for recipe in recipes for name, why in _foreign(*recipe, options)}
+        ours = [recipe for recipe in recipes if recipe[0] not in foreign]
+        checkers = [build_checker(name, parameters, options) for name, parameters in ours]
+        _require_known(options.parameters, checkers)
+    return checkers, {
+        name: Rule.FOREIGN_CHECKER.apply(valid(), why) for name, why in foreign.items()
+    }
+
+
+def _foreign(
+    name: str, parameters: Mapping[str, Value], options: CheckOptions
+) -> Iterator[tuple[str, str]]:
+    """Yield the reason if a checker that a run names would require importing foreign code."""
+    if options.trusts_run:
+        return
+    what, option, model = repr(name), "checker", parameters.get("model")
+    if catalog.is_builtin("checker", name):
+        if options.model is not None or not isinstance(model, str) or not is_own(model):
+            return
+        what, option = f"the model {model!r}", "model"
+    why = f"{what} is not built in, and a run's own code is never imported"
+    yield name, f"{why}: name it with --{option} file.py:Name"
+
+
+def _require_known(parameters: Mapping[str, Value], checkers: Sequence[Checker]) -> None:
+    """Check that each parameter belongs to one of the checkers.
+
+    Raises: UsageError listing the known ones.
+    """
+    known = {name for checker in checkers for name in checker.parameters()}
+    for name in parameters:
+        if name not in known:
+            names = ", ".join(str(checker.name) for checker in checkers)
+            raise UsageError(f"{names}: no parameter {name!r}; {did_you_mean(name, sorted(known))}")
+
+
+def build_checker(name: str, parameters: Mapping[str, Value], options: CheckOptions) -> Checker:
+    """Create a checker; the options override its parameters."""
+    requested: dict[str, Any] = {k: v for k, v in parameters.items() if k not in PARAMETERS}
+    model = model_of(name, options.model)
+    if model is not None:
+        requested["model"] = model
+    if options.consistency is not None and name in WITH_CONSISTENCY:
+        requested["consistency"] = options.consistency
+    built = catalog.checker(name, requested)
+    known = built.parameters()
+    given = {**options.parameters, **options.limits.parameters()}
+    own = {key: value for key, value in given.items() if key in known}
+    return Limited(catalog.checker(name, {**requested, **own}) if own else built, options.limits)

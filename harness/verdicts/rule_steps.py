@@ -1,0 +1,124 @@
+"""The function that applies each rule for verdicts and runs. `rules.py` has their order."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, MissingEvidence
+from splitbrain.core.guarantee import UNPROMISED
+from splitbrain.core.verdict import Checker, Verdict, valid
+from splitbrain.verdicts import overload
+from splitbrain.verdicts.case import Case
+from splitbrain.verdicts.failed_plugins import with_failed_plugins
+from splitbrain.verdicts.lost_evidence import (
+    affecting,
+    limited,
+    not_valid,
+    with_earlier_findings,
+    with_missing_evidence,
+)
+from splitbrain.verdicts.rules import Rule
+
+Verdicts = Mapping[str, Verdict]
+
+
+class Checked(NamedTuple):
+    """The checkers that have run, by the names of their verdicts, and what they had."""
+
+    checkers: Mapping[str, Checker]
+    evidence: Evidence
+    missing: Sequence[MissingEvidence]
+
+
+def _missing(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    missing = [item for item in checked.missing if item.kind == str(rule)]
+    if not missing:
+        return verdicts
+    return {
+        name: limited(rule, verdict, affecting(missing, checked.checkers[name]))
+        for name, verdict in verdicts.items()
+    }
+
+
+def _disturbed(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    if DISTURBED not in checked.evidence.facts:
+        return verdicts
+    how = str(checked.evidence.facts[DISTURBED])
+    return {name: rule.discard(verdict, how) for name, verdict in verdicts.items()}
+
+
+def _leftover(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    if LEFTOVER not in checked.evidence.facts:
+        return verdicts
+    why = "the run started with data from before it"
+    return {
+        name: rule.discard(verdict, why) if verdict.anomalies else verdict
+        for name, verdict in verdicts.items()
+    }
+
+
+def _not_promised(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    unpromised, changed = checked.evidence.facts.get(UNPROMISED), dict(verdicts)
+    for name, verdict in verdicts.items():
+        if verdict.anomalies and isinstance(unpromised, Mapping) and name in unpromised:
+            first = verdict.anomalies[0]
+            why = f"{first.name} does not count without --checker {name}: {unpromised[name]}"
+            changed[name] = rule.withdraw(replace(verdict, reasons=(first.explanation,)), why)
+    return changed
+
+
+def _overload(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    return {
+        name: overload.unless_overloaded(verdict, checked.evidence, [rule])
+        for name, verdict in verdicts.items()
+    }
+
+
+def _unfit_client(_: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    if not checked.evidence.phases:  # a history file has no client of ours
+        return verdicts
+    from splitbrain.verdicts.client_fit import with_client_fit  # noqa: PLC0415 - slow to import
+
+    return with_client_fit(verdicts, [*checked.checkers.values()], checked.evidence)
+
+
+VERDICT_STEPS: Mapping[Rule, Callable[[Rule, Verdicts, Checked], Verdicts]] = {
+    Rule.MISSING_EVIDENCE: _missing,
+    Rule.LOST_LOG: _missing,
+    Rule.LOST_OBSERVATION: _missing,
+    Rule.DISTURBED_DAEMONS: _disturbed,
+    Rule.LEFTOVER_DATA: _leftover,
+    Rule.NOT_PROMISED: _not_promised,
+    **dict.fromkeys(overload.RULES, _overload),
+    Rule.UNFIT_CLIENT: _unfit_client,
+}
+
+
+def _incomplete(verdicts: Verdicts, case: Case) -> Verdicts:
+    if case.is_partial:
+        return verdicts
+    lost = {
+        name: not_valid(verdicts.get(name, valid()), [item])
+        for name, item in case.lost_checkers.items()
+    }
+    return with_missing_evidence({**verdicts, **lost}, case.missing)
+
+
+def _found_earlier(verdicts: Verdicts, case: Case) -> Verdicts:
+    has_lost = case.missing or case.lost_checkers
+    return with_earlier_findings(verdicts, case.earlier) if has_lost else verdicts
+
+
+def _failed_plugins(verdicts: Verdicts, case: Case) -> Verdicts:
+    if case.is_partial:
+        return verdicts
+    return with_failed_plugins(verdicts, case.evidence, case.failure)
+
+
+RUN_STEPS: Mapping[Rule, Callable[[Verdicts, Case], Verdicts]] = {
+    Rule.FOUND_EARLIER: _found_earlier,
+    Rule.INCOMPLETE_RUN: _incomplete,
+    Rule.FAILED_PLUGIN: _failed_plugins,
+}

@@ -1,0 +1,49 @@
+"""Tells whether a run may have had an outage that no checker could count."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from splitbrain.core.evidence import OWN_CLIENTS
+from splitbrain.core.run import RunResult
+from splitbrain.core.system import recovery_bound_s
+from splitbrain.service.model import Service
+from splitbrain.verdicts.client_fit import unfit_reason
+from splitbrain.verdicts.overload import withdrawn_outage
+
+SUSPICIOUS_SHARE = 1 / 3
+"""Failures for this share of the recovery bound, at the end of a run, are no usual failover."""
+
+
+@dataclass(frozen=True, slots=True)
+class UndecidedOutage:
+    """What a run saw of an outage."""
+
+    reason: str
+    is_over: bool
+    """Whether the system served again before the run ended."""
+
+
+def undecided_outage(result: RunResult) -> UndecidedOutage | None:
+    """Return the outage that overload withdrew, or that the run ended too early to judge."""
+    for verdict in result.verdicts.values():
+        if (reason := withdrawn_outage(verdict)) is not None:
+            return UndecidedOutage(reason, verdict.stats.get("recovery_s", 0) is not None)
+    recovery, evidence = result.verdicts.get("recovery"), result.evidence
+    if recovery is None or recovery.anomalies or unfit_reason(result.verdicts):
+        return None
+    # The first read after a fault satisfies the checker, if the run is stopped before it sees more.
+    is_open = result.interrupted or not recovery.valid
+    if not is_open or not evidence.history or evidence.facts.get(OWN_CLIENTS):
+        return None
+    service = Service(evidence.history, evidence, recovery_bound_s(evidence.facts))
+    failing = service.failing_at_end()
+    for kind, failing_s in failing.items():
+        if failing_s >= SUSPICIOUS_SHARE * service.bound_s:
+            what = f"no {kind}" if kind else "nothing"
+            why = "it was stopped then" if result.interrupted else recovery.reasons[0]
+            return UndecidedOutage(f"{what} succeeded in its last {failing_s:.1f} s; {why}", False)
+    is_whole = not result.interrupted and result.failure is None
+    if failing and is_whole and recovery.stats.get("recovery_s", 0) is None:
+        return UndecidedOutage(recovery.reasons[0], is_over=False)
+    return None

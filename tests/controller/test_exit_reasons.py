@@ -1,0 +1,45 @@
+"""Only a fault that took something from a daemon excuses its failed start."""
+
+from __future__ import annotations
+
+import pytest
+
+from splitbrain.controller.evidence.exit_reasons import reason_to_exit
+from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.journal import FaultState
+
+ALONE, PAIR, TWO_ON_ONE = {"n1": 1}, {"n1": 1, "n2": 1}, {"n1": 2}
+
+
+def life(kind, nodes, from_s, until_s):
+    begun = dict.fromkeys(("begun_ns", "active_ns"), from_s * 10**9)
+    healed = {"state": FaultState.HEALED, "healed_ns": until_s * 10**9}
+    return FaultLife(id=kind, kind=kind, nodes=tuple(nodes.split()), **begun, **healed)
+
+
+@pytest.mark.parametrize(
+    ("daemons", "other", "has_reason"),
+    [
+        (ALONE, ("kill", "n1", 12, 13), False),
+        (ALONE, ("kill", "n1", 8, 9), False),
+        (ALONE, ("thread-pause", "n1", 1, 20), False),
+        (ALONE, ("packets", "n1 clients", 1, 20), False),
+        (ALONE, ("reset", "n1", 9, 12), False),
+        (ALONE, ("disk", "n1", 1, 2), False),
+        (ALONE, ("disk", "n1", 9, 12), True),
+        (ALONE, ("disk", "n1", 20, 21), True),
+        (ALONE, ("clock", "n1", 1, 2), True),
+        (ALONE, ("dns", "n1", 9, 12), True),
+        (PAIR, ("kill", "n1", 12, 13), False),
+        (PAIR, ("kill", "n2", 12, 13), True),
+        (PAIR, ("kill", "n2", 20, 21), False),
+        (PAIR, ("kill", "n1 n2", 1, 2), False),
+        (PAIR, ("kill", "n1 n2", 20, 21), True),
+        (PAIR, ("partition", "n1", 9, 12), True),
+        (PAIR, ("thread-pause", "n1 n2", 1, 20), False),
+        (TWO_ON_ONE, ("kill", "n1", 1, 2), True),
+    ],
+)
+def test_the_reason_must_apply_to_the_daemon(daemons, other, has_reason):
+    reason = reason_to_exit("n1", [life(*other), life("file-crash", "n1", 10, 11)], daemons, 3.0)
+    assert (reason or "").partition(" ")[0] == (other[0] if has_reason else "")

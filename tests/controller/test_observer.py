@@ -1,0 +1,166 @@
+"""What a run infers of a system that declares neither its leader nor its data."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from fnmatch import fnmatch
+from pathlib import Path
+
+import pytest
+
+from splitbrain import catalog
+from splitbrain.cluster.agent.data_finder import place_of
+from splitbrain.cluster.agent.data_names import pattern_of
+from splitbrain.cluster.embedded.cluster import Embedded
+from splitbrain.controller.evidence.observer import Observer, hub_of
+from splitbrain.controller.faults.testbed import make_testbed
+from splitbrain.core.facets import FileCorruption, FileTrap
+from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.polling import tries
+from splitbrain.core.run import Plan
+from splitbrain.core.system import DaemonSpec, System
+
+PLAN = Plan(system="own", workload="register", observes=True)
+SYSTEM = System()
+DAEMON = """
+import itertools, os, socket, sys, time
+wal = f"var/lib/own-{socket.gethostname()}/wal"
+os.makedirs(wal)
+print("ready", flush=True)
+for number in itertools.count():
+    for name in (f"{wal}/{number // 9}.log", "/var/lib/own.new", "/tmp/noise", "/opt/own.log"):
+        with open(name, "a") as file:
+            file.write("12:00:00 alive" if "opt" in name else "data")
+    os.rename("/var/lib/own.new", "/var/lib/own.json")
+    for peer in sys.argv[1:]:
+        socket.socket(type=socket.SOCK_DGRAM).sendto(b"beat", (peer, 7000))
+    time.sleep(0.02)
+"""
+
+
+def test_only_a_node_that_stands_out_is_the_hub() -> None:
+    star = {"a": {"b": (50, 900)}, "b": {"a": (50, 900), "c": (9, 90)}, "c": {"b": (9, 90)}}
+    assert hub_of(star, former="a") == "b"
+    assert hub_of({node: dict.fromkeys("abc", (50, 900)) for node in "abc"}) is None
+    assert hub_of({"a": {}, "b": {}}) is None
+    pair = {"a": {"b": (50, 5000)}, "b": {"a": (50, 900)}, "c": {}}
+    assert (hub_of(pair, former="c"), hub_of(pair, former="a")) == ("b", "a")
+
+
+def test_without_observations_each_node_has_its_turn_and_a_declared_leader_wins() -> None:
+    cluster = catalog.cluster("sim", node_count=3)
+    observer, plain = Observer(PLAN, cluster), make_testbed(SYSTEM, cluster)
+    observer.begin({})
+    primaries = observer.aiming(plain).primaries
+    assert sorted(primaries() for _ in range(3)) == [("n1",), ("n2",), ("n3",)]
+    observed = observer.end()
+    assert (observed.stood_out, bool(observed.reason)) == (False, True)
+    declared = replace(plain, primaries=lambda: ("n2",))
+    assert observer.aiming(declared) is declared
+
+
+@pytest.mark.parametrize(
+    ("name", "pattern"),
+    [
+        ("wal/000000000000000a-00000000000f12ab.wal", "wal/*.wal"),
+        ("snapshots/2-81-1700000.tmp/state.bin", "snapshots/*/state.bin"),
+        ("tmpx_kqzwab", "tmp*"),
+        ("vote.Xk3fQz", "vote.*"),
+        ("currentEpoch.tmp", "currentEpoch.tmp"),
+        ("raft.db", "raft.db"),
+        ("0017", "[0-9]*"),
+        ("log/0001-0017", "log/[0-9]*"),
+        ("tmp/3f2a9c1e-aaef-4bcd-beba-0123456789ab.part", "tmp/*.part"),
+        ("tmp/ff2a9c1e-aaef-4bcd-beba-0123456789ab", "tmp/[0-9a-f][0-9a-f]*"),
+        ("vote.kqZwab", "vote.*"),
+        ("vote.backup", "vote.backup"),
+    ],
+)
+def test_numbers_and_random_parts_of_names_are_generalised(name: str, pattern: str) -> None:
+    assert pattern_of(name) == pattern
+    assert fnmatch(name, pattern)
+
+
+def test_a_folder_with_programs_or_older_files_is_no_data_folder(tmp_path: Path) -> None:
+    file = tmp_path / "data/wal/log.bin"
+    file.parent.mkdir(parents=True)
+    file.write_text("data")
+    (tmp_path / "server").write_text("#!/bin/sh")
+    later_s = file.stat().st_ctime + 1
+    assert place_of(file, 0, 0) == f"{tmp_path}/data"
+    assert place_of(file, 0, later_s) == f"{tmp_path}/data/wal"
+    assert place_of(file, later_s, later_s) == f"{file}*"
+
+
+def test_observations_add_up() -> None:
+    write, rename = FileOperation("d", "write", "a"), FileOperation("d", "rename", "a", 2, True)
+    first = Observed(data_dirs={"d": ("/a/b",)}, file_operations=(rename, write))
+    second = Observed(
+        data_dirs={"d": ("/a",)}, file_operations=(FileOperation("d", "rename", "a"),)
+    )
+    assert first.merged(second) == Observed(
+        data_dirs={"d": ("/a",)},
+        file_operations=(write, FileOperation("d", "rename", "a", 3, count_at_start=2)),
+    )
+
+
+def test_an_operation_that_comes_mostly_during_starts_is_awaited_there() -> None:
+    known = Observed(file_operations=(FileOperation("d", "rename", "a"),))
+    restart = Observed(file_operations=(FileOperation("d", "rename", "a", at_start=True),))
+    for _ in range(4):
+        assert not known.file_operations[0].at_start
+        known = known.merged(restart)
+    assert known.file_operations[0].at_start
+
+
+def test_what_cannot_be_trapped_is_no_crash_point() -> None:
+    write, rename = FileOperation("d", "write", "a"), FileOperation("d", "rename", "a")
+    known = Observed(untrappable={"write a": "mmap"})
+    assert known.merged(Observed(file_operations=(write, rename))).file_operations == (rename,)
+
+
+def test_lasting_hosts_forget_old_guesses_and_need_a_declaration_for_disk_faults() -> None:
+    created = Observed(data_dirs={"d": ("/data/db",)}, on_lasting_hosts=True)
+    known = Observed(data_dirs={"d": ("/data",)}).merged(created)
+    assert (known.data_dirs, known.has_directory) == (created.data_dirs, False)
+    known = known.merged(Observed(declared=("d",), on_lasting_hosts=True))
+    assert (known.data_dirs, known.has_directory) == ({}, True)
+
+
+@pytest.mark.embedded
+def test_the_hub_and_the_data_are_found_and_faults_act_on_them() -> None:
+    cluster = Embedded(node_count=2)
+    with cluster.entered():
+        try:
+            cluster.up()
+            argv = ("/usr/bin/python3", "-ISc", DAEMON)
+            specs = {
+                node: [DaemonSpec(name="own", argv=(*argv, *peers), ready_line="ready")]
+                for node, peers in {"n1": (), "n2": (cluster.topology.addresses["n1"],)}.items()
+            }
+            cluster.start(specs)
+            observer = Observer(PLAN, cluster)
+            observer.begin(specs)
+            hub = observer.aiming(make_testbed(SYSTEM, cluster)).hub
+            assert any(hub() == "n2" for _ in tries(30))
+            cluster.network.cut("cut", {"n1": frozenset({"n2"})})
+            assert any(hub() is None for _ in tries(30))
+
+            def output(file: str) -> bytes:
+                return cluster.host("n1").run(("cat", file), check=False).stdout
+
+            report = "/run/splitbrain/observed.json"
+            rows = (b'"write", "wal/*.log"', b'"write", "own.new"', b'"rename", "own.new"')
+            assert any(all(row in output(report) for row in rows) for _ in tries(30))
+            trap = FileTrap(**FileOperation("own", "write", "own.new").params(after=True))
+            held = (cluster.data_files.trap("it", ["n1"], trap, 0)["n1"] for _ in tries(30))
+            assert {"call": "write", "file": "own.new"} in held
+            assert output("/var/lib/own.new") == b"data"
+            damage = cluster.disks.corrupt({"n1": FileCorruption(what="bitflip", files="*.json")})
+            assert damage["n1"]["file"] == "/var/lib/own.json"
+            observed = observer.end()
+        finally:
+            cluster.down()
+    assert observed.data_dirs == {"own": ("/var/lib/own*", "/var/lib/own-{node}")}
+    names = {item.name for item in observed.file_operations}
+    assert names >= {"write wal/*.log", "write own.new", "rename own.new"}

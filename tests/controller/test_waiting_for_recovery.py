@@ -1,0 +1,134 @@
+"""Test that runs wait for each kind of operation and for missing data, and only when they must."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from sickly_store import BOUND_S, sickly_plan
+
+from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.scenario import AwaitFault, AwaitRecovery, Heal, Inject, Scenario, Sleep
+from splitbrain.core.verdict import found_anomalies
+from splitbrain.runs.simulate import simulate
+from splitbrain.store.run_directory import plan_from_value, plan_to_value
+
+
+@pytest.fixture(autouse=True)
+def scheduler_that_looks_as_often_as_on_real_nodes(monkeypatch):
+    monkeypatch.setattr("splitbrain.controller.faults.scheduler.VIRTUAL_REST_S", 0.05)
+
+
+def names(run) -> set[str]:
+    assert run.failure is None
+    return {anomaly.name for _, anomaly in found_anomalies(run.verdicts)}
+
+
+def test_a_system_that_only_reads_has_not_recovered():
+    run = simulate(sickly_plan("read-only", time_limit_s=6.0))
+    assert names(run) == {"no-recovery"}
+    assert run.verdicts["recovery"].stats["recovery_s"] is None
+    assert "ended with: database is locked" in run.verdicts["recovery"].anomalies[0].explanation
+
+
+def test_the_load_goes_on_until_writes_are_back_or_the_bound_has_passed():
+    plan = sickly_plan("read-only", overtime=True)
+    assert names(simulate(plan)) == {"no-recovery"}
+    slow = simulate(sickly_plan("read-only", 2.0, overtime=True))
+    assert slow.valid, slow.verdicts
+    assert slow.verdicts["recovery"].stats["recovery_s"] == pytest.approx(2.0, abs=0.4)
+
+
+def test_a_fault_that_is_active_at_the_end_is_healed_for_that_wait():
+    plan = sickly_plan("read-only", overtime=True)
+    lasting = Inject("cut", "partition", "one").fault(1.6)
+    run = simulate(replace(plan, schedule=Schedule((*plan.schedule, lasting))))
+    assert names(run) == {"no-recovery"}
+
+
+def test_a_load_that_must_end_in_time_says_what_it_could_not_judge():
+    run = simulate(sickly_plan("read-only"))
+    assert not names(run)
+    assert any("no write succeeded again" in warning for warning in run.warnings)
+
+
+def crash(name: str):
+    return Inject(name, "kill", ["n1"]), AwaitFault(name, 1.0), Sleep(0.5), Heal(name, 1.0)
+
+
+FIRST, CURE = Scenario("first", crash("first")), Scenario("cure", crash("cure"), "last")
+BACKGROUND = Scenario("cut", (Inject("cut", "partition", "one"),), "throughout")
+HUNTS = {
+    "the last crash": (FIRST, CURE),
+    "one scenario": (
+        Scenario("both", (*crash("first"), Sleep(0.5), AwaitRecovery(), *crash("cure"))),
+    ),
+    "a background fault": (BACKGROUND, FIRST, CURE),
+}
+
+
+@pytest.mark.parametrize("illness", ["read-only", "down"])
+@pytest.mark.parametrize("hunt", HUNTS)
+def test_a_hunt_does_not_cure_an_outage(hunt, illness):
+    def played(for_s):
+        plan = sickly_plan(illness, for_s, schedule=None, overtime=True)
+        return simulate(replace(plan, scenarios=HUNTS[hunt], nemeses=("kill", "partition")))
+
+    stuck, slow = played(1000.0), played(BOUND_S - 1)
+    assert names(stuck) == {"no-recovery"}
+    assert "cure" not in {fault.id for fault in stuck.schedule}
+    assert slow.valid, slow.verdicts
+    assert "cure" in {fault.id for fault in slow.schedule}
+
+
+@pytest.mark.parametrize(
+    ("workload", "loss"), [("register", "lost-write"), ("set", "lost-element")]
+)
+def test_missing_data_is_read_again_until_the_bound(workload, loss):
+    plan = sickly_plan("amnesia", 2.0, workload=workload)
+    late = names(simulate(plan))
+    assert "stale-read" in late
+    assert loss not in late
+
+    gone = simulate(sickly_plan("amnesia", workload=workload))
+    assert loss in names(gone)
+    waited_ns = gone.evidence.history.start_ns[-1] - gone.evidence.phase_start_ns("heal")
+    assert BOUND_S <= waited_ns / 1e9 < BOUND_S + 1
+
+    stored_earlier = plan_to_value(plan)
+    del stored_earlier["awaits_recovery"]
+    assert loss in names(simulate(plan_from_value(stored_earlier)))
+
+
+@pytest.mark.parametrize("workload", ["register", "set"])
+def test_a_valid_run_is_the_same_without_these_waits(workload):
+    plan = sickly_plan(workload=workload, overtime=True)
+    run = simulate(plan)
+    assert run.valid, run.verdicts
+    assert run.trace_hash == simulate(replace(plan, awaits_recovery=False)).trace_hash
+
+
+def test_keys_that_fail_are_read_again_until_the_bound():
+    plan = sickly_plan("bad-pages", parameters={"ops_per_key": 10})
+    (anomaly,) = simulate(plan).verdicts["recovery"].anomalies
+    assert anomaly.name == "unavailable-key"
+    assert "ended with: bad page" in anomaly.explanation
+
+    slow = simulate(replace(plan, options={"illness": "bad-pages", "for_s": BOUND_S - 0.5}))
+    assert (slow.status, slow.warnings) == ("valid", ())
+
+    not_asked = simulate(replace(plan, awaits_recovery=False))
+    assert not names(not_asked)
+    assert any("could not be read" in warning for warning in not_asked.warnings)
+
+
+@pytest.mark.parametrize("for_s", [1.5, BOUND_S - 0.3, BOUND_S + 2])
+def test_a_system_that_warms_up_after_the_load_is_asked_until_it_answers(for_s):
+    kill = Fault(id="last", kind="kill", start=At(2.0), target="all")
+    run = simulate(sickly_plan("down", for_s, schedule=Schedule((kill,)), node_count=1))
+    recovery = run.verdicts["recovery"]
+    if for_s < BOUND_S:
+        assert recovery.valid, recovery
+        assert recovery.stats["recovery_s"] == pytest.approx(for_s, abs=0.6)
+    else:
+        assert names(run) == {"no-recovery"}

@@ -1,0 +1,101 @@
+"""Test runs of a hunt that share hosts: what they see of each other."""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from one_node import require_packages
+
+from splitbrain import catalog
+from splitbrain.core.evidence import OLD_DATA, Evidence
+from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.observed import OBSERVED
+from splitbrain.core.run import Plan
+from splitbrain.core.verdict import Status
+from splitbrain.hunt.trial import call_of
+from splitbrain.parallel.clusters.call import _HOSTS
+from splitbrain.parallel.clusters.process import OWN
+from splitbrain.runs.hosts.kept_hosts import KeptHosts
+from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.store.run_directory import load_run
+
+PLAN = Plan(
+    system="redis",
+    workload="register",
+    node_count=1,
+    time_limit_s=0.5,
+    rate_hz=50.0,
+    concurrency=2,
+    schedule=Schedule(()),
+)
+TOKENS = Path(__file__).parents[2] / "testdata" / "plugins" / "tokens.py"
+MARK = ("redis-cli", "-h", "10.77.0.11")
+
+
+JUMP = Fault(
+    id="jump",
+    kind="clock",
+    start=At(0.05),
+    duration_s=0.1,
+    target="all",
+    params={"offset_s": 5.0},
+)
+
+
+@pytest.mark.embedded
+def test_runs_on_kept_hosts_begin_without_data(tmp_path):
+    """The daemons go on with new keys, and after a fault that may do damage there are new ones."""
+    require_packages(catalog.system("redis", {}, seed=1))
+    plans = [
+        PLAN,
+        replace(PLAN, schedule=Schedule((JUMP,))),
+        PLAN,
+        replace(PLAN, options={"min_replicas": 0}),
+    ]
+    marks, keys, results = [], [], []
+    with OWN.kept:
+        for number, plan in enumerate(plans):
+            results.append(call_of(plan, tmp_path, (), None).perform()[0])
+            host = _HOSTS._cluster.host("n1")
+            marks.append(host.run((*MARK, "GET", "mark")).stdout.strip())
+            host.run((*MARK, "SET", "mark", str(number)))
+    # On a busy machine the fault may be missed, which makes its run unknown.
+    assert not any(result.failures for result in results), results
+    assert [results[number].status for number in (0, 2, 3)] == [Status.VALID] * 3, results
+    assert marks == [b"", b"0", b"", b""]
+    for result in results:
+        evidence = load_run(result.path).evidence
+        keys.append({operation.key for operation in evidence.history})
+    assert keys[0].isdisjoint(keys[1])
+    assert keys[0] & keys[2]
+
+
+@pytest.mark.embedded
+def test_data_directories_that_one_run_has_traced_are_given_to_the_next():
+    plan = replace(PLAN, observes=True)
+    traced = Evidence(facts={OBSERVED: {"data_dirs": {"redis": ["/srv/redis"]}}})
+    with contextlib.closing(KeptHosts()) as hosts:
+        hosts.note_data_dirs(plan, traced)
+        same, other = (
+            hosts.placed(prepare(one).experiment, shares_daemons=True).plan.data_dirs
+            for one in (replace(plan, seed=2), replace(plan, system="etcd"))
+        )
+    assert (same, other) == ({"redis": ("/srv/redis",)}, {})
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize(("name", "is_reused"), [("FourKeys", False), ("Tolerant", True)])
+def test_an_own_workload_meets_old_data_only_if_it_opts_in(tmp_path, name, is_reused):
+    require_packages(catalog.system("redis", {}, seed=1))
+    plan = replace(PLAN, workload=f"{TOKENS}:{name}")
+    with OWN.kept:
+        call_of(PLAN, tmp_path, (), None).perform()
+        results = [call_of(plan, tmp_path, (), None).perform()[0] for _ in range(2)]
+    assert [result.status for result in results] == [Status.VALID] * 2, results
+    runs = [load_run(result.path).evidence for result in results]
+    assert [OLD_DATA in run.facts for run in runs] == [is_reused] * 2
+    first, second = ({item.argument for item in run.history} - {None} for run in runs)
+    assert first.isdisjoint(second) == is_reused
