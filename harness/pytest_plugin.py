@@ -142,14 +142,14 @@ class Checked:
     @property
     def explanation(self) -> str:
         """The report as plain text. Its first line, which pytest's summary quotes, says why."""
-        from splitbrain.report.console import show_result  # noqa: PLC0415 - only if a test fails
+        from splitbrain.report.terminal.console import show_result  # noqa: PLC0415 - only if a test fails
 
         return f"{self._verdict}\n{_printed(show_result, self.result, self.width)}"
 
     @property
     def _verdict(self) -> str:
-        from splitbrain.report.console import why  # noqa: PLC0415 - only if a test fails
         from splitbrain.report.glyphs import UNICODE  # noqa: PLC0415
+        from splitbrain.report.terminal.console import why  # noqa: PLC0415 - only if a test fails
 
         return ": ".join(filter(None, [self.status.value, why(self.result, UNICODE)]))
 
@@ -179,7 +179,7 @@ class Hunted:
     @property
     def explanation(self) -> str:
         """The report as plain text. Its first line, which pytest's summary quotes, says why."""
-        from splitbrain.report.many_runs import show_many_runs  # noqa: PLC0415 - only if it fails
+        from splitbrain.report.terminal.many_runs import show_many_runs  # noqa: PLC0415 - only if it fails
 
         return f"{self._verdict}\n{_printed(show_many_runs, self.summary, self.width)}"
 

@@ -15,13 +15,13 @@ from splitbrain.claims.passwords import mask_passwords
 from splitbrain.core.evidence import MACHINE, VERSION
 from splitbrain.core.guarantee import CheckedLevel, level_name
 from splitbrain.core.suspects import SUSPECTS
-from splitbrain.report.account import Account
-from splitbrain.report.ci_files import as_code
-from splitbrain.report.clues import clues_of, evidence_sections
-from splitbrain.report.headline import count_text
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.clues import clues_of, evidence_sections
+from splitbrain.report.explanation.what_happened import step_lines, what_happened
+from splitbrain.report.exports.ci_files import as_code
 from splitbrain.report.page import PAGE
 from splitbrain.report.safe_text import escape_markdown, safe
-from splitbrain.report.what_happened import step_lines, what_happened
+from splitbrain.report.terminal.headline import count_text
 from splitbrain.store.run_directory import RunDirectory
 from splitbrain.verdicts.check import show_path
 from splitbrain.version import __version__

@@ -8,9 +8,9 @@ from math import inf
 
 from splitbrain.core.node_time import LogLine, NodeTime, log_lines
 from splitbrain.core.verdict import Anomaly
-from splitbrain.report.account import Account
-from splitbrain.report.clues import window_of
-from splitbrain.report.fault_effect import healing_text, hit_text
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.clues import window_of
+from splitbrain.report.explanation.fault_effect import healing_text, hit_text
 from splitbrain.report.safe_text import safe
 
 BEFORE_NS, AFTER_NS = 2 * 10**9, 10**9

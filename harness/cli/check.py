@@ -294,7 +294,7 @@ def show(
     with its tables.
     """
     from splitbrain.core.resource_limits import Limits  # noqa: PLC0415
-    from splitbrain.report.console import show_result  # noqa: PLC0415
+    from splitbrain.report.terminal.console import show_result  # noqa: PLC0415
     from splitbrain.store.reading import readable  # noqa: PLC0415
     from splitbrain.store.run_directory import find_run  # noqa: PLC0415
     from splitbrain.verdicts.check import check_path, show_path  # noqa: PLC0415
@@ -323,17 +323,17 @@ def show(
         click.echo(target)
         return VALID
     if trace is not None:
-        from splitbrain.report.trace_file import write_trace  # noqa: PLC0415
+        from splitbrain.report.exports.trace_file import write_trace  # noqa: PLC0415
 
         write_trace(result, trace)
         return VALID
     if plot is not None:
-        from splitbrain.report.plot import write_plot  # noqa: PLC0415
+        from splitbrain.report.exports.plot import write_plot  # noqa: PLC0415
 
         write_plot(result, plot)
         return VALID
     if diagram is not None:
-        from splitbrain.report.message_diagram import write_diagram  # noqa: PLC0415
+        from splitbrain.report.messages.text import write_diagram  # noqa: PLC0415
         from splitbrain.shrinking.stored_run import preserved_anomaly  # noqa: PLC0415
 
         file = None if diagram == "-" else Path(diagram)
@@ -394,7 +394,7 @@ def _refused(path: Path, error: HarnessError, *, as_json: bool) -> RunResult:
 
 def _show_summary(file: Path, *, html: bool, as_json: bool) -> int:
     """Show the summary of a hunt or of `--test-count`."""
-    from splitbrain.report.many_runs import show_many_runs  # noqa: PLC0415
+    from splitbrain.report.terminal.many_runs import show_many_runs  # noqa: PLC0415
     from splitbrain.store.summary_file import read_summary  # noqa: PLC0415
     from splitbrain.web.summary_page import write_summary_page  # noqa: PLC0415
 

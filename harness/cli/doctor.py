@@ -28,7 +28,7 @@ from splitbrain.core.errors import HarnessError, SetupError, UsageError
 from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.names import listed_names
 from splitbrain.core.value import Value
-from splitbrain.report.listing import show_doctor
+from splitbrain.report.terminal.listing import show_doctor
 from splitbrain.runs.hosts.held import end_held
 
 _NEED_ROOT = ("apt-get ", "RUNLEVEL=1 apt-get ", "modprobe ", "mount ")

@@ -205,7 +205,7 @@ def hunt(
     from splitbrain.hunt.branches import Branches  # noqa: PLC0415
     from splitbrain.hunt.hunt import Hunt  # noqa: PLC0415
     from splitbrain.planner.planner import Planner  # noqa: PLC0415
-    from splitbrain.report.hunt_ci_files import write_ci_files  # noqa: PLC0415
+    from splitbrain.report.exports.hunt_ci_files import write_ci_files  # noqa: PLC0415
     from splitbrain.runs.preparation.plan import make_plan  # noqa: PLC0415
 
     accepted_findings = _accepted_findings(accepted, system)

@@ -19,7 +19,7 @@ from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import VALID
 from splitbrain.core.value import Value
 from splitbrain.releases.cache import has_release
-from splitbrain.report.listing import show_listing
+from splitbrain.report.terminal.listing import show_listing
 from splitbrain.runs.preparation.local_files import releases_of
 from splitbrain.store.run_directory import COVERAGE, is_under_way
 
@@ -102,7 +102,7 @@ def list_names(
 
 def _list_runs(store: Path, terms: Sequence[str], as_json: bool) -> int:
     """List the runs that match a search; first read runs whose behaviours are not recorded."""
-    from splitbrain.report.listing import show_runs  # noqa: PLC0415
+    from splitbrain.report.terminal.listing import show_runs  # noqa: PLC0415
     from splitbrain.web.listing import Listing  # noqa: PLC0415
     from splitbrain.web.search import quoted  # noqa: PLC0415
 

@@ -12,7 +12,7 @@ from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.runner import ExecutorRunner, PoolRunner, Runner
 from splitbrain.hunt.search import Search, search
 from splitbrain.parallel.clusters.pool import Pool
-from splitbrain.report.many_runs import ProgressLine, show_many_runs
+from splitbrain.report.terminal.many_runs import ProgressLine, show_many_runs
 from splitbrain.signals import collected_interrupts
 
 

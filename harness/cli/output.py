@@ -36,7 +36,7 @@ class Collected(list["RunResult"]):
 
 def print_json(result: RunResult, path: Path | None) -> None:
     """Print a result as one line of JSON. path: where the run is stored, if it is."""
-    from splitbrain.report.as_json import result_as_json  # noqa: PLC0415
+    from splitbrain.report.exports.as_json import result_as_json  # noqa: PLC0415
 
     context = click.get_current_context(silent=True)
     if context is not None and isinstance(context.obj, Collected):
@@ -91,7 +91,7 @@ class Results:
         junit: Path | None = None,
         required: str = "all",
     ) -> None:
-        from splitbrain.report.ci_files import CiFiles  # noqa: PLC0415
+        from splitbrain.report.exports.ci_files import CiFiles  # noqa: PLC0415
 
         self.as_json = as_json
         self.files = CiFiles(summary, junit)
@@ -99,7 +99,7 @@ class Results:
         self._results: list[RunResult] = []
 
     def add(self, result: RunResult) -> None:
-        from splitbrain.report.console import show_result  # noqa: PLC0415
+        from splitbrain.report.terminal.console import show_result  # noqa: PLC0415
 
         with ignoring_closed_pipe():
             if self.as_json:
@@ -115,7 +115,7 @@ class Results:
 
     def finish(self) -> int:
         """Write the files, print a summary of several results, and return the exit code."""
-        from splitbrain.report.console import show_summary  # noqa: PLC0415
+        from splitbrain.report.terminal.console import show_summary  # noqa: PLC0415
 
         self.files.write()
         if not self.as_json:

@@ -365,8 +365,8 @@ def _is_exact(repeated: RepeatedRun, options: PlanOptions, *, trust: bool) -> bo
 
 
 def _replay_exactly(repeated: RepeatedRun, store: Path, results: Results, repetitions: int) -> int:
-    from splitbrain.report.live import LiveReport  # noqa: PLC0415
     from splitbrain.report.null_monitor import NullMonitor  # noqa: PLC0415
+    from splitbrain.report.terminal.live import LiveReport  # noqa: PLC0415
     from splitbrain.runs.emulator.time_travel import replay_exactly  # noqa: PLC0415
     from splitbrain.runs.repeat import with_repetitions  # noqa: PLC0415
 

@@ -19,7 +19,7 @@ from splitbrain.cli.output import Results, console, say
 from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.exit_code import FAILED, UNKNOWN, code_after_mistake, worst_code
 from splitbrain.core.run import Monitor, Plan, RunResult
-from splitbrain.report.live import LiveReport
+from splitbrain.report.terminal.live import LiveReport
 from splitbrain.runs.batch import Pending, started
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import unfit_service
@@ -109,7 +109,7 @@ class RunSeries:
         from splitbrain.parallel.calls import ExecutorLostError, WorkerDiedError  # noqa: PLC0415
         from splitbrain.parallel.clusters.call import NoHostsError  # noqa: PLC0415
         from splitbrain.parallel.clusters.pool import Pool  # noqa: PLC0415
-        from splitbrain.report.many_runs import ProgressLine  # noqa: PLC0415
+        from splitbrain.report.terminal.many_runs import ProgressLine  # noqa: PLC0415
 
         def wait(pool: Pool, done: int, pending: Pending, _: ExitStack) -> _Performed | _Lost:
             try:

@@ -74,9 +74,9 @@ def shrink(
     below the store.
     """
     path, plan = open_run(store, run, trust=trust, cluster="embedded" if try_embedded else None)
-    from splitbrain.report.console import show_result  # noqa: PLC0415
     from splitbrain.report.null_monitor import NullMonitor  # noqa: PLC0415
-    from splitbrain.report.shrunk import show_shrunk, shrunk_as_json  # noqa: PLC0415
+    from splitbrain.report.terminal.console import show_result  # noqa: PLC0415
+    from splitbrain.report.terminal.shrunk import show_shrunk, shrunk_as_json  # noqa: PLC0415
     from splitbrain.shrinking.stored_run import (  # noqa: PLC0415
         failures_on_hosts,
         named_symptom,

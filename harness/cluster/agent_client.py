@@ -34,7 +34,7 @@ def agent_files() -> Mapping[str, bytes]:
     package = resources.files("splitbrain.cluster.agent")
     return {
         f"agent/{folder}{item.name}": item.read_bytes()
-        for folder in ("", "faults/")
+        for folder in ("", "faults/", "files/", "network/", "ptrace/")
         for item in sorted((package / folder).iterdir(), key=lambda item: item.name)
         if item.name.endswith(".py")
     }

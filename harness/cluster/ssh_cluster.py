@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
-from splitbrain.cluster.agent.creation_watch import is_watched
+from splitbrain.cluster.agent.files.creation_watch import is_watched
 from splitbrain.cluster.agent_client import ask, put_agent
 from splitbrain.cluster.agent_cluster import AgentCluster
 from splitbrain.cluster.daemons import AgentDaemons, log_paths
@@ -289,7 +289,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
     def _ask_about_files(
         self, node: str, command: str, request: Mapping[str, Value]
     ) -> Mapping[str, Value]:
-        """Send a command of `agent/file_sizes.py`. Only reports need the answer, so it may fail."""
+        """Send a command of `agent/files/file_sizes.py`. Only reports need it, so it may fail."""
         try:
             return ask(self.host(node), command, request)
         except RemoteError as error:

@@ -1,7 +1,7 @@
 """The `threads` facet: pauses single threads, and keeps what the nodes report of it.
 
 The controller reads the programs, and tells each node at which offsets to set breakpoints. The node
-decides when to pause (`agent/turns.py`), and reports offsets, which get their names here.
+decides when to pause (`agent/ptrace/turns.py`), and reports offsets, which get their names here.
 """
 
 from __future__ import annotations

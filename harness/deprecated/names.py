@@ -44,6 +44,16 @@ REGROUPED: Mapping[tuple[str, str], str] = {
     "upgrade_releases",
     ("runs", "runs.hosts"): "attached_service held kept_hosts lingering node_data",
     ("runs", "runs.emulator"): "emulated guest machine_export time_travel",
+    ("report", "report.terminal"): "anomaly_card checker_table console coverage ending "
+    "fault_table headline indented legal_order listing live live_view many_runs shrunk story "
+    "time_scale timeline",
+    ("report", "report.exports"): "as_json ci_files hunt_ci_files plot trace_file",
+    ("report", "report.explanation"): "account clues fault_effect leaders log_excerpt "
+    "told_operations what_happened",
+    ("formats", "formats.readers"): "awdit dbcop edn edn_table etcd_operations jepsen_log "
+    "json_lines json_operations parquet spreadsheet workbook",
+    ("nemeses", "nemeses.schedules"): "by_role catch_up_schedule coincidence crash_loop_schedule "
+    "damage_schedule drawing even_schedule failover_schedule varied_faults",
 }
 """By former and present package: the modules that moved from one to the other."""
 
@@ -66,6 +76,9 @@ MOVED: Mapping[str, str] = {
     "splitbrain.checking": "splitbrain.verdicts",
     "splitbrain.executors": "splitbrain.parallel.calls",
     "splitbrain.workers": "splitbrain.parallel.clusters",
+    "splitbrain.report.message_diagram": "splitbrain.report.messages.text",
+    "splitbrain.report.message_scene": "splitbrain.report.messages.scene",
+    "splitbrain.report.message_svg": "splitbrain.report.messages.svg",
 }
 """Modules and packages that moved with all that they hold."""
 
@@ -114,10 +127,10 @@ MERGED: Mapping[str, str] = {
     "core.verdict": "core.harm store.verdicts",
     "coverage.behaviour": "coverage.circumstances",
     "coverage.goals": "core.goal",
-    "formats.edn": "formats.edn_events",
+    "formats.readers.edn": "formats.edn_events",
     "formats.export": "formats.export_edn formats.export_events",
     "formats.header": "formats.first_writes",
-    "formats.json_lines": "formats.json_array",
+    "formats.readers.json_lines": "formats.json_array",
     "formats.line_kinds": "formats.text_integers",
     "formats.pairing": "formats.independent_keys",
     "formats.similar_lines": "formats.alike",
@@ -173,8 +186,8 @@ MODULES: Mapping[str, tuple[str, ...]] = {
     "splitbrain.core.arrow_numbers": ("splitbrain.core.arrow",),
     "splitbrain.core.interruption": ("splitbrain.signals",),
     "splitbrain.nemeses.complete": ("splitbrain.nemeses.adapter",),
-    "splitbrain.nemeses.draw": ("splitbrain.nemeses.even_schedule",),
-    "splitbrain.nemeses.mix": ("splitbrain.nemeses.even_schedule",),
+    "splitbrain.nemeses.draw": ("splitbrain.nemeses.schedules.even_schedule",),
+    "splitbrain.nemeses.mix": ("splitbrain.nemeses.schedules.even_schedule",),
     "splitbrain.nemeses.timing": ("splitbrain.core.fault_slots", "splitbrain.core.fault"),
     "splitbrain.workloads.key_by_key": ("splitbrain.workloads.keyed",),
     f"{_TESTED}.node.actors.chain": (f"{_REFERENCE}.node.actors.kinds",),

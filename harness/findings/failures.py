@@ -48,7 +48,7 @@ def reasons_of(result: RunResult) -> Mapping[Failure, str]:
             first.setdefault(Failure(name, anomaly.name), anomaly)
     if not first:
         return {}
-    from splitbrain.report.account import Account  # noqa: PLC0415 - slow, and most runs are valid
+    from splitbrain.report.explanation.account import Account  # noqa: PLC0415 - slow, and most runs are valid
 
     account = Account.of(result.evidence)
     texts: dict[Failure, str] = {}

@@ -104,7 +104,7 @@ def _by_acceptance(
 
     Once a fault has set an accepted finding off, its other anomalies need no trigger of their own.
     """
-    from splitbrain.report.account import Account  # noqa: PLC0415 - slow, and most runs are valid
+    from splitbrain.report.explanation.account import Account  # noqa: PLC0415 - slow, and most runs are valid
 
     account = Account(run.evidence, faults)
     judged = [

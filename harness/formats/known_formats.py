@@ -54,7 +54,7 @@ class Format:
 def read_with(reader: str, path: Path, seen: SeenFields) -> Any:  # noqa: ANN401 - see `Format`
     """Call one of the readers of a format."""
     module, function = reader.split(":")
-    return getattr(import_module(f"splitbrain.formats.{module}"), function)(path, seen)
+    return getattr(import_module(f"splitbrain.formats.readers.{module}"), function)(path, seen)
 
 
 EDN = Format(

@@ -50,8 +50,8 @@ def format_of(path: Path) -> Format:
     _require_text(path, begins)
     if begins.startswith(b"PK"):
         return known.EXCEL
-    from splitbrain.formats.jepsen_log import OPERATION  # noqa: PLC0415 - slow to import
-    from splitbrain.formats.spreadsheet import is_table  # noqa: PLC0415
+    from splitbrain.formats.readers.jepsen_log import OPERATION  # noqa: PLC0415 - slow to import
+    from splitbrain.formats.readers.spreadsheet import is_table  # noqa: PLC0415
 
     found = known.CSV if is_table(begins) else _by_first_lines(path)
     if suffix == ".edn":
@@ -142,8 +142,8 @@ def _by_first_lines(path: Path) -> Format | None:
 
 
 def _looks_like(text: str) -> Format | None:
-    from splitbrain.formats.awdit import MICRO_OPERATION, PLUME  # noqa: PLC0415
-    from splitbrain.formats.jepsen_log import OPERATION  # noqa: PLC0415
+    from splitbrain.formats.readers.awdit import MICRO_OPERATION, PLUME  # noqa: PLC0415
+    from splitbrain.formats.readers.jepsen_log import OPERATION  # noqa: PLC0415
 
     if _LOGGED.search(text) or OPERATION.match(text.encode()):
         return known.JEPSEN_LOG

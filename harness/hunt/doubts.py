@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from splitbrain.core.findings import OUTAGES
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.report.headline import count_text
+from splitbrain.report.terminal.headline import count_text
 from splitbrain.verdicts.rules import Rule
 from splitbrain.verdicts.undecided import UndecidedOutage
 

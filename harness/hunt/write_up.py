@@ -17,9 +17,9 @@ from splitbrain.findings.earlier import EarlierFinding, file_of, remember
 from splitbrain.findings.grouping import Finding, Findings
 from splitbrain.findings.quoted import quoted_anomaly
 from splitbrain.hunt.state import HuntState
-from splitbrain.report.account import Account
-from splitbrain.report.clues import clues_of
-from splitbrain.report.what_happened import step_lines, what_happened
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.clues import clues_of
+from splitbrain.report.explanation.what_happened import step_lines, what_happened
 from splitbrain.shrinking.stored_run import plan_to_repeat
 from splitbrain.store.other_runs_file import add_other_runs
 from splitbrain.verdicts.check import show_path

@@ -19,9 +19,9 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Inject
 from splitbrain.core.value import Value
-from splitbrain.nemeses.by_role import contexts_for
 from splitbrain.nemeses.corruption import Corruption
-from splitbrain.nemeses.even_schedule import checked
+from splitbrain.nemeses.schedules.by_role import contexts_for
+from splitbrain.nemeses.schedules.even_schedule import checked
 from splitbrain.planner.design import Design
 from splitbrain.runs.preparation.prepare import draw_context, prepare
 

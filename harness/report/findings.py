@@ -15,15 +15,15 @@ from splitbrain.core.findings import OUTAGES
 from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.summary import REPORTED_LEADER, UNKNOWN_DESIGN
-from splitbrain.report.checker_table import STATUS_STYLES
-from splitbrain.report.clues import Section, evidence_sections
 from splitbrain.report.code_coverage import code_text
 from splitbrain.report.commands import command_line, command_to_repeat
-from splitbrain.report.coverage import pace_text
+from splitbrain.report.explanation.clues import Section, evidence_sections
 from splitbrain.report.glyphs import Glyphs, glyphs_for
-from splitbrain.report.headline import count_text
-from splitbrain.report.indented import INDENT, Indented, table_of
 from splitbrain.report.situations import situations_text
+from splitbrain.report.terminal.checker_table import STATUS_STYLES
+from splitbrain.report.terminal.coverage import pace_text
+from splitbrain.report.terminal.headline import count_text
+from splitbrain.report.terminal.indented import INDENT, Indented, table_of
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
 LINE_LIMIT = 1000

@@ -13,7 +13,7 @@ from splitbrain.core.evidence import Message
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.glyphs import UNICODE, Glyphs
-from splitbrain.report.indented import table_of
+from splitbrain.report.terminal.indented import table_of
 
 ROWS_SHOWN = 12
 COLUMNS_LIMIT = 16

@@ -9,9 +9,9 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from splitbrain.coverage.summary import Covered, Group, Tested
-from splitbrain.report.coverage import section
 from splitbrain.report.glyphs import Glyphs
-from splitbrain.report.headline import count_text
+from splitbrain.report.terminal.coverage import section
+from splitbrain.report.terminal.headline import count_text
 
 TEXT_LIMIT = 400
 POINTS_SHOWN = 12

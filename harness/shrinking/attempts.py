@@ -36,7 +36,7 @@ from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.matching import shows_again, similar_symptoms
 from splitbrain.parallel.clusters.call import Call
 from splitbrain.parallel.clusters.pool import Pool, Run
-from splitbrain.report.account import Account
+from splitbrain.report.explanation.account import Account
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import stopping_runs_when, time_is_up
 from splitbrain.runs.execute import execute

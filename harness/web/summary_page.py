@@ -13,12 +13,10 @@ from splitbrain.core.suspects import SUSPECTS
 from splitbrain.coverage.code_summary import CodeSummary
 from splitbrain.coverage.summary import Tested
 from splitbrain.findings.quoted import quoted_anomaly
-from splitbrain.report.account import Account
-from splitbrain.report.anomaly_card import Scene
 from splitbrain.report.applied_rules import summary_rule_lines
 from splitbrain.report.code_coverage import code_tables, code_text
 from splitbrain.report.commands import command_to_repeat
-from splitbrain.report.coverage import pace_text, reached_text
+from splitbrain.report.explanation.account import Account
 from splitbrain.report.findings import (
     design_lines,
     entry_of,
@@ -28,17 +26,19 @@ from splitbrain.report.findings import (
 )
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.html import asset, html
-from splitbrain.report.many_runs import (
+from splitbrain.report.output import write_text
+from splitbrain.report.page import PAGE
+from splitbrain.report.page.cards import card
+from splitbrain.report.situations import TEXT_LIMIT, full_grid, points_grid, situations_text
+from splitbrain.report.terminal.anomaly_card import Scene
+from splitbrain.report.terminal.coverage import pace_text, reached_text
+from splitbrain.report.terminal.many_runs import (
     LINE_LIMIT,
     rare_error_lines,
     runs_text,
     tested_text,
     warning_lines,
 )
-from splitbrain.report.output import write_text
-from splitbrain.report.page import PAGE
-from splitbrain.report.page.cards import card
-from splitbrain.report.situations import TEXT_LIMIT, full_grid, points_grid, situations_text
 from splitbrain.store.summary_file import (
     CampaignSummary,
     FailureGroup,

@@ -14,8 +14,8 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import verdict_to_value
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.legal_order import order_lines
 from splitbrain.report.page.document import page
+from splitbrain.report.terminal.legal_order import order_lines
 from splitbrain.store.result_file import result_from_value
 from splitbrain.verdicts.check import check_path, judge
 from splitbrain.verdicts.options import CheckOptions

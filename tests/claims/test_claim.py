@@ -14,7 +14,7 @@ from splitbrain.claims.excerpts import log_excerpts
 from splitbrain.core.evidence import Log
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Anomaly, Failure
-from splitbrain.report.account import Account
+from splitbrain.report.explanation.account import Account
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.verdicts.check import CheckOptions, check_path

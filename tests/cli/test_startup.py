@@ -82,4 +82,4 @@ def test_names_that_are_imported_on_first_use_exist(name: str) -> None:
 )
 def test_readers_that_are_imported_on_first_use_exist(reader: str) -> None:
     module, function = reader.split(":")
-    assert callable(getattr(import_module(f"splitbrain.formats.{module}"), function))
+    assert callable(getattr(import_module(f"splitbrain.formats.readers.{module}"), function))

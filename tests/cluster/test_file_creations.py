@@ -7,8 +7,9 @@ import time
 
 import pytest
 
-from splitbrain.cluster.agent import birth, creations, ownership, paths
-from splitbrain.cluster.agent.creations import EXPECTED, Creations
+from splitbrain.cluster.agent import paths
+from splitbrain.cluster.agent.files import birth, creations, ownership
+from splitbrain.cluster.agent.files.creations import EXPECTED, Creations
 
 RESERVE = 64
 

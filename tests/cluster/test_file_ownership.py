@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.cluster.agent import birth, creations, ownership, paths
-from splitbrain.cluster.agent.creations import EXPECTED, Creations
-from splitbrain.cluster.agent.ownership import OwnFiles
-from splitbrain.cluster.agent.shared_folders import refuse_shared
+from splitbrain.cluster.agent import paths
+from splitbrain.cluster.agent.files import birth, creations, ownership
+from splitbrain.cluster.agent.files.creations import EXPECTED, Creations
+from splitbrain.cluster.agent.files.ownership import OwnFiles
+from splitbrain.cluster.agent.files.shared_folders import refuse_shared
 from splitbrain.cluster.agent.tool import RefusedError
 from splitbrain.core.errors import UsageError
 from splitbrain.core.system import DaemonSpec

@@ -8,7 +8,7 @@ import statistics
 import pytest
 from msgspec.structs import asdict
 
-from splitbrain.cluster.agent.packet_faults import QUEUE_LIMIT_S, PeerPath, corrupted
+from splitbrain.cluster.agent.network.packet_faults import QUEUE_LIMIT_S, PeerPath, corrupted
 from splitbrain.core.facets import PacketFault
 
 

@@ -6,8 +6,8 @@ import contextlib
 
 import pytest
 
-from splitbrain.cluster.agent.forwarded_ports import rule_targets
-from splitbrain.cluster.agent.listener import Endpoint
+from splitbrain.cluster.agent.network.forwarded_ports import rule_targets
+from splitbrain.cluster.agent.network.listener import Endpoint
 from splitbrain.cluster.inventory.attached import AttachedDaemons
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.system import DaemonSpec

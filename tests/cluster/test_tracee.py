@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.cluster.agent import processes, vdso
-from splitbrain.cluster.agent.tracee import Tracee
+from splitbrain.cluster.agent.ptrace.tracee import Tracee
 
 pytestmark = pytest.mark.skipif(
     platform.machine() != vdso.MACHINE, reason=f"only {vdso.MACHINE} is traced"

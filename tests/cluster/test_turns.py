@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pytest
 
-from splitbrain.cluster.agent.turns import OneTurn, Turns
+from splitbrain.cluster.agent.ptrace.turns import OneTurn, Turns
 
 FREQUENT = [f"request {line}" for line in range(100)]
 RARE = [f"flush {line}" for line in range(40)]

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain import catalog
-from splitbrain.cluster.agent.data_finder import place_of
-from splitbrain.cluster.agent.data_names import pattern_of
+from splitbrain.cluster.agent.files.data_finder import place_of
+from splitbrain.cluster.agent.files.data_names import pattern_of
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.controller.evidence.observer import Observer, hub_of
 from splitbrain.controller.faults.testbed import make_testbed

@@ -13,7 +13,7 @@ from jsonschema import Draft202012Validator, ValidationError
 
 from splitbrain.cli.main import run_command
 from splitbrain.core.run import MatchedFinding
-from splitbrain.report.as_json import result_as_json
+from splitbrain.report.exports.as_json import result_as_json
 from splitbrain.verdicts.check import show_path
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"

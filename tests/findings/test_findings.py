@@ -36,8 +36,8 @@ from splitbrain.core.verdict import invalid
 from splitbrain.findings.grouping import Findings, Occurrence
 from splitbrain.findings.incidents import Incident, incidents_of
 from splitbrain.findings.stored_failure import StoredFailure
-from splitbrain.report.hunt_ci_files import write_ci_files
-from splitbrain.report.many_runs import show_many_runs
+from splitbrain.report.exports.hunt_ci_files import write_ci_files
+from splitbrain.report.terminal.many_runs import show_many_runs
 from splitbrain.store.summary_file import SummaryFile
 from splitbrain.web.summary_page import campaign_page
 

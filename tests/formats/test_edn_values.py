@@ -14,8 +14,8 @@ from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
 from splitbrain.formats import edn_value as reader
 from splitbrain.formats import read_history
-from splitbrain.formats.edn import edn_value
 from splitbrain.formats.edn_value import read_edn, write_edn
+from splitbrain.formats.readers.edn import edn_value
 from splitbrain.verdicts.check import CheckOptions, check_path
 
 odd_texts = st.sampled_from(

@@ -101,7 +101,7 @@ def test_many_lines_are_the_same_as_each_alone(tmp_path, monkeypatch):
             rows.append(f"{number % 4}\t:fail\t:txn\t{asked}\ttook {number} ms\tand a tab")
     text = "\n".join(HEADS["file"] + row for row in rows)
     quick = read(tmp_path, text)
-    monkeypatch.setattr("splitbrain.formats.jepsen_log.jepsen_log_table", lambda *_: None)
+    monkeypatch.setattr("splitbrain.formats.readers.jepsen_log.jepsen_log_table", lambda *_: None)
     assert list(read(tmp_path, text).history) == list(quick.history)
 
 

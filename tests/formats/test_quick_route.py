@@ -14,12 +14,12 @@ from scaling import scaled
 from splitbrain.core.errors import UsageError
 from splitbrain.formats import lines as line_blocks
 from splitbrain.formats import read_history, vectorized_pairing
-from splitbrain.formats.edn import edn_events
-from splitbrain.formats.edn_table import edn_table
-from splitbrain.formats.jepsen_log import jepsen_log_events
-from splitbrain.formats.json_lines import json_events, json_table
 from splitbrain.formats.pairing import Pairing
 from splitbrain.formats.polls import PollColumn
+from splitbrain.formats.readers.edn import edn_events
+from splitbrain.formats.readers.edn_table import edn_table
+from splitbrain.formats.readers.jepsen_log import jepsen_log_events
+from splitbrain.formats.readers.json_lines import json_events, json_table
 from splitbrain.formats.vectorized_pairing import pair_quickly
 
 scalars = st.one_of(
@@ -213,7 +213,7 @@ def test_balances_and_transfers_take_the_quick_route(tmp_path, monkeypatch):
     events = [{"process": 0, "type": "ok", "f": "transfer", "value": value} for value in values]
     path = tmp_path / "bank.jsonl"
     path.write_text("\n".join(map(json.dumps, events)))
-    monkeypatch.setattr("splitbrain.formats.json_lines.text_of", None)
+    monkeypatch.setattr("splitbrain.formats.readers.json_lines.text_of", None)
     assert len(json_table(path)) == 3
 
 

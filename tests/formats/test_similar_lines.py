@@ -11,12 +11,13 @@ from scaling import scaled
 
 from splitbrain.core.columns import TransactionColumn, iterate
 from splitbrain.core.errors import UsageError
-from splitbrain.formats import edn, json_lines, similar_lines
-from splitbrain.formats.edn import edn_events
-from splitbrain.formats.edn_table import edn_table
+from splitbrain.formats import similar_lines
 from splitbrain.formats.edn_value import read_edn
 from splitbrain.formats.event_table import TYPES, EventTable
-from splitbrain.formats.json_lines import json_events, json_table
+from splitbrain.formats.readers import edn, json_lines
+from splitbrain.formats.readers.edn import edn_events
+from splitbrain.formats.readers.edn_table import edn_table
+from splitbrain.formats.readers.json_lines import json_events, json_table
 
 FIELDS = (
     "process",

@@ -28,7 +28,7 @@ from splitbrain.parallel.clusters import pool
 from splitbrain.parallel.clusters.call import Call
 from splitbrain.parallel.clusters.machine import Report
 from splitbrain.pytest_plugin import Hunted
-from splitbrain.report.hunt_ci_files import write_ci_files
+from splitbrain.report.exports.hunt_ci_files import write_ci_files
 from splitbrain.runs.deadline import stopping_runs_when
 from splitbrain.runs.late_stop import LateStop
 from splitbrain.runs.simulate import simulate

@@ -30,7 +30,7 @@ from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.runner import in_this_process
 from splitbrain.hunt.search import search
 from splitbrain.hunt.trial import TrialResult, died, shrink_stored
-from splitbrain.report.many_runs import show_many_runs
+from splitbrain.report.terminal.many_runs import show_many_runs
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.shrinking.recheck import Presence, Recheck
 from splitbrain.store.summary_file import SummaryFile

@@ -14,10 +14,10 @@ SOURCES = (
     "harness/core/findings.py",
     "harness/findings/*.py",
     # What decides whether a file may be touched.
-    "harness/cluster/agent/birth.py",
-    "harness/cluster/agent/creations.py",
-    "harness/cluster/agent/ownership.py",
-    "harness/cluster/agent/shared_folders.py",
+    "harness/cluster/agent/files/birth.py",
+    "harness/cluster/agent/files/creations.py",
+    "harness/cluster/agent/files/ownership.py",
+    "harness/cluster/agent/files/shared_folders.py",
 )
 
 TESTS = (

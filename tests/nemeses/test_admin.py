@@ -13,7 +13,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule
 from splitbrain.core.run import ALL_DRAWINGS, Plan
 from splitbrain.core.schedule_validation import require_startable
-from splitbrain.nemeses.drawing import draw
+from splitbrain.nemeses.schedules.drawing import draw
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare

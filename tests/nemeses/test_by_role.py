@@ -12,7 +12,7 @@ from splitbrain.core.nemesis import resolved_by
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.roles import assigned
 from splitbrain.core.run import ALL_DRAWINGS
-from splitbrain.nemeses.drawing import draw
+from splitbrain.nemeses.schedules.drawing import draw
 
 NODES = tuple(f"n{number}" for number in range(1, 12))
 DECLARED = {

@@ -7,7 +7,7 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.fault import After, DrawContext, Schedule
 from splitbrain.core.schedule_validation import require_startable
-from splitbrain.nemeses.drawing import draw
+from splitbrain.nemeses.schedules.drawing import draw
 
 LIMIT_S = 20.0
 

@@ -15,8 +15,8 @@ from splitbrain.core.fault import (
 )
 from splitbrain.core.randomness import Keyed
 from splitbrain.nemeses.adapter import NemesisAdapter
-from splitbrain.nemeses.even_schedule import draw_schedule
 from splitbrain.nemeses.partition import Partition
+from splitbrain.nemeses.schedules.even_schedule import draw_schedule
 from splitbrain.references import passing
 
 NODES = ("n1", "n2", "n3")

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain import catalog
 from splitbrain.core.fault import DrawContext
-from splitbrain.nemeses.drawing import draw
+from splitbrain.nemeses.schedules.drawing import draw
 
 
 @pytest.mark.parametrize("clients", [1, 25, 500])

@@ -9,8 +9,8 @@ from collections.abc import Collection
 import pytest
 from one_daemon import output, running, under
 
-from splitbrain.cluster.agent.name_patterns import NamePatterns
-from splitbrain.cluster.agent.open_files import MAPPED, POLLED
+from splitbrain.cluster.agent.files.name_patterns import NamePatterns
+from splitbrain.cluster.agent.files.open_files import MAPPED, POLLED
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.controller.evidence.observer import Observer
 from splitbrain.core.observed import Observed

@@ -7,7 +7,7 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.fault import After, DrawContext, Fault
 from splitbrain.core.schedule_validation import require_startable
-from splitbrain.nemeses.drawing import draw
+from splitbrain.nemeses.schedules.drawing import draw
 
 
 def drawn(*kinds: str, seed: int = 1, powers: tuple[str, ...] = ("primaries",)) -> list[Fault]:

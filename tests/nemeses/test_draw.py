@@ -11,9 +11,9 @@ from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.fault import At, ClusterView, DrawContext, Fault, Schedule
 from splitbrain.core.randomness import Keyed
 from splitbrain.nemeses.clock import Clock
-from splitbrain.nemeses.even_schedule import draw_schedule
 from splitbrain.nemeses.partition import Partition
 from splitbrain.nemeses.process import Kill, Pause
+from splitbrain.nemeses.schedules.even_schedule import draw_schedule
 
 NEMESES = (Partition(), Kill(), Pause(), Clock())
 

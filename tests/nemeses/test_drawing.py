@@ -17,7 +17,7 @@ from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS
 from splitbrain.core.schedule_validation import require_startable, without_kinds
-from splitbrain.nemeses.drawing import draw
+from splitbrain.nemeses.schedules.drawing import draw
 
 KINDS = (*catalog.PACKAGES["all"], "corruption", "upgrade")
 NEMESES = {kind: catalog.nemesis(kind) for kind in KINDS}

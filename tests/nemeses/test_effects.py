@@ -22,7 +22,7 @@ from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.facets import Facets, Testbed
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.nemeses.adapter import NemesisAdapter
-from splitbrain.nemeses.varied_faults import only_ends_daemons
+from splitbrain.nemeses.schedules.varied_faults import only_ends_daemons
 from splitbrain.pytest_plugin import Runner
 from splitbrain.system_under_test.schedules import fault, schedule
 

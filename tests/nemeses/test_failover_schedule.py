@@ -10,8 +10,8 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.fault import After, At, DrawContext
 from splitbrain.core.schedule_validation import require_startable
-from splitbrain.nemeses.drawing import draw
-from splitbrain.nemeses.failover_schedule import FailoverEpisodes, least_load_s
+from splitbrain.nemeses.schedules.drawing import draw
+from splitbrain.nemeses.schedules.failover_schedule import FailoverEpisodes, least_load_s
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.store.run_directory import plan_from_value
 

@@ -9,7 +9,7 @@ from splitbrain import catalog
 from splitbrain.core.errors import ContractError
 from splitbrain.core.fault import After, At, Condition, DrawContext, Fault, Schedule, When
 from splitbrain.core.randomness import Keyed
-from splitbrain.nemeses.even_schedule import TOGETHER, draw_mix, stretches
+from splitbrain.nemeses.schedules.even_schedule import TOGETHER, draw_mix, stretches
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 KINDS = catalog.PACKAGES["all"]

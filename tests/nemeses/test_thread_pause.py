@@ -14,9 +14,9 @@ from compiled_programs import COUNTER, compiled, line_of
 from one_daemon import output, running, under
 
 from splitbrain import catalog
-from splitbrain.cluster.agent.call_names import CallNames
 from splitbrain.cluster.agent.faults.paused_threads import Pauses
-from splitbrain.cluster.agent.tracer import CALL, Stop
+from splitbrain.cluster.agent.ptrace.call_names import CallNames
+from splitbrain.cluster.agent.ptrace.tracer import CALL, Stop
 from splitbrain.cluster.agent_client import ask
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.errors import HarnessError, UsageError
@@ -62,7 +62,7 @@ print("it works" if len(seen) == 4 else "it stands")
 """
 COMES_AND_LEAVES = """
 import os, subprocess, sys, time
-from splitbrain.cluster.agent import code_files, tracer
+from splitbrain.cluster.agent.ptrace import code_files, tracer
 daemon = subprocess.Popen([sys.argv[1]], stdout=subprocess.PIPE)
 daemon.stdout.readline()
 site = (code_files.digest_of(sys.argv[1]), int(sys.argv[2]))
@@ -84,7 +84,7 @@ finally:
 """
 ALWAYS_DUE = """
 import subprocess
-from splitbrain.cluster.agent import tracer
+from splitbrain.cluster.agent.ptrace import tracer
 from splitbrain.core.polling import tries
 daemon = subprocess.Popen(["sleep", "60"])
 try:
@@ -96,7 +96,7 @@ finally:
 """
 DIES_DURING_A_PAUSE = """
 import os, signal, subprocess, sys, time
-from splitbrain.cluster.agent import code_files, tracer
+from splitbrain.cluster.agent.ptrace import code_files, tracer
 site = (code_files.digest_of(sys.argv[1]), int(sys.argv[2]))
 for _ in range(20):
     daemon = subprocess.Popen([sys.argv[1], sys.argv[3]], stdout=subprocess.PIPE)

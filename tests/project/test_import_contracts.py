@@ -19,7 +19,7 @@ BROKEN = {
         ("controller/control.py", "import splitbrain.cluster"),
         ("nemeses/partition.py", "import splitbrain.checkers"),
         ("checkers/every_run/stats.py", "import splitbrain.workloads"),
-        ("report/console.py", "import splitbrain.catalog"),
+        ("report/terminal/console.py", "import splitbrain.catalog"),
         ("catalog/plugins.py", "import splitbrain.cli.main"),
     ],
     "formats-without-circles": [("formats/field_names.py", "import splitbrain.formats.read")],

@@ -13,9 +13,9 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.exit_code import FAILED, INVALID, UNKNOWN, VALID, code_by_policy
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.ci_files import CiFiles
-from splitbrain.report.plot import write_plot
-from splitbrain.report.trace_file import trace_events, write_trace
+from splitbrain.report.exports.ci_files import CiFiles
+from splitbrain.report.exports.plot import write_plot
+from splitbrain.report.exports.trace_file import trace_events, write_trace
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.verdict import Anomaly
 from splitbrain.coverage.unusual_lines import CALM_SHOWN, SHOWN, log_forms
-from splitbrain.report.clues import clue_sections, clues_of
+from splitbrain.report.explanation.clues import clue_sections, clues_of
 from splitbrain.store.other_runs_file import OTHER_RUNS, add_other_runs
 
 S = 10**9

@@ -5,8 +5,8 @@ import io
 from rich.console import Console
 
 from splitbrain.coverage.summary import CoverageSummary, GoalReached, NewBehaviour
-from splitbrain.report.coverage import coverage_report
 from splitbrain.report.glyphs import ASCII, UNICODE
+from splitbrain.report.terminal.coverage import coverage_report
 
 SUMMARY = CoverageSummary(
     runs=250,

@@ -7,8 +7,8 @@ from io import StringIO
 from rich.console import Console
 
 from splitbrain.core.verdict import valid
-from splitbrain.report.checker_table import FIGURE_TABLES
 from splitbrain.report.glyphs import glyphs_for
+from splitbrain.report.terminal.checker_table import FIGURE_TABLES
 
 
 def test_phi_thresholds_have_one_row_each() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.report.listing import show_doctor, show_listing
+from splitbrain.report.terminal.listing import show_doctor, show_listing
 
 COMMAND = "apt-get install --no-install-recommends openssh-server nftables iproute2 util-linux"
 

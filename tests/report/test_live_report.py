@@ -12,10 +12,10 @@ import pytest
 from rich.console import Console
 
 from splitbrain.core.run import Progress
-from splitbrain.report.console import show_result
 from splitbrain.report.glyphs import ASCII, UNICODE
-from splitbrain.report.live import PENDING_LIMIT, LiveReport
-from splitbrain.report.live_view import LiveView
+from splitbrain.report.terminal.console import show_result
+from splitbrain.report.terminal.live import PENDING_LIMIT, LiveReport
+from splitbrain.report.terminal.live_view import LiveView
 
 COUNTS = {"ok": 1200, "fail": 3, "info": 1}
 RATES = {"ok": 400.0, "fail": 1.0, "info": 0.0}

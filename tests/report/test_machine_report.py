@@ -6,7 +6,7 @@ import json
 from dataclasses import fields
 
 from splitbrain.core.operation import Operation
-from splitbrain.report.as_json import result_as_json
+from splitbrain.report.exports.as_json import result_as_json
 
 
 def test_json_fields_of_a_result(samples):

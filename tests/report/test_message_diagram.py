@@ -12,9 +12,9 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.glyphs import ASCII, UNICODE
-from splitbrain.report.message_diagram import message_lines
-from splitbrain.report.message_scene import Limits, MessageScene, message_scene
-from splitbrain.report.message_svg import message_svg
+from splitbrain.report.messages.scene import Limits, MessageScene, message_scene
+from splitbrain.report.messages.svg import message_svg
+from splitbrain.report.messages.text import message_lines
 from splitbrain.report.proof import ProofMark
 
 GOLDEN = Path(__file__).parent / "golden" / "messages.svg"

@@ -17,13 +17,13 @@ from splitbrain.core.evidence import Log
 from splitbrain.core.journal import FaultState
 from splitbrain.core.verdict import Anomaly, found_anomalies, invalid
 from splitbrain.pytest_plugin import Checked
-from splitbrain.report.account import Account
-from splitbrain.report.as_json import result_as_json
-from splitbrain.report.ci_files import CiFiles
-from splitbrain.report.console import show_result
 from splitbrain.report.durations import moment_text
-from splitbrain.report.log_excerpt import LINES_SHOWN, log_excerpt
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.log_excerpt import LINES_SHOWN, log_excerpt
+from splitbrain.report.exports.as_json import result_as_json
+from splitbrain.report.exports.ci_files import CiFiles
 from splitbrain.report.page.document import page
+from splitbrain.report.terminal.console import show_result
 from splitbrain.runs.simulate import simulate
 
 

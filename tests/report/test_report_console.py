@@ -24,8 +24,8 @@ from splitbrain.core.journal import FaultEvent, Note
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Status, figures, invalid, unknown, valid
-from splitbrain.report.checker_table import FIGURES_FOR_ALL
-from splitbrain.report.console import show_result
+from splitbrain.report.terminal.checker_table import FIGURES_FOR_ALL
+from splitbrain.report.terminal.console import show_result
 
 GOLDEN = Path(__file__).parent / "golden"
 NASTY = "[red]x[/red]\x1b[31m\x9b2J\n\r\t\u202eevil\u2066\x00 \ud800" + "\u0301" * 9
@@ -388,7 +388,7 @@ from rich.console import Console
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.console import show_result
+from splitbrain.report.terminal.console import show_result
 
 read_end, write_end = os.pipe()
 os.close(read_end)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from splitbrain.report.console import show_summary
+from splitbrain.report.terminal.console import show_summary
 
 
 def test_each_result_has_a_line_with_its_reason(samples):

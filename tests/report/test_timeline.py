@@ -13,7 +13,7 @@ from rich.cells import cell_len
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.report.glyphs import ASCII, UNICODE
-from splitbrain.report.timeline import draw
+from splitbrain.report.terminal.timeline import draw
 
 
 def picture(lines) -> str:

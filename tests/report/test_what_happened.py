@@ -17,9 +17,14 @@ from splitbrain.core.journal import FaultState, Phase
 from splitbrain.core.leader_notes import leader_note
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Anomaly
-from splitbrain.report.account import Account
-from splitbrain.report.fault_effect import effect_on, hit_text
-from splitbrain.report.what_happened import STEPS_SHOWN, StepKind, step_lines, what_happened
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.fault_effect import effect_on, hit_text
+from splitbrain.report.explanation.what_happened import (
+    STEPS_SHOWN,
+    StepKind,
+    step_lines,
+    what_happened,
+)
 from splitbrain.runs.simulate import simulate
 from splitbrain.verdicts.check import show_path
 

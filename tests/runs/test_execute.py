@@ -19,10 +19,10 @@ from splitbrain.core.errors import HarnessError, SetupError, StoreError, UsageEr
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.as_json import result_as_json
+from splitbrain.report.exports.as_json import result_as_json
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import about, verdict_reasons
 from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.report.terminal.headline import about, verdict_reasons
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare

@@ -14,7 +14,7 @@ from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure, Status, Verdict
 from splitbrain.findings.explained import how_to_avoid, known_findings
-from splitbrain.report.as_json import result_as_json
+from splitbrain.report.exports.as_json import result_as_json
 from splitbrain.report.page.document import page
 
 PLAN = Plan(system="hazelcast", workload="register", node_count=3)

@@ -18,7 +18,7 @@ from splitbrain import catalog
 from splitbrain.cli.main import run_command
 from splitbrain.core.run import Plan
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.report.shrunk import show_shrunk, shrunk_as_json
+from splitbrain.report.terminal.shrunk import show_shrunk, shrunk_as_json
 from splitbrain.runs.execute import execute
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.plan_edits import at_recorded_times, with_faults, with_fixed_targets

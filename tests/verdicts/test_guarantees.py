@@ -16,10 +16,10 @@ from splitbrain.core.guarantee import CheckedLevel
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
-from splitbrain.report.as_json import result_as_json
-from splitbrain.report.console import show_result
+from splitbrain.report.exports.as_json import result_as_json
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.report.page import PAGE
+from splitbrain.report.terminal.console import show_result
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.verdicts.check import CheckOptions, check_path, export_history, show_path

@@ -36,8 +36,8 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Anomaly, Status
 from splitbrain.coverage import behaviour
 from splitbrain.coverage.goals import Goal, reached
-from splitbrain.report.account import Account
-from splitbrain.report.leaders import NodeRecords, elections
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.leaders import NodeRecords, elections
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.report.page import excerpt
 from splitbrain.report.page.document import page

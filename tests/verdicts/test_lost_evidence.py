@@ -16,8 +16,8 @@ from splitbrain import catalog
 from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.as_json import result_as_json
-from splitbrain.report.ci_files import CiFiles
+from splitbrain.report.exports.as_json import result_as_json
+from splitbrain.report.exports.ci_files import CiFiles
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs import execute as execute_module
 from splitbrain.runs.execute import execute

@@ -24,7 +24,7 @@ from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.trial import trial_result
 from splitbrain.report.applied_rules import rule_lines
-from splitbrain.report.as_json import result_as_json
+from splitbrain.report.exports.as_json import result_as_json
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.report.page.document import page
 from splitbrain.runs.execute import execute

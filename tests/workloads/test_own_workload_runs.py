@@ -13,7 +13,7 @@ from splitbrain.core.evidence import OLD_DATA
 from splitbrain.core.run import FOR_FAILOVER, Plan
 from splitbrain.hunt.plans import plans_of
 from splitbrain.planner.planner import Planner
-from splitbrain.report.clues import clue_sections, clues_of
+from splitbrain.report.explanation.clues import clue_sections, clues_of
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan

@@ -10,10 +10,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from . import keeper, ownership, paths, processes, servers
-from .creations import Creations
-from .data_names import alike, is_data, pattern_of
+from . import keeper, paths, processes
+from .files import ownership
+from .files.creations import Creations
+from .files.data_names import alike, is_data, pattern_of
 from .log_copy import is_log
+from .network import servers
 
 
 def known() -> list[str]:

@@ -17,17 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from . import (
-    creation_watch,
-    keeper,
-    listener,
-    log_follower,
-    ownership,
-    paths,
-    processes,
-    servers,
-    tracing,
-)
+from . import keeper, log_follower, paths, processes
 from .crash_stacks import with_stacks
 from .daemon_records import (
     down,
@@ -42,7 +32,10 @@ from .daemon_records import (
 )
 from .fatal_lines import READ_BYTES, fatal_lines
 from .faults import clock, disk
-from .shared_folders import refuse_shared
+from .files import creation_watch, ownership
+from .files.shared_folders import refuse_shared
+from .network import listener, servers
+from .ptrace import tracing
 from .tool import RefusedError, start_detached, wait_until
 
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

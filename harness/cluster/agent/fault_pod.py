@@ -14,7 +14,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from . import expiry, paths, pods, processes, watchdog
+from . import paths, pods, processes, watchdog
+from .network import expiry
 from .tool import RefusedError, require_success, run_tool, wait_until
 
 _FIRST_LEASE_S = 40

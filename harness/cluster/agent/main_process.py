@@ -10,7 +10,8 @@ from __future__ import annotations
 import os
 import time
 
-from . import listener, processes
+from . import processes
+from .network import listener
 
 _LAUNCH_S = 1.0
 """A launcher exits within this time after it has forked the server."""

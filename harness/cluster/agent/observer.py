@@ -10,8 +10,9 @@ import time
 from collections import deque
 from typing import Any
 
-from . import background, daemon_records, data_finder, ownership, paths, processes
-from .file_events import FileEvents
+from . import background, daemon_records, paths, processes
+from .files import data_finder, ownership
+from .files.file_events import FileEvents
 
 _REPORT = paths.VOLATILE / "observed.json"
 _TICK_S, _TICKS = 0.1, 4

@@ -16,14 +16,11 @@ from typing import Any, NoReturn
 from . import (
     background,
     between_runs,
-    creation_watch,
     daemons,
     fault_pod,
     faults,
-    file_sizes,
     log_follower,
     observer,
-    ownership,
     paths,
     pods,
     tunnel,
@@ -31,6 +28,7 @@ from . import (
     watchdog,
 )
 from .faults import clock, wall_clock
+from .files import creation_watch, file_sizes, ownership
 from .tool import RefusedError
 
 _FAILURES = (RefusedError, TimeoutError, ValueError, OSError)

@@ -14,17 +14,9 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
-from . import (
-    background,
-    daemon_records,
-    daemons,
-    host_lock,
-    log_follower,
-    ownership,
-    paths,
-    watchdog,
-)
+from . import background, daemon_records, daemons, host_lock, log_follower, paths, watchdog
 from .faults import disk
+from .files import ownership
 
 LIST = paths.LASTING / "belongings.jsonl"
 KEPT = paths.LASTING / "kept"

@@ -14,8 +14,9 @@ import struct
 from pathlib import Path
 from typing import NamedTuple
 
-from . import paths, tracing
-from .tracee import Tracee
+from . import paths
+from .ptrace import tracing
+from .ptrace.tracee import Tracee
 
 MACHINE = "x86_64"
 LIBRARY = Path(__file__).parent.parent / "vdso_clock.so"

@@ -12,8 +12,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from . import background, expiry, faults, paths
+from . import background, faults, paths
 from .faults import clock
+from .network import expiry
 
 _POLL_S = 0.5
 

@@ -6,7 +6,7 @@ import logging
 from pathlib import Path
 
 from splitbrain.cluster.agent.fatal_lines import fatal_lines
-from splitbrain.cluster.agent.listener import is_listening
+from splitbrain.cluster.agent.network.listener import is_listening
 from splitbrain.cluster.containers.engine import Container, Engine, EngineError
 from splitbrain.cluster.containers.services import Services, is_idle, is_job, is_kept_running
 from splitbrain.core.errors import DaemonStartError

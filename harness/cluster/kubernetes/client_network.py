@@ -13,7 +13,8 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-from splitbrain.cluster.agent import pods, probe, tunnel
+from splitbrain.cluster.agent import pods, tunnel
+from splitbrain.cluster.agent.network import probe
 from splitbrain.cluster.agent.tool import (
     RefusedError,
     errors_as,

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from splitbrain.cluster.agent.expiry import RUN
+from splitbrain.cluster.agent.network.expiry import RUN
 from splitbrain.cluster.agent.pods import PREFIX
 from splitbrain.cluster.agent_client import archive, ask
 from splitbrain.cluster.kubernetes.kubectl import Kubectl, PodAgent

@@ -9,21 +9,21 @@ from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, LegalOrder
-from splitbrain.report.anomaly_card import (
+from splitbrain.report.explanation.clues import clue_sections
+from splitbrain.report.explanation.log_excerpt import LINE_LIMIT, log_excerpt
+from splitbrain.report.explanation.what_happened import what_happened
+from splitbrain.report.glyphs import UNICODE
+from splitbrain.report.operation_text import operation_text, transaction_text
+from splitbrain.report.page.cycle_graph import cycle_graph
+from splitbrain.report.page.drawing import WIDTH, Drawing
+from splitbrain.report.proof import ROWS_SHOWN, record_text
+from splitbrain.report.terminal.anomaly_card import (
     EXPLANATION_LIMIT,
     OPERATIONS_SHOWN,
     Scene,
     remarks,
 )
-from splitbrain.report.clues import clue_sections
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.legal_order import NOT_POSSIBLE, beginning_text, marks_of
-from splitbrain.report.log_excerpt import LINE_LIMIT, log_excerpt
-from splitbrain.report.operation_text import operation_text, transaction_text
-from splitbrain.report.page.cycle_graph import cycle_graph
-from splitbrain.report.page.drawing import WIDTH, Drawing
-from splitbrain.report.proof import ROWS_SHOWN, record_text
-from splitbrain.report.what_happened import what_happened
+from splitbrain.report.terminal.legal_order import NOT_POSSIBLE, beginning_text, marks_of
 
 TEXT_CELLS = 60
 TRANSACTION_CELLS = 160

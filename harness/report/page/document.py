@@ -8,24 +8,24 @@ from pathlib import Path
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import found_anomalies
-from splitbrain.report.account import Account
-from splitbrain.report.anomaly_card import Scene
-from splitbrain.report.checker_table import FIGURE_TABLES, checker_lines, status_text
 from splitbrain.report.commands import command_to_repeat
-from splitbrain.report.fault_table import fault_cells, fault_reasons, fault_state
+from splitbrain.report.explanation.account import Account
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import (
+from splitbrain.report.html import asset, html
+from splitbrain.report.output import write_text
+from splitbrain.report.page.cards import alike, card
+from splitbrain.report.page.excerpt import excerpt
+from splitbrain.report.page.script_data import ScriptData
+from splitbrain.report.terminal.anomaly_card import Scene
+from splitbrain.report.terminal.checker_table import FIGURE_TABLES, checker_lines, status_text
+from splitbrain.report.terminal.fault_table import fault_cells, fault_reasons, fault_state
+from splitbrain.report.terminal.headline import (
     LABEL_LIMIT,
     about,
     names_text,
     unknown_reasons,
     verdict_reasons,
 )
-from splitbrain.report.html import asset, html
-from splitbrain.report.output import write_text
-from splitbrain.report.page.cards import alike, card
-from splitbrain.report.page.excerpt import excerpt
-from splitbrain.report.page.script_data import ScriptData
 
 CARDS_LIMIT = 200
 CARDS_OPEN = 4

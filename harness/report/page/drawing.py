@@ -12,8 +12,8 @@ from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.report.durations import moment_text
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.time_scale import scale
-from splitbrain.report.timeline import NO_TIMES, event_times, touches
+from splitbrain.report.terminal.time_scale import scale
+from splitbrain.report.terminal.timeline import NO_TIMES, event_times, touches
 
 WIDTH = 100
 OPEN_TAIL = 8

@@ -9,8 +9,8 @@ from splitbrain.core.evidence import Evidence, Trace
 from splitbrain.core.node_time import NodeTime
 from splitbrain.core.trace_events import event_counts, event_of, records_with
 from splitbrain.core.value import Value
-from splitbrain.report.account import Account
-from splitbrain.report.fault_effect import healing_text, hit_text
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.fault_effect import healing_text, hit_text
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.proof import record_text
 

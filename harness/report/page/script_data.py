@@ -19,15 +19,15 @@ from splitbrain.core.roles import recorded_roles
 from splitbrain.core.run import RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
-from splitbrain.report.account import Account
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.leaders import Term
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import is_simulated
-from splitbrain.report.leaders import Term
 from splitbrain.report.page.events import Event, events
 from splitbrain.report.page.fates import fates_of
 from splitbrain.report.page.full_values import full_values
 from splitbrain.report.page.packed import Packed
 from splitbrain.report.proof import record_text
+from splitbrain.report.terminal.headline import is_simulated
 
 NS_PER_US = 1000
 MESSAGES_LIMIT = 50_000

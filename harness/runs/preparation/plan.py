@@ -19,8 +19,8 @@ from splitbrain.core.run import FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value
 from splitbrain.core.workload import MOST_CONTENDERS
-from splitbrain.nemeses.even_schedule import TURNS_FROM
-from splitbrain.nemeses.failover_schedule import draws_timetable, least_load_s
+from splitbrain.nemeses.schedules.even_schedule import TURNS_FROM
+from splitbrain.nemeses.schedules.failover_schedule import draws_timetable, least_load_s
 from splitbrain.runs.preparation.prepare import failover_of
 from splitbrain.store.run_directory import read_resolved, read_schedule
 

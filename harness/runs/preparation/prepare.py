@@ -54,9 +54,9 @@ from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.coverage.goals import Goal, goals_of
 from splitbrain.nemeses.branch import Branch
-from splitbrain.nemeses.drawing import draw
-from splitbrain.nemeses.failover_schedule import FailoverEpisodes
 from splitbrain.nemeses.node_fault import NodeFault, clients_reason
+from splitbrain.nemeses.schedules.drawing import draw
+from splitbrain.nemeses.schedules.failover_schedule import FailoverEpisodes
 from splitbrain.references import why_only_here
 from splitbrain.runs import client_process
 from splitbrain.runs.preparation.contention import contention_facts

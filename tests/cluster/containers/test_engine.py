@@ -15,7 +15,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from splitbrain.cluster.agent.listener import is_listening
+from splitbrain.cluster.agent.network.listener import is_listening
 from splitbrain.cluster.containers import host
 from splitbrain.cluster.containers.daemons import ContainerDaemons, own_volumes
 from splitbrain.cluster.containers.engine import Engine, EngineError, RestartPolicy, socket_path

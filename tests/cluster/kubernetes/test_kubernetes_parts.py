@@ -149,7 +149,8 @@ def in_namespaces(code: str, folder: Path) -> None:
 
 EXPIRING = """
 import os, subprocess
-from splitbrain.cluster.agent import expiry, paths, probe
+from splitbrain.cluster.agent.network import expiry, probe
+from splitbrain.cluster.agent import paths
 from splitbrain.cluster.agent.faults import partition
 from splitbrain.cluster.agent.tool import wait_until
 peer = subprocess.Popen(["unshare", "-n", "sh", "-c", "echo; exec sleep 200"], stdout=-1)

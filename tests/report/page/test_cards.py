@@ -13,11 +13,11 @@ from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.journal import FaultState
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import found_anomalies, invalid
-from splitbrain.report.as_json import result_as_json
-from splitbrain.report.console import show_result
+from splitbrain.report.exports.as_json import result_as_json
 from splitbrain.report.page.cycle_graph import cycle_graph
 from splitbrain.report.page.document import page
 from splitbrain.report.page.drawing import Drawing
+from splitbrain.report.terminal.console import show_result
 from splitbrain.runs.simulate import simulate
 
 MS = 1_000_000

@@ -12,7 +12,7 @@ from splitbrain import catalog
 from splitbrain.core.evidence import from_history
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Anomaly, Status, invalid
-from splitbrain.report.account import Account
+from splitbrain.report.explanation.account import Account
 from splitbrain.report.page.document import write_page
 from splitbrain.runs.simulate import simulate
 

@@ -22,7 +22,7 @@ from splitbrain.core.journal import ClockSample, Note
 from splitbrain.core.node_time import NodeTime
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Anomaly, Status, invalid, unknown
-from splitbrain.report.account import Account
+from splitbrain.report.explanation.account import Account
 from splitbrain.report.page.document import page
 from splitbrain.report.page.events import events
 from splitbrain.report.page.packed import Packed

@@ -10,7 +10,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from .. import daemon_records, ownership, paths
+from .. import daemon_records, paths
+from ..files import ownership
 from ..tool import RefusedError
 
 RECORD = paths.LASTING / "corrupted.jsonl"

@@ -18,7 +18,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from .. import daemon_records, ownership, paths
+from .. import daemon_records, paths
+from ..files import ownership
 from ..tool import RefusedError
 
 _CACHESTAT = 451

@@ -15,7 +15,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from .. import background, daemon_records, fault_fs, fuse_protocol, keeper, paths
+from .. import background, daemon_records, keeper, paths
+from ..files import fault_fs, fuse_protocol
 from ..layers import Layers
 from ..tool import RefusedError, errors_as
 

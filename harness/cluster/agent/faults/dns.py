@@ -24,8 +24,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from .. import background, expiry, paths
+from .. import background, paths
 from ..layers import Layers
+from ..network import expiry
 from ..tool import RefusedError, errors_as, nft, run_tool
 
 INTENT = "dns"

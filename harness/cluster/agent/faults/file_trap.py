@@ -11,10 +11,12 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from .. import daemon_records, ownership, paths, tracing
-from ..data_names import pattern_of
-from ..file_calls import MACHINES, FileCalls
-from ..tracer import CALL, RETURN, Stop, Tracer
+from .. import daemon_records, paths
+from ..files import ownership
+from ..files.data_names import pattern_of
+from ..ptrace import tracing
+from ..ptrace.file_calls import MACHINES, FileCalls
+from ..ptrace.tracer import CALL, RETURN, Stop, Tracer
 
 INTENT, _KIND = "file-trap", "file_trap"
 _LEAST_KERNEL = [5, 3]

@@ -20,9 +20,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from .. import background, paths, probe
-from ..held_connection import HOLD
-from ..packet_proxy import COUNTS, TABLE, Program, read_table
+from .. import background, paths
+from ..network import probe
+from ..network.held_connection import HOLD
+from ..network.packet_proxy import COUNTS, TABLE, Program, read_table
 from ..tool import RefusedError, errors_as, run_tool, wait_until
 
 DEVICE = "splitbrain0"

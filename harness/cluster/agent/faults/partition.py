@@ -15,8 +15,9 @@ import json
 import time
 from typing import Any
 
-from .. import expiry, paths, probe
+from .. import paths
 from ..layers import short_name
+from ..network import expiry, probe
 from ..tool import RefusedError, nft, run_tool
 
 INTENT = "partition"

@@ -15,11 +15,12 @@ import time
 from pathlib import Path
 from typing import Any, NamedTuple, Union
 
-from .. import breakpoints, code_files, daemon_records, paths, tracing
-from ..call_names import CallNames
+from .. import daemon_records, paths
+from ..ptrace import breakpoints, code_files, tracing
+from ..ptrace.call_names import CallNames
+from ..ptrace.tracer import CALL, RETURN, Stop, Tracer
+from ..ptrace.turns import OneTurn, Turns
 from ..tool import RefusedError
-from ..tracer import CALL, RETURN, Stop, Tracer
-from ..turns import OneTurn, Turns
 from . import file_trap
 
 INTENT = "paused_threads"

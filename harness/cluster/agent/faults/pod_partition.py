@@ -10,7 +10,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from .. import expiry, paths
+from .. import paths
+from ..network import expiry
 from ..tool import nft, run_tool
 
 INTENT = "pod_partition"

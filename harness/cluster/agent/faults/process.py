@@ -6,10 +6,12 @@ import contextlib
 import signal
 from typing import Any
 
-from .. import daemons, keeper, paths, processes, servers, tracing
+from .. import daemons, keeper, paths, processes
 from ..daemon_records import down, identity, known, obstacle, pause_mark, pids, record, stopped
 from ..daemons import END_GRACE_S, HELD_DOWN, KILL_LIMIT_S
-from ..listener import Endpoint
+from ..network import servers
+from ..network.listener import Endpoint
+from ..ptrace import tracing
 from ..tool import RefusedError
 
 INTENT = "process"

@@ -10,8 +10,9 @@ import contextlib
 import re
 from typing import Any
 
-from .. import daemon_records, listener
+from .. import daemon_records
 from ..layers import Layers, short_name
+from ..network import listener
 from ..tool import RefusedError, nft, run_tool
 
 INTENT = "reset"

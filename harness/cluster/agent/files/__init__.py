@@ -1,0 +1,1 @@
+"""The files of daemons: which they are, who owns them, and a file system that fails."""

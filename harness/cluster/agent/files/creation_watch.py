@@ -1,0 +1,296 @@
+"""Shows which files a daemon creates outside its `data_dirs`, if its host outlives the run.
+
+Declared directories need not hold all its data: a link or a relative path may lead elsewhere, and
+what stayed there would be taken for an anomaly of the next run.
+
+Nothing in a file says who created it. So each call of the daemon that names a file waits until a
+watcher has looked at the path. If nothing is there before a call that creates, what is there
+afterwards is the daemon's. A rename or a link passes that on, unless it replaces a file of others.
+
+A file from before the run that the daemon both reads and changes is leftover data. The second of
+these calls fails, which protects the file, and the run is stopped.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import errno
+import os
+import re
+import select
+import signal
+import stat
+import struct
+import sys
+import time
+from collections.abc import Callable, Collection
+from pathlib import Path
+
+from .. import background, keeper, paths
+from ..log_copy import is_log
+from ..ptrace.file_calls import MACHINES
+from . import birth, creations, ownership, seccomp
+
+_CALLS = (
+    # What it does; the argument that is its path; whether a folder's descriptor comes before each
+    # path; its number on each of the machines. Flags or a second path follow the path.
+    ("open", 0, False, 2, None),
+    ("open", 1, True, 257, 56),
+    ("openat2", 1, True, 437, 437),
+    ("creat", 0, False, 85, None),
+    ("make", 0, False, 83, None),  # mkdir
+    ("make", 1, True, 258, 34),
+    ("make", 1, False, 88, None),  # symlink
+    ("make", 2, True, 266, 36),
+    ("make", 0, False, 133, None),  # mknod, also for named pipes
+    ("make", 1, True, 259, 33),
+    ("bind", 1, False, 49, 200),  # a Unix socket, whose address has the path
+    ("rename", 0, False, 82, None),
+    ("rename", 1, True, 264, 38),
+    ("rename", 1, True, 316, 276),
+    ("link", 0, False, 86, None),
+    ("link", 1, True, 265, 37),
+    ("unlink", 0, False, 87, None),
+    ("unlink", 1, True, 263, 35),
+)
+_CURRENT_FOLDER, _PATH_BYTES = -100, 4096
+_NO_FILES = re.compile(r"/(proc|sys|dev(?!/shm/))/")
+_NO_STATE = re.compile(r"/(run|var/log)/|.*(\.(pid|lock|pyc)$|/\.cache/|/hsperfdata_)")
+"""Programs read and rewrite these without getting data of an earlier run."""
+_AF_UNIX, _ADDRESS_BYTES = 1, 110
+_LOOK_MS = 2
+_CALL_LIMIT_S = 1.0
+"""A call that has created nothing by then has failed."""
+
+
+def is_watched(data_dirs: Collection[str]) -> bool:
+    """Return whether a daemon is watched; the built-in systems keep all data in our own folder."""
+    return not data_dirs or not all(paths.LASTING in Path(one).parents for one in data_dirs)
+
+
+def start(daemon: str, logs: Collection[str]) -> Callable[[], None]:
+    """Start a daemon's watcher; return what its keeper calls to be watched with all descendants."""
+    import socket  # noqa: PLC0415 - costs milliseconds that other commands need not pay
+
+    keeper.end(daemon)  # without its watcher it could open no file
+    stop(daemon)
+    creations.create()
+    run_began_ns = ownership.began_ns()
+    address = str(paths.VOLATILE / f"watch-{os.urandom(4).hex()}")
+
+    def watch() -> None:
+        connection, _ = server.accept()
+        Path(address).unlink()
+        for listener in socket.recv_fds(connection, 1, 1)[1]:
+            _Watcher(daemon, logs, run_began_ns).serve(listener)
+
+    def submit() -> None:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.connect(address)
+            listener = seccomp.listen_to([*_calls()]) if seccomp.is_supported() else None
+            if listener is None:
+                _unwatched().touch()
+            else:
+                # Not `send_fds`, which may import: no file opens until the watcher has this.
+                rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, struct.pack("i", listener))
+                connection.sendmsg([b"."], [rights])
+                os.close(listener)
+
+    with socket.socket(socket.AF_UNIX) as server:
+        server.bind(address)
+        Path(address).chmod(0o600)
+        server.listen()
+        background.start(_record(daemon), watch, keep=(server.fileno(),))
+    return submit
+
+
+def stop(daemon: str) -> None:
+    """Stop the watcher of a daemon that has ended."""
+    background.stop(_record(daemon))
+
+
+def has_failed() -> bool:
+    """Return whether a daemon runs unwatched, so that none of its files is known."""
+    return _unwatched().exists()
+
+
+class _Watcher:
+    """Answers the calls of one daemon."""
+
+    def __init__(self, daemon: str, logs: Collection[str], run_began_ns: int) -> None:
+        self._daemon, self._logs, self._run_began_ns = daemon, logs, run_began_ns
+        self._calls = _calls()
+        self._own = ownership.OwnFiles()
+        self._created = self._own.created
+        self._syncs = ownership.loses_power()
+        self._expected: dict[int, tuple[str, float]] = {}
+        """By thread: the path that its last call creates, and until when."""
+        self._old_files: dict[str, set[str]] = {}
+        """How files from before the run were used: "read", "change"."""
+
+    def serve(self, listener: int) -> None:
+        """Answer calls until the daemon's last process has ended."""
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+        poll = select.poll()
+        poll.register(listener, select.POLLIN)
+        try:
+            while True:
+                events = dict(poll.poll(_LOOK_MS if self._expected else None)).get(listener, 0)
+                if events & select.POLLHUP:
+                    return
+                call = seccomp.receive(listener) if events & select.POLLIN else None
+                error = 0
+                with contextlib.suppress(Exception):  # no failure here may become the daemon's
+                    self._settle(() if call is None else (call.thread,))
+                    if call is not None and not self._admits(call):
+                        error = errno.EROFS
+                if call is not None:
+                    seccomp.answer(listener, call, error)
+        finally:
+            self._settle([*self._expected])
+
+    def _settle(self, finished_threads: Collection[int]) -> None:
+        """Record the results of the calls that are over."""
+        for thread, (path, until_s) in [*self._expected.items()]:
+            if thread in finished_threads or os.path.lexists(path) or time.monotonic() > until_s:
+                del self._expected[thread]
+                self._created.settle(path)
+
+    def _admits(self, call: seccomp.Call) -> bool:
+        """Record what a call is about to do; return whether it may."""
+        action, at, has_folder = self._calls[call.number]
+        if action in ("open", "openat2", "creat"):
+            return self._admits_open(call, _path(call, at, has_folder), _flags(call, action, at))
+        if action == "bind":
+            if (named := _socket_path(call)) is not None:
+                self._expect(call, _entry(call, named))
+            return True
+        path = _entry(call, _path(call, at, has_folder))
+        if action == "make":
+            self._expect(call, path)
+            return True
+        if action == "unlink":
+            return self._admits_use(path, "change")
+        target = _entry(call, _path(call, at + (2 if has_folder else 1), has_folder))
+        if action == "rename" and not all(self._admits_use(p, "change") for p in (path, target)):
+            return False
+        self._pass_on(path, target)
+        self._old_files.pop(target, None)  # nothing old can be read there any more
+        return True
+
+    def _admits_open(self, call: seccomp.Call, named: str, flags: int) -> bool:
+        if _NO_FILES.match(named) or flags & (os.O_PATH | os.O_DIRECTORY):
+            return True
+        if not os.access(named, os.F_OK):
+            if flags & os.O_CREAT:
+                self._expect(call, _entry(call, os.path.realpath(named)))
+            return True
+        uses = []
+        if flags & os.O_ACCMODE != os.O_RDONLY:
+            uses.append("change")
+        if flags & os.O_ACCMODE != os.O_WRONLY and not flags & os.O_TRUNC:
+            uses.append("read")
+        path = _entry(call, os.path.realpath(named))
+        is_admitted = self._admits_use(path, *uses)
+        if is_admitted and flags & os.O_TRUNC:
+            self._old_files.pop(path, None)  # nothing old can be read any more
+        return is_admitted
+
+    def _expect(self, call: seccomp.Call, path: str) -> None:
+        if not os.path.lexists(path) and not self._own.is_declared(path):
+            self._created.add(self._daemon, path, creations.EXPECTED, syncs=self._syncs)
+            self._expected[call.thread] = path, time.monotonic() + _CALL_LIMIT_S
+
+    def _pass_on(self, source: str, target: str) -> None:
+        """Record the new paths of the daemons' files that a call renames or links."""
+        self._created.refresh()
+        if self._own.is_declared(target):
+            return
+        if os.path.lexists(target) and not self._created.has(target):
+            return
+        moved = [source]
+        if not Path(source).is_symlink():
+            for parent, folders, files in os.walk(source):
+                moved += [f"{parent}/{name}" for name in folders + files]
+        for path in (one for one in moved if self._created.has(one) or self._own.is_declared(one)):
+            new_path = target + path[len(source) :]
+            self._created.add(self._daemon, new_path, birth.identity(path), syncs=self._syncs)
+
+    def _admits_use(self, path: str, *uses: str) -> bool:
+        """Record how a file is used; return False if that shows it to be leftover data."""
+        if not os.path.lexists(path) or not (path in self._old_files or self._is_old(path)):
+            return True
+        known = self._old_files.setdefault(path, set())
+        known.update(uses)
+        if known != {"read", "change"} or self._own.may_touch(path):
+            return True
+        ownership.note_leftover(self._daemon, path)
+        return False
+
+    def _is_old(self, path: str) -> bool:
+        """Return whether a file has content from before the run that may be data."""
+        about = os.lstat(path)
+        if not (stat.S_ISREG(about.st_mode) and about.st_size):
+            return False
+        if is_log(path, self._logs) or _NO_STATE.match(path):
+            return False
+        times_ns = (about.st_mtime_ns, birth.birth_ns(path) or about.st_ctime_ns)
+        return all(ownership.is_before_run(time_ns, self._run_began_ns) for time_ns in times_ns)
+
+
+def _calls() -> dict[int, tuple[str, int, bool]]:
+    """Return the watched calls by their numbers on this machine."""
+    machine = MACHINES.index(os.uname().machine)
+    return {number: row[:3] for row in _CALLS if (number := row[3:][machine]) is not None}
+
+
+def _flags(call: seccomp.Call, action: str, path_at: int) -> int:
+    if action == "creat":
+        return os.O_CREAT | os.O_WRONLY | os.O_TRUNC
+    if action == "openat2":  # the first field of a structure
+        return int.from_bytes(_memory(call, path_at + 1, 8), sys.byteorder)
+    return call.arguments[path_at + 1]
+
+
+def _path(call: seccomp.Call, at: int, has_folder: bool) -> str:
+    """Return the absolute path that an argument of a call names."""
+    named = os.fsdecode(_memory(call, at, _PATH_BYTES).partition(b"\0")[0])
+    if named.startswith("/"):
+        return named
+    folder = ctypes.c_int(call.arguments[at - 1]).value if has_folder else _CURRENT_FOLDER
+    link = "cwd" if folder == _CURRENT_FOLDER else f"fd/{folder}"
+    return str(Path(f"/proc/{call.thread}/{link}").readlink() / named)
+
+
+def _socket_path(call: seccomp.Call) -> str | None:
+    """Return the absolute path of the file that `bind` creates; None if it creates none."""
+    address = _memory(call, 1, min(ctypes.c_uint(call.arguments[2]).value, _ADDRESS_BYTES))
+    named = os.fsdecode(address[2:].partition(b"\0")[0])
+    if int.from_bytes(address[:2], sys.byteorder) != _AF_UNIX or not named:
+        return None
+    return str(Path(f"/proc/{call.thread}/cwd").readlink() / named)
+
+
+def _entry(call: seccomp.Call, path: str) -> str:
+    """Return a path without links above its last part.
+
+    Raises: OSError if the caller means another file by it, as in a container.
+    """
+    folder = Path(path).parent.resolve()
+    if not folder.samefile(f"/proc/{call.thread}/root{folder}"):
+        raise OSError(errno.EXDEV, path)
+    return str(folder / Path(path).name)
+
+
+def _memory(call: seccomp.Call, at: int, size: int) -> bytes:
+    with Path(f"/proc/{call.thread}/mem").open("rb", buffering=0) as memory:
+        return os.pread(memory.fileno(), size, call.arguments[at])
+
+
+def _record(daemon: str) -> Path:
+    return paths.VOLATILE / f"creation-watch-{daemon}.json"
+
+
+def _unwatched() -> Path:
+    return paths.VOLATILE / "unwatched"

@@ -1,0 +1,200 @@
+"""Finds the operations on data files, by inotify, which does not slow daemons down.
+
+They become crash points, so each must have the path that a trap will see in the system call. But
+inotify watches single folders, and its events are read late: a new folder may have been filled,
+and even renamed, before it is watched. Its files then count as written under the folder's first
+name. Files that only moved, alone or with an older folder, do not count as written.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import fnmatch
+import os
+import struct
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from .. import daemon_records
+from . import ownership
+from .open_files import OpenFiles
+from .operation_counts import OperationCounts
+
+_MODIFY, _MOVED_FROM, _MOVED_TO, _CREATE, _DELETE = 0x2, 0x40, 0x80, 0x100, 0x200
+_EVENTS_LOST, _WATCH_ENDED, _SKIP_UNLINKED, _IS_FOLDER = 0x4000, 0x8000, 0x4000000, 0x40000000
+_CALLS = {_MODIFY: "write", _MOVED_FROM: "rename", _DELETE: "delete"}
+_EVENT = struct.Struct("iIII")
+_INSPECT_EVERY_S = 1.0
+"""Reading the memory maps of all daemons takes milliseconds, and they seldom change."""
+
+
+class _Place(NamedTuple):
+    """One of a daemon's data folders, and the pattern of the data in it."""
+
+    daemon: str
+    top: str
+    only: str
+
+
+class FileEvents:
+    """The operations of all daemons of this host."""
+
+    def __init__(self) -> None:
+        self._libc = ctypes.CDLL(None)
+        self.descriptor: int = self._libc.inotify_init1(os.O_NONBLOCK)
+        self._buffer = bytearray(1 << 18)  # `os.read` would map a new one for each call
+        self._own = ownership.OwnFiles()
+        self._folders: dict[_Place, dict[int, str]] = {}
+        """The paths of the watched folders, by the number of their watch."""
+        self._operations: dict[str, OperationCounts] = {}
+        self._inspected_s = 0.0
+        self._modified_ns: dict[tuple[_Place, str], int | None] = {}
+        """For the files whose writes inotify may not report."""
+
+    @property
+    def counts(self) -> dict[tuple[str, str, str, bool], int]:
+        """By daemon, call, pattern, and whether the daemon was starting."""
+        return {
+            (daemon, *key): count
+            for daemon, operations in self._operations.items()
+            for key, count in operations.totals().items()
+        }
+
+    @property
+    def untrappable(self) -> dict[str, str]:
+        """As in `Observed`."""
+        return {
+            name: reason
+            for operations in self._operations.values()
+            for name, reason in operations.untrappable().items()
+        }
+
+    def watch(self) -> None:
+        """Watch the data folders as they are now."""
+        for daemon in daemon_records.known():
+            self._operations.setdefault(daemon, OperationCounts(daemon))
+            for data in daemon_records.data_folders(daemon):
+                place = _Place(daemon, *daemon_records.split_place(data))
+                for folder, _, _ in daemon_records.walk(data):
+                    self._watch(place, folder)
+        if time.monotonic() > self._inspected_s + _INSPECT_EVERY_S:
+            self._inspected_s = time.monotonic()
+            self._inspect_processes()
+
+    def read(self) -> None:
+        """Count the operations since the last call; those of one sort on one file count once."""
+        events = list(dict.fromkeys(self._events()))
+        for place in self._folders:
+            for call, path in {*self._calls(place, events), *self._unreported_writes(place)}:
+                if file := self._data_file(place, path):
+                    self._operations[place.daemon].add(call, file)
+        for watch, mask, _, _ in events:
+            if mask == _WATCH_ENDED:
+                for folders in self._folders.values():
+                    folders.pop(watch, None)
+            elif mask == _EVENTS_LOST:  # renames among them would leave wrong paths
+                self._folders.clear()
+
+    def _events(self) -> Iterator[tuple[int, int, int, str]]:
+        data, at = b"", 0
+        with contextlib.suppress(OSError):
+            data = bytes(self._buffer[: os.readv(self.descriptor, [self._buffer])])
+        while at < len(data):
+            watch, mask, cookie, length = _EVENT.unpack_from(data, at)
+            at += _EVENT.size + length
+            yield watch, mask, cookie, os.fsdecode(data[at - length : at].rstrip(b"\0"))
+
+    def _calls(
+        self, place: _Place, events: list[tuple[int, int, int, str]]
+    ) -> Iterator[tuple[str, str]]:
+        """Yield the call and path of the events in a place, and follow its folders."""
+        folders = self._folders[place]
+        created: set[str] = set()
+        first_names: dict[int, str] = {}  # by the cookie that joins the two events of a rename
+        for watch, mask, cookie, name in events:
+            if watch not in folders or not name:
+                continue
+            path = f"{folders[watch].rstrip('/')}/{name}"
+            if mask in _CALLS:
+                yield _CALLS[mask], path
+            elif not (file := self._data_file(place, path)):
+                continue
+            elif mask == _MOVED_TO:
+                self._operations[place.daemon].add_rename_target(file)
+            elif mask == _IS_FOLDER | _CREATE:
+                created.add(path)
+                self._enter(place, path, created_as=path)
+            elif mask == _IS_FOLDER | _MOVED_TO:
+                self._enter(place, path, created_as=first_names.get(cookie))
+            elif mask == _IS_FOLDER | _MOVED_FROM:
+                yield "rename", path
+                if path in created:
+                    first_names[cookie] = path
+                _forget(folders, path)
+
+    def _enter(self, place: _Place, path: str, created_as: str | None) -> None:
+        """Watch a folder that has appeared. If it is new, count the files that it has already."""
+        for folder, _, _ in os.walk(path):
+            self._watch(place, folder)
+        if created_as is None:
+            return
+        for folder, below, names in os.walk(path):
+            below[:] = [name for name in below if _was_written_in_place(Path(folder, name))]
+            for name in names:
+                file = self._data_file(place, f"{created_as}{folder.removeprefix(path)}/{name}")
+                if file and _was_written_in_place(Path(folder, name)):
+                    self._operations[place.daemon].add("write", file, is_guess=True)
+
+    def _watch(self, place: _Place, folder: str) -> None:
+        mask = sum(_CALLS) | _CREATE | _MOVED_TO | _SKIP_UNLINKED
+        watch = self._libc.inotify_add_watch(self.descriptor, os.fsencode(folder), mask)
+        if watch >= 0:  # a known folder keeps its path until the event of its rename is read
+            self._folders.setdefault(place, {}).setdefault(watch, folder)
+
+    def _data_file(self, place: _Place, path: str) -> str | None:
+        """Return a path relative to a place, or None if it is no data of that place."""
+        top = place.top.rstrip("/") + "/"
+        if not path.startswith(top) or path.endswith(" (deleted)"):
+            return None
+        file = path.removeprefix(top)
+        is_wanted = fnmatch.fnmatch(file, place.only) and "/.splitbrain" not in f"/{file}"
+        return file if is_wanted and file.isprintable() and self._own.has_used(path) else None
+
+    def _inspect_processes(self) -> None:
+        earlier, self._modified_ns = self._modified_ns, {}
+        for place in self._folders:
+            for files in map(OpenFiles, daemon_records.pids(place.daemon)):
+                for path, reason in files.untrappable.items():
+                    if file := self._data_file(place, path):
+                        self._operations[place.daemon].add_untrappable(file, reason)
+                for path in files.unreported:
+                    if self._data_file(place, path):
+                        self._modified_ns[place, path] = earlier.get((place, path))
+
+    def _unreported_writes(self, place: _Place) -> Iterator[tuple[str, str]]:
+        for (owner, path), earlier_ns in self._modified_ns.items():
+            if owner == place:
+                with contextlib.suppress(OSError):
+                    modified_ns = self._modified_ns[place, path] = Path(path).stat().st_mtime_ns
+                    if earlier_ns not in (None, modified_ns):
+                        yield "write", path
+
+
+def _forget(folders: dict[int, str], moved: str) -> None:
+    """Drop the paths of a folder that has been renamed, and of those below it."""
+    if moved in folders.values():
+        for watch, folder in list(folders.items()):
+            if f"{folder}/".startswith(f"{moved}/"):
+                del folders[watch]
+
+
+def _was_written_in_place(file: Path) -> bool:
+    """Return whether a file or folder was last changed by a write: a rename sets only its ctime."""
+    try:
+        about = file.lstat()
+    except OSError:
+        return False
+    return about.st_size > 0 and about.st_ctime_ns == about.st_mtime_ns

@@ -1,0 +1,66 @@
+"""Adds up a daemon's file operations by pattern, and keeps those at which a trap can spring."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+
+from .. import paths
+from .name_patterns import NamePatterns
+
+_START_S = 2.0
+"""A start lasts so long from the daemon's first file operation, since loading may take seconds."""
+_LONGEST_LOADING_S = 10.0
+"""If the first operation comes later than this, the daemon has been idle rather than loading."""
+_MOST_COUNTERS = 400
+"""Bounds the report, which is written several times a second."""
+
+
+class OperationCounts:
+    """The operations of one daemon. Files are named by their paths below the data folder."""
+
+    def __init__(self, daemon: str) -> None:
+        self._record = paths.PIDS / f"{daemon}.json"
+        self._began_s = time.time()
+        self._started_s = self._start_ends_s = 0.0
+        self._patterns = NamePatterns()
+        self._counts: Counter[tuple[str, str, bool, bool]] = Counter()
+        self._rename_targets: set[str] = set()
+        self._untrappable: dict[str, str] = {}
+
+    def add(self, call: str, file: str, *, is_guess: bool = False) -> None:
+        """Count a call. is_guess: whether the file was only found, and not seen being written."""
+        key = call, self._patterns.add(file), self._is_starting(), is_guess
+        if key in self._counts or len(self._counts) < _MOST_COUNTERS:
+            self._counts[key] += 1
+
+    def add_rename_target(self, file: str) -> None:
+        """Note that such files get their names by a rename, so that finding one proves no write."""
+        if len(self._rename_targets) < _MOST_COUNTERS:
+            self._rename_targets.add(self._patterns.add(file))
+
+    def add_untrappable(self, file: str, reason: str) -> None:
+        self._untrappable[self._patterns.add(file)] = reason
+
+    def untrappable(self) -> dict[str, str]:
+        """Return the reasons by the name of the operation."""
+        widest = self._patterns.widest
+        return {f"write {widest(files)}": reason for files, reason in self._untrappable.items()}
+
+    def totals(self) -> Counter[tuple[str, str, bool]]:
+        """Return the counts by call, pattern, and whether the daemon was starting."""
+        widest = self._patterns.widest
+        renamed = set(map(widest, self._rename_targets))
+        totals: Counter[tuple[str, str, bool]] = Counter()
+        for (call, files, at_start, is_guess), count in self._counts.items():
+            if not (is_guess and widest(files) in renamed):
+                totals[call, widest(files), at_start] += count
+        return totals
+
+    def _is_starting(self) -> bool:
+        started_s, now_s = self._record.stat().st_mtime, time.time()
+        if started_s != self._started_s:
+            is_first = started_s > max(self._began_s, now_s - _LONGEST_LOADING_S)
+            self._started_s = started_s
+            self._start_ends_s = (now_s if is_first else started_s) + _START_S
+        return now_s < self._start_ends_s

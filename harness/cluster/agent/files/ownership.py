@@ -1,0 +1,192 @@
+"""The rule for which files a fault or a clean-up may touch.
+
+A host that outlives the run has files of other programs. There the system owns only
+
+- what is in a directory that a daemon declares in `data_dirs`, and
+- each file that one of its daemons was seen to create in this run (see `creation_watch`), for as
+  long as that very file is at that path.
+
+Names, times and what earlier runs have observed never make a file the system's. Times serve only
+to spare more: data that is older than the run is a leftover, which stays and stops the run.
+
+On a host that was made for the run, everything may be touched.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import time
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+from .. import paths
+from ..tool import RefusedError
+from . import birth
+from .creations import Creations
+
+_TICK_NS = 20_000_000
+"""The times of files lag behind the clock by up to a tick of the kernel."""
+
+
+class OwnFiles:
+    """The files of the system on this node."""
+
+    def __init__(self) -> None:
+        state = _state()
+        self._is_lasting = bool(state)
+        self._folders = [os.path.realpath(paths.LASTING), *state.get("declared", ())]
+        self.created = Creations()
+
+    def may_touch(self, path: str | Path) -> bool:
+        """Return whether a fault may act on a file; a symbolic link stands for its target."""
+        if not self._is_lasting:
+            return True
+        self.created.refresh()
+        target = os.path.realpath(path)
+        return self.is_declared(target) or self.created.has(target)
+
+    def damageable(self, files: Iterable[Path]) -> list[Path]:
+        """Return those whose content may be changed: no hard link of a backup shares it."""
+        if not self._is_lasting:
+            return [*files]
+        stats = {}
+        for file in filter(self.may_touch, files):
+            with contextlib.suppress(FileNotFoundError):
+                stats[file] = file.stat()
+        names = Counter((about.st_dev, about.st_ino) for about in stats.values())
+        return [
+            f for f, about in stats.items() if names[about.st_dev, about.st_ino] >= about.st_nlink
+        ]
+
+    def has_used(self, path: str) -> bool:
+        """Return whether a file of the system is or was at a path; enough to count its calls."""
+        if not self._is_lasting:
+            return True
+        self.created.refresh()
+        return path in self.created.daemon_of or self.is_declared(os.path.realpath(path))
+
+    def is_declared(self, real_path: str) -> bool:
+        """Return whether a path is in a declared directory, or in that of the harness."""
+        return any(f"{real_path}/".startswith(f"{folder}/") for folder in self._folders)
+
+
+def begin(*, loses_power: bool) -> None:
+    """Record that this host outlives the run; called again after each reboot."""
+    if not is_lasting():
+        _record(loses_power=loses_power, uptime_ns=time.clock_gettime_ns(time.CLOCK_BOOTTIME))
+    created = Creations()
+    for path in sorted(created.expected):  # the power was cut during these calls
+        created.settle(path)
+
+
+def is_lasting() -> bool:
+    """Return whether this host outlives the run."""
+    return _state_file().exists()
+
+
+def loses_power() -> bool:
+    """Return whether faults can cut the power of this host."""
+    return bool(_state().get("loses_power"))
+
+
+def began_ns() -> int:
+    """Return when the run took this host, by the clock as it was when the first daemon started."""
+    state = _state()
+    if "began_ns" not in state:  # not in `begin`, after which the clock of a machine may be set
+        passed_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME) - state["uptime_ns"]
+        _record(began_ns=time.time_ns() - passed_ns - _TICK_NS)
+    return int(_state()["began_ns"])
+
+
+def is_before_run(time_ns: int, run_began_ns: int) -> bool:
+    """Return whether the time of a file is not of this run; clock faults leave future ones."""
+    return not run_began_ns <= time_ns <= time.time_ns()
+
+
+def declare(data_dir: str) -> None:
+    """Make a directory of `data_dirs` the system's, before its daemon starts.
+
+    Raises: RefusedError if it has a file from before the run.
+    """
+    folder = os.path.realpath(data_dir)
+    if not is_lasting() or OwnFiles().is_declared(folder):
+        return
+    run_began_ns, own = began_ns(), OwnFiles()
+    kept = [str(path) for path in (Path(folder), *Path(folder).parents) if path.exists()]
+    for path in _below(folder):
+        if own.may_touch(path):
+            continue
+        if is_before_run(birth.birth_ns(str(path)) or path.lstat().st_mtime_ns, run_began_ns):
+            if path.is_symlink() or not path.is_dir():
+                raise RefusedError(
+                    f"{path} is left from before this run, which must start without data: name "
+                    "a directory in `data_dirs` that only this system uses, or remove that file "
+                    "if it is the system's own"
+                )
+            kept.append(str(path))
+    _record(declared={**_state().get("declared", {}), folder: kept})
+
+
+def note_leftover(daemon: str, path: str) -> None:
+    """Record that a daemon takes a file from before the run for its data."""
+    if leftover() is None:
+        text = (
+            f"{path} is left from before this run, and the daemon {daemon} reads and writes it: "
+            "remove it there, or keep all data in directories of its own, and name them in the "
+            'DaemonSpec: `data_dirs=("/PATH",)`'
+        )
+        _record(leftover=text)
+
+
+def leftover() -> str | None:
+    """Return why this run has not started without data, with the remedy; None if it has."""
+    return _state().get("leftover")
+
+
+def remove_data() -> list[str]:
+    """Remove the system's files, once its daemons have ended; return what could not be removed.
+
+    A folder stays if it was there before the daemons, or if others have put files into it.
+    """
+    created = Creations()
+    doomed = {Path(path) for path in created.daemon_of if created.has(path)}
+    for folder, kept in _state().get("declared", {}).items():
+        if os.path.realpath(folder) == folder:  # else a link has taken its place
+            doomed |= {*_below(folder), Path(folder), *Path(folder).parents} - {*map(Path, kept)}
+    failed = []
+    for path in sorted(doomed, reverse=True):  # a folder after its content
+        if path.is_dir() and not path.is_symlink():
+            with contextlib.suppress(OSError):
+                path.rmdir()
+            continue
+        try:
+            path.unlink(missing_ok=True)
+        except OSError as error:
+            failed.append(f"{path}: {error.strerror}")
+    return failed
+
+
+def _below(folder: str) -> Iterator[Path]:
+    """Yield everything in a folder, without following links."""
+    for parent, folders, files in os.walk(folder):
+        yield from (Path(parent, name) for name in sorted(files + folders))
+
+
+def _record(**fields: object) -> None:
+    paths.append_json(_state_file(), fields)
+
+
+def _state() -> dict[str, Any]:
+    state: dict[str, Any] = {}
+    for line in paths.read_text(_state_file()).splitlines():
+        with contextlib.suppress(ValueError):  # a partial last line after a power cut
+            state.update(json.loads(line))
+    return state
+
+
+def _state_file() -> Path:
+    return paths.LASTING / "ownership.jsonl"

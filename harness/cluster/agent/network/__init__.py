@@ -1,0 +1,1 @@
+"""The sockets and packets of this node."""

@@ -1,0 +1,46 @@
+"""Lets firewall rules expire in the kernel, where the watchdog can be killed and the rules stay.
+
+That is so in fault pods. A chain begins with a rule that skips the others unless a set has an
+element, and the element times out unless the watchdog renews it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+
+from .. import paths
+from ..tool import RefusedError, nft
+
+RUN = "SPLITBRAIN_POD_RUN"
+"""The environment variable with the id of the run, which only fault pods have."""
+TIMEOUT_S = 25
+_RENEW_S = 5
+_TABLES = paths.VOLATILE / "expiring"
+
+
+def guard(table: str, chain: str) -> list[str]:
+    """Return the commands that make an empty chain expire; none outside of fault pods."""
+    if RUN not in os.environ:
+        return []
+    _TABLES.mkdir(exist_ok=True)
+    (_TABLES / table).touch()
+    return [
+        f"add set {table} lease {{ type mark; flags timeout; }}",
+        *_renewal(table),
+        f"add rule {table} {chain} meta mark & 0 != @lease accept",
+    ]
+
+
+def renew() -> None:
+    """Renew the rules of all tables for which that is due."""
+    for record in _TABLES.glob("*") if paths.intents() else ():
+        if abs(time.time() - record.stat().st_mtime) > _RENEW_S:
+            record.touch()
+            with contextlib.suppress(RefusedError):  # its faults are healed
+                nft(*_renewal(record.name))
+
+
+def _renewal(table: str) -> list[str]:
+    return [f"flush set {table} lease", f"add element {table} lease {{ 0 timeout {TIMEOUT_S}s }}"]

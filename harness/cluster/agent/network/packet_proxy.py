@@ -1,0 +1,178 @@
+"""The proxy for packets that are delayed, lost, duplicated, corrupted or rate-limited.
+
+It reads each packet from a TUN device, decides what happens to it, and sends it by a raw socket
+through the device that it would have taken. When it dies, the TUN device disappears with it.
+"""
+
+from __future__ import annotations
+
+import heapq
+import json
+import os
+import random
+import select
+import signal
+import socket
+import time
+from typing import Any
+
+from .. import paths
+from . import packet_faults
+from .held_connection import HOLD, HeldConnection
+
+TABLE = paths.VOLATILE / "packets.json"
+COUNTS = paths.VOLATILE / "packet-counts.json"
+_COUNTS_S = 0.25
+_BATCH = 256
+_PACKET_BYTES = 65_536
+
+
+def read_table() -> dict[str, Any]:
+    """Return the faults for the packets to each peer.
+
+    "layers": layer -> peer -> fault, "ways": peer -> the device and the source address that its
+    packets used before, "loosened": device -> its old setting, "number": incremented with each
+    change.
+    """
+    return paths.read_json(TABLE) or {"number": 0, "layers": {}, "ways": {}, "loosened": {}}
+
+
+class Program:
+    """Reads packets from the device, and sends them when they are due.
+
+    SIGHUP makes it reload the table. SIGTERM makes it send what it holds, and exit.
+    """
+
+    def __init__(self, device: int) -> None:
+        self._device = device
+        self._rng = random.Random()
+        self._paths: dict[bytes, packet_faults.PeerPath] = {}
+        self._outlets: dict[bytes, socket.socket] = {}
+        self._waiting: list[tuple[float, int, bytes, socket.socket]] = []
+        self._held: dict[str, HeldConnection] = {}
+        self._held_to: dict[bytes, list[HeldConnection]] = {}
+        self._sent = 0
+        self._number = 0
+        self._unsent = 0
+        self._reported_s = 0.0
+        self._reload = True
+        self._ending = False
+
+    def run(self) -> None:
+        awake, waker = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        signal.signal(signal.SIGHUP, self._on_signal)
+        signal.signal(signal.SIGTERM, self._on_signal)
+        signal.set_wakeup_fd(waker)
+        while True:
+            if self._reload:
+                self._read_table()
+            self._send_due()
+            if self._ending:
+                break
+            readable, _, _ = select.select([self._device, awake], [], [], self._pause_s())
+            if awake in readable:
+                os.read(awake, 64)
+            if self._device in readable:
+                self._take()
+            self._report()
+        self._release(set(self._held))
+        self._report(now=True)
+
+    def _on_signal(self, number: int, _frame: object) -> None:
+        if number == signal.SIGHUP:
+            self._reload = True
+        else:
+            self._ending = True
+
+    def _read_table(self) -> None:
+        self._reload = False
+        table = read_table()
+        before, self._paths, self._outlets = self._paths, {}, {}
+        outlets: dict[tuple[str, int], socket.socket] = {}
+        self._release(self._held.keys() - table["layers"].keys())
+        for peer in table["ways"]:
+            family = socket.AF_INET6 if ":" in peer else socket.AF_INET
+            key = socket.inet_pton(family, peer)
+            faults = {name: layer[peer] for name, layer in table["layers"].items() if peer in layer}
+            holds = [name for name in faults if faults[name] == HOLD]
+            self._held_to[key] = [self._held.setdefault(name, HeldConnection()) for name in holds]
+            path = packet_faults.PeerPath([f for f in faults.values() if f != HOLD], self._rng)
+            if key in before:
+                path.counts = before[key].counts
+            device = table["ways"][peer]["device"], family
+            if device not in outlets:
+                outlets[device] = _raw_socket(*device)
+            self._paths[key], self._outlets[key] = path, outlets[device]
+        self._number = table["number"]
+        self._report(now=True)
+
+    def _take(self) -> None:
+        for _ in range(_BATCH):
+            try:
+                packet = os.read(self._device, _PACKET_BYTES)
+            except BlockingIOError:
+                return
+            key = _destination(packet)
+            path = self._paths.get(key)
+            if path is None:
+                continue  # a peer that was just removed
+            if any(held.keeps(packet, self._outlets[key]) for held in self._held_to[key]):
+                continue
+            now_s = time.monotonic()
+            if not path.counts["seen"]:
+                self._reported_s = 0.0  # write the counts at once for the first packet
+            for fate in path.fates(len(packet), now_s):
+                data = packet_faults.corrupted(packet, self._rng) if fate.corrupted else packet
+                self._sent += 1
+                item = (now_s + fate.after_s, self._sent, data, self._outlets[key])
+                heapq.heappush(self._waiting, item)
+
+    def _send_due(self) -> None:
+        now_s = time.monotonic()
+        while self._waiting and (self._ending or self._waiting[0][0] <= now_s):
+            _, _, data, outlet = heapq.heappop(self._waiting)
+            self._send(data, outlet)
+
+    def _release(self, layers: set[str]) -> None:
+        for layer in layers:
+            for data, outlet in self._held.pop(layer).packets:
+                self._send(data, outlet)
+
+    def _send(self, data: bytes, outlet: socket.socket) -> None:
+        try:
+            outlet.sendto(data, (_text(_destination(data)), 0))
+        except OSError:
+            self._unsent += 1
+
+    def _pause_s(self) -> float:
+        soonest = _COUNTS_S
+        if self._waiting:
+            soonest = min(soonest, self._waiting[0][0] - time.monotonic())
+        return max(0.0, soonest)
+
+    def _report(self, *, now: bool = False) -> None:
+        """Write the counts of packets to a file, a few times a second."""
+        if not now and time.monotonic() < self._reported_s + _COUNTS_S:
+            return
+        self._reported_s = time.monotonic()
+        counts = {_text(key): path.counts for key, path in self._paths.items()}
+        held = {layer: connection.proof for layer, connection in self._held.items()}
+        report = {"number": self._number, "lanes": counts, "unsent": self._unsent, "held": held}
+        paths.write_whole(COUNTS, json.dumps(report))
+
+
+def _destination(packet: bytes) -> bytes:
+    return packet[16:20] if packet[0] >> 4 == 4 else packet[24:40]
+
+
+def _text(address: bytes) -> str:
+    return socket.inet_ntop(socket.AF_INET if len(address) == 4 else socket.AF_INET6, address)
+
+
+def _raw_socket(device: str, family: int) -> socket.socket:
+    """Open a socket that sends whole IP packets through one device, ignoring the routes."""
+    made = socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW)
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 22)
+    made.setblocking(False)
+    return made

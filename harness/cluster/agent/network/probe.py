@@ -1,0 +1,106 @@
+"""How this node and others reach each other: probes, single datagrams, and addresses."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import select
+import socket
+import sys
+import time
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from .. import paths
+
+_DISCARD_PORT = 9
+_REACH_LIMIT_S = 0.3
+_LOOPBACK = 0x10
+_UNUSABLE = 0x40 | 0x08  # tentative, or a duplicate of another node's
+
+
+def probe(request: dict[str, Any]) -> dict[str, Any]:
+    """Send a datagram to each of "addresses"."""
+    probe_all(request["addresses"])
+    return {}
+
+
+def probe_all(targets: Iterable[str]) -> None:
+    """Send a datagram to each, ignoring errors such as a refused port or a missing route."""
+    for address in targets:
+        with contextlib.suppress(OSError), _socket_to(address) as sender:
+            sender.send(b"splitbrain")
+
+
+def reach(request: dict[str, Any]) -> dict[str, Any]:
+    """Return which of "addresses" answer that the port is closed: {"reached": [...]}.
+
+    Behind a firewall that drops packets silently, an address counts as not reached.
+    """
+    waiting: dict[int, tuple[str, socket.socket]] = {}
+    reached: list[str] = []
+    deadline = time.monotonic() + _REACH_LIMIT_S
+    with contextlib.ExitStack() as stack:
+        answers = select.poll()
+        for address in request["addresses"]:
+            with contextlib.suppress(OSError):
+                sender = stack.enter_context(_socket_to(address))
+                sender.send(b"splitbrain")
+                waiting[sender.fileno()] = address, sender
+                answers.register(sender, select.POLLIN)
+        while waiting and (left_s := deadline - time.monotonic()) > 0:
+            for descriptor, _ in answers.poll(left_s * 1000):
+                answers.unregister(descriptor)
+                address, sender = waiting.pop(descriptor)
+                if sender.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                    reached.append(address)
+    return {"reached": reached}
+
+
+def reach_further(request: dict[str, Any]) -> dict[str, Any]:
+    """Like `reach`, for the further addresses of peers.
+
+    Those of IPv4 are not probed, since a private one may be a stranger's beyond the default
+    gateway. They count as reached if another route leads there.
+    """
+    four = [item for item in request["addresses"] if ":" not in item]
+    six = [item for item in request["addresses"] if ":" in item]
+    return {"reached": [*filter(_has_own_route, four), *reach({"addresses": six})["reached"]]}
+
+
+def _has_own_route(address: str) -> bool:
+    """Return whether a route other than the default one leads to an IPv4 address."""
+    number = int.from_bytes(socket.inet_aton(address), sys.byteorder)
+    rows = map(str.split, paths.read_text("/proc/net/route").splitlines()[1:])
+    routes = ((int(row[1], 16), int(row[7], 16)) for row in rows if row[0] != "*")
+    return any(mask and number & mask == network for network, mask in routes)
+
+
+def addresses(_request: dict[str, Any]) -> dict[str, Any]:
+    """Return {"addresses": [...]}: all of this node but those of loopback, also link-local ones."""
+    found = [*ipv4_addresses()]
+    for line in paths.read_text(Path("/proc/net/if_inet6")).splitlines():
+        number, _, _, scope, flags, _ = line.split()
+        if int(scope, 16) != _LOOPBACK and not int(flags, 16) & _UNUSABLE:
+            found.append(socket.inet_ntop(socket.AF_INET6, bytes.fromhex(number)))
+    return {"addresses": sorted(found)}
+
+
+def ipv4_addresses(network: Path = Path("/proc/net")) -> set[str]:
+    """Return the IPv4 addresses of a network namespace, given as /proc/PID/net, but not 127.*."""
+    local = r"\|-- ([\d.]+)\n(?: +/.*\n)*? +/32 host LOCAL"
+    found = re.findall(local, paths.read_text(network / "fib_trie"))
+    return {address for address in found if not address.startswith("127.")}
+
+
+def _socket_to(address: str) -> socket.socket:
+    """Open a datagram socket to an address. Raises: OSError where there is no route to it."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    made = socket.socket(family, socket.SOCK_DGRAM)
+    try:
+        made.connect((address, _DISCARD_PORT))
+    except OSError:
+        made.close()
+        raise
+    return made

@@ -1,0 +1,195 @@
+"""Finds the processes that answer the clients of a port, which are those that faults must hit.
+
+The holder of a listening socket need not be one of them. A service manager keeps a copy of each
+socket that it hands to a service, and killing it would end unrelated services. A helper holds the
+published port of a container, and a relay only passes connections on: the server survives both.
+
+So `examine` connects once, as a client would, and looks who accepts the connection and what it does
+with it. With what that has shown, `find` returns the current servers, however often they restart.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from .. import processes
+from ..paths import read_text
+from ..processes import Process
+from ..tool import wait_until
+from . import forwarded_ports, listener
+from .listener import Endpoint, Socket
+
+_MANAGERS = frozenset(
+    {"systemd", "systemd-socket-", "init", "inetd", "xinetd", "supervisord", "circusd"}
+)
+"""By the kernel's names of processes, which have at most 15 characters."""
+_FORWARDERS = frozenset(
+    {"docker-proxy", "dockerd", "conmon", "rootlessport", "rootlesskit", "slirp4netns"}
+    | {"pasta", "pasta.avx2", "kube-proxy", "kubectl", "ssh"}
+)
+_ACCEPT_LIMIT_S = 2.0
+_RELAY_LIMIT_S = 0.3
+_RELAY_ROUNDS = 3
+"""A server may connect to its neighbour by chance, but not each time that we connect to it."""
+
+
+def find(about: Mapping[str, Any]) -> list[Process]:
+    """Return the servers of a daemon, without their workers.
+
+    about: its "port" and "address", and the results of `examine` and `managers`.
+    """
+    if about.get("obstacle"):
+        return []
+    if about.get("is_forwarded"):
+        return listener.roots(listener.holders(forwarded_ports.behind(_front(about))))
+    spared = [tuple(known) for known in about.get("managers", ())]
+    holders = [item for item in listener.holders(_sockets(about)) if _id(item) not in spared]
+    return listener.roots([item for item in holders if not _is_known_helper(item)])
+
+
+def is_open(about: Mapping[str, Any]) -> bool:
+    """Return whether anything listens on a daemon's port, here or in a container."""
+    return bool(listener.listening(about["port"]) or forwarded_ports.behind(_front(about)))
+
+
+def examine(about: Mapping[str, Any], daemon_ports: Collection[int]) -> dict[str, Any]:
+    """Return what `find` must know of a running daemon, and what stays true after a reboot.
+
+    An "obstacle" says why its servers cannot be found.
+
+    daemon_ports: those of all daemons of this node; one of them may be a proxy for another.
+    """
+    if forwarded_ports.behind(_front(about)):
+        return {"is_forwarded": True}
+    found: dict[str, Any] = {}
+    bound = sorted(
+        (s.local for s in listener.listening(about["port"])), key=lambda e: e.is_loopback
+    )
+    if bound and not _sockets(about):  # behind NAT, clients know another address than the node
+        found["address"] = bound[0].address
+    about = {**about, **found}
+    known_managers = managers(about)
+    holders, servers = listener.holders(_sockets(about)), find({**about, **known_managers})
+    if holders and not servers:
+        found["obstacle"] = (
+            f"{_name(holders[0])} holds its port {about['port']} for another program"
+        )
+    elif servers and (target := _relay_target(about, servers, daemon_ports)):
+        found["obstacle"] = (
+            f"{_name(servers[0])} only passes connections from port {about['port']} on to "
+            f"{target.address}:{target.port}; add that server as a daemon"
+        )
+    return found
+
+
+def managers(about: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the "managers" for `find`: the holders of a port that have handed it to its server."""
+    with _connection(about) as acceptor:  # which also wakes a service that starts on demand
+        holders = listener.holders(_sockets(about))
+        served = [acceptor] if acceptor else holders
+        return {"managers": [_id(h) for h in holders if any(_hands_over(h, s) for s in served)]}
+
+
+def stranger(front: Endpoint, own: Collection[int]) -> str | None:
+    """Describe a process that serves a port and is none of `own`; None if there is none."""
+    sockets = listener.listening_at(front) or forwarded_ports.behind(front)
+    held = listener.held_by(own) if sockets else set()
+    for process in listener.holders(item for item in sockets if item.inode not in held):
+        if process.pid not in own:
+            return f"process {process.pid} ({_name(process)}) serves its port {front.port}"
+    return None
+
+
+def _front(about: Mapping[str, Any]) -> Endpoint:
+    return Endpoint(about.get("address", "127.0.0.1"), about["port"])
+
+
+def _sockets(about: Mapping[str, Any]) -> Sequence[Socket]:
+    return listener.listening_at(_front(about))
+
+
+@contextlib.contextmanager
+def _connection(about: Mapping[str, Any]) -> Iterator[Process | None]:
+    """Connect to a port; yield the process that has accepted the connection, if one does soon."""
+    with contextlib.ExitStack() as stack:
+        acceptors: list[Process] = []
+        with contextlib.suppress(OSError, IndexError):
+            bound = _sockets(about)[0].local
+            address = "localhost" if bound.address in listener.ANY else bound.address
+            client = socket.create_connection((address, bound.port), _ACCEPT_LIMIT_S)
+            ours = Endpoint(*stack.enter_context(client).getsockname()[:2])
+
+            def is_accepted() -> bool:
+                ends = (item for item in listener.connections() if item.remote == ours)
+                acceptors[:] = listener.holders(ends)
+                return bool(acceptors)
+
+            wait_until(is_accepted, _ACCEPT_LIMIT_S, 0.05)
+        yield acceptors[-1] if acceptors else None
+
+
+def _hands_over(holder: Process, server: Process) -> bool:
+    """Return whether a holder has started a server as a service, not as one of its own workers."""
+    if holder.pid not in _ancestors(server):
+        return False
+    if read_text(f"/proc/{holder.pid}/auxv") == read_text(f"/proc/{server.pid}/auxv"):
+        return False  # forked without exec
+    return holder.session != server.session or _program(holder) != _program(server)
+
+
+def _program(process: Process) -> tuple[str, bool]:
+    """Return the executable of a process, and whether it got sockets by systemd's protocol."""
+    environment = "\0" + read_text(f"/proc/{process.pid}/environ")
+    return os.path.realpath(f"/proc/{process.pid}/exe"), "\0LISTEN_FDS=" in environment
+
+
+def _ancestors(process: Process) -> Iterator[int]:
+    parent = processes.look(process.parent)
+    while parent is not None:
+        yield parent.pid
+        parent = processes.look(parent.parent)
+
+
+def _relay_target(
+    about: Mapping[str, Any], servers: Sequence[Process], daemon_ports: Collection[int]
+) -> Endpoint | None:
+    """Return the server on this node to which a port's holders pass each connection on, if any."""
+    family = processes.Daemon("", servers=tuple(process.pid for process in servers))
+
+    def outgoing() -> set[Socket]:
+        held = listener.held_by(process.pid for process in processes.of_daemon(family))
+        own = (item for item in listener.connections() if item.inode in held)
+        return {item for item in own if item.local.port != about["port"]}
+
+    def opened_for_a_client() -> set[Endpoint]:
+        before = outgoing()
+        with _connection(about):
+            wait_until(lambda: bool(outgoing() - before), _RELAY_LIMIT_S, 0.1)
+            return {item.remote for item in outgoing() - before}
+
+    targets = opened_for_a_client()
+    for _ in range(_RELAY_ROUNDS - 1):
+        targets = targets and targets & opened_for_a_client()
+    own = {process.pid for process in processes.of_daemon(family)}
+    for target in sorted(targets):
+        behind = listener.holders(forwarded_ports.listening_anywhere(target))
+        if target.port not in daemon_ports and any(item.pid not in own for item in behind):
+            return target
+    return None
+
+
+def _is_known_helper(process: Process) -> bool:
+    return process.pid == 1 or _name(process) in _MANAGERS | _FORWARDERS
+
+
+def _name(process: Process) -> str:
+    return read_text(Path(f"/proc/{process.pid}/comm")).strip()
+
+
+def _id(process: Process) -> processes.ProcessId:
+    return processes.ProcessId(process.pid, process.start_ticks)

@@ -1,0 +1,1 @@
+"""Stops and inspects the threads of daemons."""

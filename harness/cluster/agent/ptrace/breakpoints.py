@@ -1,0 +1,253 @@
+"""Breakpoints in the memory of traced processes, and how they are removed whatever happens; x86-64.
+
+A breakpoint replaces the first byte of an instruction by `int3`. Without a tracer it kills the
+process that reaches it, so none may outlive ours. Three things see to that:
+
+1. A tracer that ends in order removes them.
+2. If it is killed, the kernel pauses the processes before it lets them go. The tracer keeps a pipe
+   for each, whose closing sends that process SIGSTOP. Only one thread takes that signal, and the
+   others stop a moment later. A paused thread, which often stands on a breakpoint, would use that
+   moment, so it has a pipe of its own.
+3. `repair` then removes them. It needs no list: the file of a program has the original bytes.
+
+Only a running thread that reaches a breakpoint while the tracer is dying gets a SIGTRAP. `repair`
+therefore records that it had to act, and the run then accuses nobody.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import mmap
+import os
+import re
+import signal
+import struct
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from .. import paths
+from . import code_files
+
+Site = tuple[str, int]
+"""The digest of a file, and the offset of an instruction in it."""
+
+IN_USE = paths.VOLATILE / "breakpoints-in-use"
+"""Exists while processes may have breakpoints."""
+WERE_LEFT = paths.VOLATILE / "breakpoints-were-left"
+"""Exists once a tracer has died and left some."""
+
+_INT3 = b"\xcc"
+_RUN_OF_INT3 = re.compile(_INT3 + _INT3 + b"*")  # a literal start is found much faster
+_BLOCK = 16 * mmap.PAGESIZE
+_SET_SIGNAL, _SET_OWNER = 10, 15
+_THREAD, _PROCESS = 0, 1
+
+
+class _Code(NamedTuple):
+    """A file with breakpoints in the memory of one process."""
+
+    file: code_files.CodeFile
+    digest: str
+
+    def address_of(self, offset: int) -> int | None:
+        within = offset - self.file.offset
+        return self.file.address + within if 0 <= within < self.file.size else None
+
+
+class _StopSignal:
+    """A SIGSTOP that a `_THREAD` or `_PROCESS` gets if the tracer dies before it is cancelled."""
+
+    def __init__(self, kind: int, number: int) -> None:
+        self._pipe = os.pipe()
+        with contextlib.suppress(ProcessLookupError):  # it has just ended
+            for end in self._pipe:  # whichever is closed first signals the owner of the other
+                fcntl.fcntl(end, _SET_OWNER, struct.pack("ii", kind, number))
+                fcntl.fcntl(end, _SET_SIGNAL, signal.SIGSTOP)
+                fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+
+    def cancel(self) -> None:
+        for end in self._pipe:
+            fcntl.fcntl(end, fcntl.F_SETFL, 0)
+        for end in self._pipe:
+            os.close(end)
+
+
+class _Memory:
+    """That of a traced process. While this object is open, the tracer's death pauses it."""
+
+    def __init__(self, pid: int) -> None:
+        self._pid = pid
+        self._codes: list[_Code] = []
+        self.descriptor = os.open(f"/proc/{pid}/mem", os.O_RDWR | os.O_CLOEXEC)
+        self._stop = _StopSignal(_PROCESS, pid)
+
+    def codes(self) -> list[_Code]:
+        """Return its files with breakpoints, and forget the libraries that it has closed."""
+        self._codes = [it for it in self._codes if not code_files.is_unloaded(self._pid, it.file)]
+        return self._codes
+
+    def add(self, code: _Code) -> None:
+        self._codes.append(code)
+
+    def write(self, site: Site, byte: bytes) -> None:
+        for code in self.codes():
+            if code.digest == site[0] and (address := code.address_of(site[1])) is not None:
+                with contextlib.suppress(OSError):  # it is ending
+                    os.pwrite(self.descriptor, byte, address)
+
+    def close(self) -> None:
+        self._stop.cancel()
+        os.close(self.descriptor)
+
+
+class Breakpoints:
+    """Those of all processes of a node. A breakpoint is removed from all once one reaches it."""
+
+    def __init__(self) -> None:
+        self._armed: defaultdict[str, set[int]] = defaultdict(set)
+        self._ever: defaultdict[str, set[int]] = defaultdict(set)
+        self._originals: dict[str, mmap.mmap] = {}
+        self._memories: dict[int, _Memory] = {}
+        self._paused: dict[int, _StopSignal] = {}
+        self._is_lifted = False
+
+    def arm(self, sites: Iterable[Site]) -> None:
+        """Set breakpoints. Processes get those of a new file when they are adopted again."""
+        new: defaultdict[str, set[int]] = defaultdict(set)
+        for digest, offset in sites:
+            new[digest].add(offset)
+        for digest, offsets in new.items():
+            self._armed[digest] |= offsets
+            self._ever[digest] |= offsets
+            for memory in self._memories.values():
+                for code in memory.codes():
+                    if code.digest == digest:
+                        _set(memory.descriptor, code, offsets)
+
+    def take(self, pid: int, address: int) -> Site | None:
+        """Remove and return the breakpoint that a process has reached; None if it is not ours."""
+        for code in self._codes_of(pid):
+            offset = address - code.file.address + code.file.offset
+            if offset in self._ever[code.digest] and code.address_of(offset) is not None:
+                original = self._originals[code.digest][offset : offset + 1]
+                if original == _INT3:
+                    return None
+                self._armed[code.digest].discard(offset)
+                for memory in self._memories.values():
+                    memory.write((code.digest, offset), original)
+                return code.digest, offset
+        return None
+
+    def protect(self, paused: Mapping[int, int]) -> None:
+        """Keep just these threads stopped if the tracer dies. paused: the process of each."""
+        threads = {thread for thread, pid in paused.items() if pid in self._memories}
+        for thread in self._paused.keys() - threads:
+            self._paused.pop(thread).cancel()
+        for thread in threads - self._paused.keys():
+            self._paused[thread] = _StopSignal(_THREAD, thread)
+
+    def adopt(self, pid: int) -> None:
+        """Set the breakpoints in a process, or in the files that it has loaded since."""
+        known = {code.file.address for code in self._codes_of(pid)}
+        for file in code_files.of_process(pid) if self._ever else ():
+            with contextlib.suppress(OSError):  # it is ending
+                is_new = file.address not in known
+                if is_new and (digest := code_files.digest_of(file.path)) in self._ever:
+                    self._add(pid, _Code(file, digest), is_copy=False)
+
+    def inherit(self, child: int, parent: int) -> None:
+        """Note a forked process. It has its parent's breakpoints, also in files that are gone."""
+        for code in self._codes_of(parent):
+            with contextlib.suppress(OSError):  # it is ending
+                self._add(child, code, is_copy=True)
+
+    def _codes_of(self, pid: int) -> list[_Code]:
+        return self._memories[pid].codes() if pid in self._memories else []
+
+    def _add(self, pid: int, code: _Code, *, is_copy: bool) -> None:
+        if code.digest not in self._originals:
+            self._originals[code.digest] = _content(code.file)
+        IN_USE.touch()
+        if pid not in self._memories:
+            self._memories[pid] = _Memory(pid)
+        memory = self._memories[pid]
+        memory.add(code)
+        if self._is_lifted:
+            _restore(memory.descriptor, code.file, self._originals[code.digest])
+        elif not is_copy:
+            _set(memory.descriptor, code, self._armed[code.digest])
+
+    def forget(self, pid: int) -> None:
+        """Forget a process whose memory is gone."""
+        if pid in self._memories:
+            self._memories.pop(pid).close()
+
+    def lift(self) -> None:
+        """Take the breakpoints out of all processes, until these are adopted after `forget_all`."""
+        self._is_lifted = True
+        for memory in self._memories.values():
+            for code in memory.codes():
+                with contextlib.suppress(OSError):  # it is ending
+                    _restore(memory.descriptor, code.file, self._originals[code.digest])
+
+    def forget_all(self) -> None:
+        """Forget all processes, once they are no longer traced."""
+        for pid in [*self._memories]:
+            self.forget(pid)
+        self.protect({})
+        self._is_lifted = False
+        IN_USE.unlink(missing_ok=True)
+
+    def disarm_all(self) -> None:
+        """Remove all breakpoints. A thread that has just reached one is still recognised."""
+        self.lift()
+        self._is_lifted = False
+        self._armed.clear()
+
+
+def repair(pids: Iterable[int]) -> None:
+    """Remove what a dead tracer has left in some processes; kill those for which that fails."""
+    WERE_LEFT.touch()
+    for pid in pids:
+        try:
+            for file in code_files.of_process(pid):
+                with Path(f"/proc/{pid}/mem").open("r+b", buffering=0) as memory:
+                    _restore(memory.fileno(), file, _content(file))
+        except OSError:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+    IN_USE.unlink(missing_ok=True)
+
+
+def _content(file: code_files.CodeFile) -> mmap.mmap:
+    with Path(file.path).open("rb") as opened:
+        return mmap.mmap(opened.fileno(), 0, prot=mmap.PROT_READ)
+
+
+def _set(memory: int, code: _Code, offsets: Iterable[int]) -> None:
+    """Write breakpoints, those of one page at a time: there may be a hundred thousand."""
+    by_page: defaultdict[int, list[int]] = defaultdict(list)
+    for address in filter(None, map(code.address_of, offsets)):
+        by_page[address // mmap.PAGESIZE].append(address)
+    with contextlib.suppress(OSError, IndexError):  # the process is ending
+        for addresses in by_page.values():
+            first = min(addresses)
+            piece = bytearray(os.pread(memory, max(addresses) + 1 - first, first))
+            for address in addresses:
+                piece[address - first] = _INT3[0]
+            os.pwrite(memory, piece, first)
+
+
+def _restore(memory: int, file: code_files.CodeFile, original: mmap.mmap) -> None:
+    """Write the original bytes wherever the memory has `int3`. Raises: OSError."""
+    for begin in range(0, min(file.size, len(original) - file.offset), _BLOCK):
+        wanted = original[file.offset + begin : file.offset + min(file.size, begin + _BLOCK)]
+        found = os.pread(memory, len(wanted), file.address + begin)
+        if found != wanted:
+            piece = bytearray(found)
+            for run in _RUN_OF_INT3.finditer(found):
+                piece[run.start() : run.end()] = wanted[run.start() : run.end()]
+            os.pwrite(memory, piece, file.address + begin)

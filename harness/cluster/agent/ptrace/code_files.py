@@ -1,0 +1,98 @@
+"""Finds the files that may hold a daemon's own machine code, and where a process has them.
+
+They are its program, unless that only interprets others, and the libraries that are named after
+the program or lie beside it. The controller decides which of their functions are its own.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+from .. import paths
+
+_INTERPRETERS = re.compile(
+    r"(?:python|pypy|ruby|perl|php|lua|node)(?:js|jit|-fpm)?[\d.]*|java|beam(?:\.smp)?|dotnet|mono"
+    r"|deno|bun|(?:ba|da|z|a)?sh|busybox|tini|dumb-init|sudo|su|runuser|env|sleep|tee|cat"
+)
+_SHORTEST_NAME = 4
+_DELETED = " (deleted)"
+_DIGESTS = paths.VOLATILE / "code-digests.json"
+
+
+class CodeFile(NamedTuple):
+    """Executable pages of a file in the memory of a process."""
+
+    name: str
+    path: str
+    """Where this process can read the file, also if it is in a container or was deleted."""
+    address: int
+    size: int
+    offset: int
+    """Where the pages begin in the file."""
+    inode: int
+    is_library: bool
+
+
+def of_process(pid: int) -> list[CodeFile]:
+    """Return the files of a process; none if it has ended."""
+    try:
+        program = os.readlink(f"/proc/{pid}/exe")  # noqa: PTH115 - as the maps spell it
+    except OSError:
+        return []
+    if _INTERPRETERS.fullmatch(_name_of(program)):
+        return []
+    found = []
+    for line in paths.read_text(f"/proc/{pid}/maps").splitlines():
+        addresses, access, offset, _, inode, file = [*line.split(maxsplit=5), ""][:6]
+        if access == "r-xp" and (file == program or _belongs_to(file, program)):
+            first, end = (int(address, 16) for address in addresses.split("-"))
+            if file == program:
+                path = f"/proc/{pid}/exe"
+            elif file.endswith(_DELETED):  # only the machine's real root may open this
+                path = f"/proc/{pid}/map_files/{first:x}-{end:x}"
+            else:
+                path = f"/proc/{pid}/root{file}"
+            where = (first, end - first, int(offset, 16), int(inode))
+            found.append(CodeFile(_name_of(file), path, *where, is_library=file != program))
+    return found
+
+
+def is_unloaded(pid: int, file: CodeFile) -> bool:
+    """Return whether a process has closed a library, so that its addresses may hold other data."""
+    maps = paths.read_text(f"/proc/{pid}/maps") if file.is_library else ""
+    rows = (line.split() for line in maps.splitlines() if f" {file.inode} " in line)
+    starts = (int(row[0].partition("-")[0], 16) - int(row[2], 16) for row in rows)
+    return bool(maps) and file.address - file.offset not in starts
+
+
+def digest_of(path: str) -> str:
+    """Return what identifies the content of a file. Raises: OSError."""
+    import hashlib  # noqa: PLC0415 - costs milliseconds that other commands need not pay
+
+    with Path(path).open("rb") as file:
+        about = os.fstat(file.fileno())
+        key = f"{about.st_dev} {about.st_ino} {about.st_size} {about.st_ctime_ns}"
+        known: dict[str, str] = paths.read_json(_DIGESTS) or {}
+        if key not in known:
+            digest = hashlib.sha256()
+            while block := file.read(1 << 20):
+                digest.update(block)
+            known[key] = digest.hexdigest()[:24]
+            paths.write_whole(_DIGESTS, json.dumps(known))
+    return known[key]
+
+
+def _name_of(file: str) -> str:
+    return file.removesuffix(_DELETED).rpartition("/")[2]
+
+
+def _belongs_to(library: str, program: str) -> bool:
+    if not library.startswith("/"):
+        return False
+    stem = re.split(r"[-_.]", _name_of(library).removeprefix("lib"))[0]
+    is_namesake = len(stem) >= _SHORTEST_NAME and _name_of(program).startswith(stem)
+    return is_namesake or Path(library).parent == Path(program).parent

@@ -1,0 +1,231 @@
+"""Traces another process by ptrace: it is stopped while its memory and registers are used.
+
+Every thread is stopped. The first one is borrowed for system calls and then restored; a system call
+that it was in is restarted, as after SIGSTOP and SIGCONT. x86-64 only.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import signal
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from .. import processes
+from ..tool import require_success
+
+if TYPE_CHECKING:
+    from typing import Self
+
+_CONT, _SINGLESTEP, _GETREGS, _SETREGS, _DETACH = 7, 9, 12, 13, 17
+_SEIZE, _INTERRUPT, _GETSIGMASK, _SETSIGMASK = 0x4206, 0x4207, 0x420A, 0x420B
+_EVENT_STOP = 128
+_STOPPING = signal.SIGSTOP << 8 | 0x7F
+_WALL = 0x40000000
+_LIMIT_S = 5.0
+_MASK_BYTES = 8
+_TRIES = 1000
+_MOMENT_S = 0.0001
+_ONLY_TRAPS = (1 << 64) - 1 - (1 << (signal.SIGTRAP - 1))
+_NO_SYSTEM_CALL = (1 << 64) - 1
+_ERRORS = 4095
+
+
+_NAMES = """
+r15 r14 r13 r12 rbp rbx r11 r10 r9 r8 rax rcx rdx rsi rdi orig_rax rip cs eflags rsp ss
+fs_base gs_base ds es fs gs
+"""
+
+
+class Registers(ctypes.Structure):
+    """`struct user_regs_struct` of x86-64."""
+
+    _fields_ = tuple((name, ctypes.c_ulonglong) for name in _NAMES.split())
+
+
+class Tracee:
+    """A process that is stopped while this context is open.
+
+    Raises: OSError when it cannot be traced, TimeoutError when a thread does not stop.
+    """
+
+    def __init__(self, pid: int) -> None:
+        self.pid = pid
+        self._threads: list[int] = []
+        self._held: set[int] = set()
+        """The threads that a fault keeps stopped through another tracer."""
+        self._memory = -1
+
+    def __enter__(self) -> Self:
+        try:
+            while new := set(self._listed()) - set(self._threads) - self._held:
+                for thread in sorted(new):
+                    self._stop(thread)
+            if self._held and not self._threads:
+                raise PermissionError(f"another tracer holds all threads of {self.pid}")  # noqa: TRY301
+            # Not earlier: it may have called exec, which replaces its memory.
+            self._memory = os.open(f"/proc/{self.pid}/mem", os.O_RDWR | os.O_CLOEXEC)
+        except BaseException:
+            self._release()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._release()
+
+    def read(self, address: int, size: int) -> bytes:
+        data = os.pread(self._memory, size, address)
+        self._check(len(data), size)
+        return data
+
+    def write(self, address: int, data: bytes) -> None:
+        """Write its memory, even read-only pages. Raises: OSError when that is gone."""
+        self._check(os.pwrite(self._memory, data, address), len(data))
+
+    def _check(self, done: int, size: int) -> None:
+        if done != size:  # 0 once the memory is gone
+            raise OSError(f"the process {self.pid} has ended, or become another program")
+
+    def leave(self, first: int, size: int) -> None:
+        """Let each thread that is inside this piece of code run until it is found outside.
+
+        Single steps would not do: reading a clock is retried when it took too long. Raises: OSError
+        when the process has called exec meanwhile.
+        """
+        for thread in list(self._threads):
+            with contextlib.suppress(ProcessLookupError):  # it has ended meanwhile
+                self._leave(thread, first, size)
+        self.read(first, 1)
+
+    def _leave(self, thread: int, first: int, size: int) -> None:
+        for _ in range(_TRIES):
+            if not first <= _registers(thread).rip < first + size:
+                return
+            _ptrace(_CONT, thread, 0, 0)
+            time.sleep(_MOMENT_S)  # if stopped at once, it would make no progress
+            self._halt(thread)
+        raise TimeoutError(f"the thread {thread} stays in a function")
+
+    def system_call(self, gate: int, number: int, *arguments: int) -> int:
+        """Make the process perform a system call.
+
+        gate: address of a syscall instruction in its memory.
+
+        Raises: OSError with the kernel's error.
+        """
+        names = ("rdi", "rsi", "rdx", "r10", "r8", "r9")
+        given = dict(zip(names, arguments))
+        result = int(self._borrow(_SINGLESTEP, rip=gate, rax=number, **given).rax)
+        if result > _NO_SYSTEM_CALL - _ERRORS:
+            code = (1 << 64) - result
+            raise OSError(code, os.strerror(code))
+        return result
+
+    def call(self, function: int, stack: int, *arguments: int) -> None:
+        """Make it call a function that ends with a trap. stack: the end of memory to use."""
+        given = dict(zip(("rdi", "rsi", "rdx"), arguments))
+        self._borrow(_CONT, rip=function, rsp=stack // 16 * 16 - 8, **given)
+
+    def _borrow(self, way: int, **values: int) -> Registers:
+        """Run the first thread with other registers until it traps; return its registers then."""
+        thread = self._threads[0]
+        kept = _registers(thread)
+        lent = Registers.from_buffer_copy(kept)
+        lent.orig_rax = _NO_SYSTEM_CALL
+        for name, value in values.items():
+            setattr(lent, name, value)
+        with _signals_blocked(thread):
+            try:
+                _ptrace(_SETREGS, thread, 0, ctypes.addressof(lent))
+                self._continue(thread, way)
+                return _registers(thread)
+            finally:
+                _ptrace(_SETREGS, thread, 0, ctypes.addressof(kept))
+
+    def _continue(self, thread: int, way: int) -> None:
+        status, deliver = _EVENT_STOP << 16, 0
+        while status >> 16 == _EVENT_STOP or deliver:
+            _ptrace(way, thread, 0, deliver)  # repeated if another process stopped or continued it
+            status = _await(thread)
+            deliver = signal.SIGSTOP if status == _STOPPING else 0  # it cannot be blocked
+        if not os.WIFSTOPPED(status) or os.WSTOPSIG(status) != signal.SIGTRAP:
+            message = f"the process {self.pid} did not run the injected call (status {status:#x})"
+            raise OSError(message)
+
+    def _listed(self) -> list[int]:
+        """Return the threads that are alive, the main thread first."""
+        folder = Path(f"/proc/{self.pid}/task")
+        names = sorted(int(path.name) for path in folder.iterdir())
+        return [number for number in names if processes.state(self.pid, str(number)) not in "ZXx"]
+
+    def _stop(self, thread: int) -> None:
+        try:
+            _ptrace(_SEIZE, thread, 0, 0)
+        except ProcessLookupError:  # it has just ended
+            return
+        except PermissionError:
+            if processes.state(self.pid, str(thread)) != "t":
+                raise
+            self._held.add(thread)
+            return
+        self._threads.append(thread)
+        self._halt(thread)
+
+    def _halt(self, thread: int) -> None:
+        _ptrace(_INTERRUPT, thread, 0, 0)
+        status = _await(thread)
+        while os.WIFSTOPPED(status) and status >> 16 != _EVENT_STOP:
+            _ptrace(_CONT, thread, 0, os.WSTOPSIG(status))  # a signal came first: deliver it
+            status = _await(thread)
+        if not os.WIFSTOPPED(status):
+            self._threads.remove(thread)
+
+    def _release(self) -> None:
+        for thread in self._threads:
+            with contextlib.suppress(OSError):  # it was killed meanwhile
+                _ptrace(_DETACH, thread, 0, 0)
+        self._threads.clear()
+        if self._memory >= 0:
+            os.close(self._memory)
+            self._memory = -1
+
+
+@contextlib.contextmanager
+def _signals_blocked(thread: int) -> Iterator[None]:
+    """Block a thread's signals, except for the trap that ends the borrowed call."""
+    mask, only = ctypes.c_ulonglong(), ctypes.c_ulonglong(_ONLY_TRAPS)
+    _ptrace(_GETSIGMASK, thread, _MASK_BYTES, ctypes.addressof(mask))
+    _ptrace(_SETSIGMASK, thread, _MASK_BYTES, ctypes.addressof(only))
+    try:
+        yield
+    finally:
+        _ptrace(_SETSIGMASK, thread, _MASK_BYTES, ctypes.addressof(mask))
+
+
+def _registers(thread: int) -> Registers:
+    found = Registers()
+    _ptrace(_GETREGS, thread, 0, ctypes.addressof(found))
+    return found
+
+
+def _await(thread: int) -> int:
+    """Wait until a thread stops or ends; return its status."""
+    deadline = time.monotonic() + _LIMIT_S
+    while True:
+        found, status = os.waitpid(thread, os.WNOHANG | _WALL)
+        if found:
+            return status
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"the thread {thread} does not stop")
+        time.sleep(_MOMENT_S)
+
+
+def _ptrace(request: int, thread: int, address: int, data: int) -> None:
+    libc = ctypes.CDLL(None, use_errno=True)
+    libc.ptrace.argtypes = [ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p]
+    libc.ptrace.restype = ctypes.c_long
+    require_success(libc.ptrace(request, thread, address, data))

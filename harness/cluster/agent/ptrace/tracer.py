@@ -1,0 +1,308 @@
+"""Stops the threads of running programs at system calls and at breakpoints, by ptrace.
+
+The programs need no preparation. A thread that stops for any other reason, such as a signal, goes
+on at once, as it would without a tracer.
+
+Two moments are hard: coming and leaving. A thread that is seized in the middle of `clone` starts a
+thread that is not traced, and would die at a breakpoint. So a process gets its breakpoints only
+once each of its threads has stopped, and no further one has turned up.
+
+On leaving, a thread may have reached a breakpoint just before that was removed, and would die of
+the SIGTRAP that is on its way. So each thread is stopped once more, and is let go only when it has
+no such signal pending.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import signal
+import struct
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from ..paths import read_text
+from .breakpoints import Breakpoints, Site
+
+_PEEK_USER, _POKE_USER, _CONT, _DETACH, _SYSCALL = 3, 6, 7, 17, 24
+_EVENT_MESSAGE, _SEIZE, _INTERRUPT, _LISTEN, _GET_CALL = 0x4201, 0x4206, 0x4207, 0x4208, 0x420E
+_OPTIONS = 0b11111
+"""Stops at calls are marked, new threads and processes are traced as well, and exec stops."""
+_EVENTS_OF_BIRTH, _EVENT_EXEC, _EVENT_STOP = (1, 2, 3), 4, 128
+_AT_CALL, _ENTRY, _WALL = signal.SIGTRAP | 0x80, 1, 0x40000000
+_PEEK = os.WEXITED | os.WSTOPPED | os.WNOHANG | os.WNOWAIT | _WALL
+_INSTRUCTION_POINTER = 128
+"""Its offset among the registers of x86-64."""
+_CALL = struct.Struct("=B23x7Q")
+"""Of `struct ptrace_syscall_info`: the kind of stop, the number of the call, its arguments."""
+_SIGNALS = {signal.SIGCHLD, signal.SIGTERM, signal.SIGIO}
+_SEARCH_S, _FIRST_SEARCH_S, _SIGNAL_CHECK_S = 0.25, 0.002, 0.002
+_LEAVE_S = 3.0
+"""A thread that has not stopped by then is waiting in the kernel, and so at no breakpoint."""
+
+CALL, RETURN, BREAKPOINT = "call", "return", "breakpoint"
+
+
+class Stop(NamedTuple):
+    """A thread that waits for `Tracer.resume`."""
+
+    kind: str
+    """`CALL` before a system call, `RETURN` after it, or `BREAKPOINT`."""
+    thread: int
+    process: int
+    daemon: str
+    number: int = 0
+    arguments: Sequence[int] = ()
+    site: Site | None = None
+
+
+class Tracer:
+    """Traces the processes that `find` returns, each with its daemon, also those that start later.
+
+    SIGTERM ends it between two stops, so that no signal of a program is lost.
+    """
+
+    def __init__(self, find: Callable[[], Mapping[int, str]]) -> None:
+        self.breakpoints = Breakpoints()
+        self.stopped: set[int] = set()
+        """The threads that wait for `resume`."""
+        self.refusal: str | None = None
+        """Why no process can be traced, if there are some."""
+        self._find = find
+        self._process_of: dict[int, int] = {}
+        self._daemon_of: dict[int, str] = {}
+        self._launchers: set[int] = set()
+        """The processes of the agent that start a daemon. They become part of it by exec."""
+        self._just_seized: set[int] = set()
+        """The threads that have not stopped since they were seized."""
+        self._way = _CONT
+        self._searched_s = self._checked_s = 0.0
+        self._buffer = ctypes.create_string_buffer(_CALL.size)
+        self._ptrace = ctypes.CDLL(None, use_errno=True).ptrace
+        self._ptrace.argtypes = [ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p]
+        self._ptrace.restype = ctypes.c_long
+        signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+
+    def calls(self) -> Iterator[Stop]:
+        """Yield each system call before it happens; its thread waits for the next step."""
+        self.stop_at_calls(True)
+        while True:
+            if (stop := self.next_stop(float("inf"))) is not None:
+                if stop.kind == CALL:
+                    yield stop
+                self.resume(stop.thread)
+
+    def stop_at_calls(self, stops: bool) -> None:
+        """Let threads stop before and after each system call, or run at their full speed."""
+        if stops and self._way != _SYSCALL:
+            for thread in self._process_of.keys() - self.stopped:
+                self._ptrace(_INTERRUPT, thread, 0, 0)
+        self._way = _SYSCALL if stops else _CONT
+
+    def next_stop(self, until_s: float) -> Stop | None:
+        """Wait for a thread to stop. Return None once the time has come, or after a SIGIO.
+
+        It handles one event even if that time is past, so that no job can freeze the daemons.
+        """
+        self.breakpoints.protect({it: self._process_of.get(it, 0) for it in self.stopped})
+        while True:
+            now_s = time.monotonic()
+            pause_s = _SEARCH_S if self._process_of else _FIRST_SEARCH_S
+            if now_s > self._searched_s + pause_s:
+                self.search()
+            if now_s > self._checked_s + _SIGNAL_CHECK_S:  # a busy program leaves no time to wait
+                self._checked_s = now_s
+                if _is_woken(_SIGNALS - {signal.SIGCHLD}, 0):
+                    return None
+            event = _next_event()
+            if event is not None and (stop := self._take(event, self._go_on)) is not None:
+                self.stopped.add(stop.thread)
+                return stop
+            if (left_s := until_s - time.monotonic()) <= 0:
+                return None
+            if event is None and _is_woken(_SIGNALS, min(pause_s, left_s)):
+                return None
+
+    def resume(self, thread: int) -> None:
+        self.stopped.discard(thread)
+        self._ptrace(self._way, thread, 0, 0)
+
+    def search(self) -> None:
+        """Trace the processes and threads that are not traced yet."""
+        for pid, daemon in self._find().items():
+            if self._seize(pid, daemon) and pid not in self._launchers:
+                self.breakpoints.adopt(pid)
+        self._searched_s = time.monotonic()
+
+    def follow(self, launcher: int, daemon: str) -> None:
+        """Trace the daemon that a process is about to start, from its first instruction."""
+        self._launchers.add(launcher)
+        self._seize(launcher, daemon)
+
+    def leave(self) -> None:
+        """Remove the breakpoints, and let go of all threads but the `stopped` ones.
+
+        The next `search` takes them up again.
+        """
+        self.breakpoints.lift()
+        for thread in self._process_of.keys() - self.stopped:
+            if self._ptrace(_INTERRUPT, thread, 0, 0) != 0:
+                self._forget(thread)
+        deadline_s = time.monotonic() + _LEAVE_S
+        while self._process_of.keys() - self.stopped and time.monotonic() < deadline_s:
+            if (event := _next_event()) is None:
+                signal.sigtimedwait({signal.SIGCHLD}, _FIRST_SEARCH_S)
+            elif (stop := self._take(event, self._let_go)) is not None:
+                self._let_go(stop.thread, 0)
+        self.breakpoints.forget_all()
+        self._launchers.intersection_update(self._process_of)
+
+    def _take(self, event: os.waitid_result, go_on: Callable[[int, int], None]) -> Stop | None:
+        """Return a stop that matters; otherwise let its thread go on, with a signal if one came."""
+        thread, number, kind = event.si_pid, event.si_status & 0xFF, event.si_status >> 8
+        if event.si_code not in (os.CLD_TRAPPED, os.CLD_STOPPED):
+            _acknowledge(thread)
+            self._forget(thread)
+            return None
+        self._settle(thread)
+        pid = self._process_of.get(thread) or self._meet(thread)
+        daemon = self._daemon_of.get(pid, "")
+        # First step back: if this process died in between, the thread would skip an instruction.
+        site = self._step_back(thread, pid) if (number, kind) == (signal.SIGTRAP, 0) else None
+        _acknowledge(thread)
+        if site is not None:
+            return Stop(BREAKPOINT, thread, pid, daemon, site=site)
+        if number == _AT_CALL and pid not in self._launchers:
+            self._ptrace(_GET_CALL, thread, _CALL.size, self._buffer)
+            phase, call, *arguments = _CALL.unpack(self._buffer.raw)
+            return Stop(CALL if phase == _ENTRY else RETURN, thread, pid, daemon, call, arguments)
+        if kind in _EVENTS_OF_BIRTH:
+            self._meet(self._message(thread))
+        elif kind == _EVENT_EXEC:
+            self._begin_program(pid)
+        if kind == _EVENT_STOP and number != signal.SIGTRAP and go_on == self._go_on:
+            self._ptrace(_LISTEN, thread, 0, 0)  # another fault pauses it
+        else:
+            go_on(thread, 0 if kind or number == _AT_CALL else number)
+        return None
+
+    def _go_on(self, thread: int, number: int) -> None:
+        self._ptrace(self._way, thread, 0, number)
+
+    def _let_go(self, thread: int, number: int) -> None:
+        status = _status(thread)
+        pending = int(status.get("SigPnd", "0"), 16) & ~int(status.get("SigBlk", "0"), 16)
+        if pending >> (signal.SIGTRAP - 1) & 1:
+            self._ptrace(_CONT, thread, 0, number)  # it stops again, with that signal
+        else:
+            self._ptrace(_DETACH, thread, 0, number)
+            self._process_of.pop(thread, None)
+
+    def _step_back(self, thread: int, pid: int) -> Site | None:
+        """Remove the breakpoint that a thread has reached, so that it repeats the instruction."""
+        address = self._ptrace(_PEEK_USER, thread, _INSTRUCTION_POINTER, 0) - 1
+        site = self.breakpoints.take(pid, address)
+        if site is not None:
+            self._ptrace(_POKE_USER, thread, _INSTRUCTION_POINTER, address)
+        return site
+
+    def _seize(self, pid: int, daemon: str) -> bool:
+        """Trace a process; return whether all its threads are, so that it may have breakpoints."""
+        self._daemon_of[pid] = daemon
+        tried: set[int] = set()
+        try:
+            # A thread that is not traced yet may start another.
+            while new := _threads(pid) - self._process_of.keys() - tried:
+                tried |= new
+                for thread in new:
+                    if self._ptrace(_SEIZE, thread, 0, _OPTIONS) == 0:
+                        self._process_of[thread], self.refusal = pid, None
+                        self._just_seized.add(thread)
+                        self._ptrace(_INTERRUPT, thread, 0, 0)
+                    elif not self._process_of:
+                        self.refusal = os.strerror(ctypes.get_errno())
+        except OSError:  # it has just ended
+            return False
+        if any(self._process_of.get(thread) == pid for thread in self._just_seized):
+            return False
+        others = (_status(thread) for thread in tried - self._process_of.keys())
+        ours = str(os.getpid())
+        return all(it.get("State", "X")[0] in "XZ" or it["TracerPid"] == ours for it in others)
+
+    def _settle(self, thread: int) -> None:
+        """Note that a thread has stopped or ended. After the last new one, search again at once."""
+        if thread in self._just_seized:
+            self._just_seized.remove(thread)
+            if not self._just_seized:
+                self._searched_s = 0.0
+
+    def _meet(self, thread: int) -> int:
+        """Note a thread that a traced one has started; return its process."""
+        status = _status(thread)
+        pid, parent = int(status.get("Tgid", thread)), int(status.get("PPid", 0))
+        if thread in self._process_of or status.get("TracerPid") != str(os.getpid()):
+            return pid  # it has stopped before its parent did
+        self._process_of[thread] = pid
+        if pid == thread:
+            self._daemon_of[pid] = self._daemon_of.get(parent, "")
+            if parent in self._launchers:
+                self._launchers.add(pid)
+            elif parent in self._process_of:
+                self.breakpoints.inherit(pid, parent)
+            else:  # its parent was killed during the fork
+                self.breakpoints.adopt(pid)
+        return pid
+
+    def _begin_program(self, pid: int) -> None:
+        """Note an exec, which ends the other threads of a process and replaces its memory."""
+        for thread in [thread for thread, its in self._process_of.items() if its == pid != thread]:
+            self._forget(thread)
+        self.stopped.discard(pid)
+        self._launchers.discard(pid)
+        self.breakpoints.forget(pid)
+        self.breakpoints.adopt(pid)
+
+    def _forget(self, thread: int) -> None:
+        self.stopped.discard(thread)
+        self._settle(thread)
+        if self._process_of.pop(thread, None) == thread:
+            self._daemon_of.pop(thread, None)
+            self._launchers.discard(thread)
+            self.breakpoints.forget(thread)
+
+    def _message(self, thread: int) -> int:
+        message = ctypes.c_ulong()
+        self._ptrace(_EVENT_MESSAGE, thread, 0, ctypes.addressof(message))
+        return message.value
+
+
+def _next_event() -> os.waitid_result | None:
+    """Return a thread that has stopped or ended, and leave it so until `_acknowledge`."""
+    try:
+        return os.waitid(os.P_ALL, 0, _PEEK)
+    except ChildProcessError:
+        return None
+
+
+def _acknowledge(thread: int) -> None:
+    with contextlib.suppress(ChildProcessError):
+        os.waitpid(thread, os.WNOHANG | _WALL)
+
+
+def _is_woken(signals: set[signal.Signals], limit_s: float) -> bool:
+    """Wait for one of some signals; return whether it was SIGIO. Raises: SystemExit for SIGTERM."""
+    came = signal.sigtimedwait(signals, limit_s)
+    if came is not None and came.si_signo == signal.SIGTERM:
+        raise SystemExit
+    return came is not None and came.si_signo == signal.SIGIO
+
+
+def _threads(pid: int) -> set[int]:
+    return {*map(int, os.listdir(f"/proc/{pid}/task"))}  # noqa: PTH208
+
+
+def _status(thread: int) -> Mapping[str, str]:
+    lines = (line.partition(":") for line in read_text(f"/proc/{thread}/status").splitlines())
+    return {name: value.strip() for name, _, value in lines}

@@ -1,0 +1,1 @@
+"""The readers of the formats that `known_formats` lists."""

@@ -1,0 +1,288 @@
+"""Reads operations.json, which etcd's robustness tests write into a client's report.
+
+It holds one JSON object after another, each on a line or indented, in the form of Porcupine's
+operations: ClientId, Input, Call, Output and Return. Successful operations have the revision of the
+store, which becomes the version of the operation.
+The value of each key is checked. So transactions and ranges are split by their keys, and a deleted
+key holds null. Revoking a lease may delete each key that was put with it. Conditions on a revision,
+reads of an old one, and keys that outlive their lease are left to `etcd_revisions`.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+from splitbrain.core.value import Value, quoted, quoted_value
+from splitbrain.formats.etcd_revisions import Answer
+from splitbrain.formats.event import Event, EventType, small_integer
+from splitbrain.formats.field_names import SeenFields
+from splitbrain.formats.lines import refuse, require_shallow
+from splitbrain.formats.readers.json_lines import json_objects
+
+_PROCESSES = 10**6
+"""The further processes of each client, so that no two files share one."""
+
+_NEVER = 2**63 - 1
+"""The end of an operation that got no answer."""
+
+_SHOWN = 120
+_READ, _PUT, _DELETE = "range-operation", "put-operation", "delete-operation"
+_OLD_NAMES = {"range": _READ, "put": _PUT, "delete": _DELETE}
+_WITHOUT_EFFECT = ("leaseGrant", "defragment", "compact")
+
+Object = Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Part:
+    """The effect of an operation on one key."""
+
+    f: str
+    key: Value
+    value: Value = None
+    result: Value = None
+    """What a read returned, or true for a delete that found its key."""
+    lease: int | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Operation:
+    """An operation of a client."""
+
+    line: int
+    client: int
+    call: int
+    end: int | None
+    """None if its outcome is unknown."""
+    version: int | None
+    parts: Sequence[_Part]
+
+
+@dataclass(slots=True)
+class _Reader:
+    """Reads operations."""
+
+    path: Path
+    line: int = 1
+    keys: set[str] = field(default_factory=set)
+    """The keys that a range is known to lack if it does not return them."""
+    answers: list[Answer] = field(default_factory=list)
+    _leased: dict[int, set[str]] = field(default_factory=dict)
+    """The keys that were ever put with each lease."""
+    _revocations: list[tuple[int, _Operation]] = field(default_factory=list)
+
+    def operation(self, line: int, record: Object) -> _Operation:
+        """Read one operation.
+
+        Raises: MalformedHistoryError if it is not an operation of etcd's tests.
+        """
+        self.line = line
+        try:
+            request, response = record["Input"], record["Output"]
+            client, call, end = (
+                small_integer(record[name], name, self.path, line)
+                for name in ("ClientId", "Call", "Return")
+            )
+            unknown = ("Error", "ClientError", "PartialResponse", "Persisted")
+            is_known = not any(response.get(name) for name in unknown) and end != _NEVER
+            if is_known and end < call:
+                refuse("the operation ends before it starts", self.path, line)
+            version = small_integer(response.get("Revision") or 0, "Revision", self.path, line)
+            found = _Operation(
+                line=line,
+                client=client,
+                call=call,
+                end=end if is_known else None,
+                version=version if version > 0 else None,
+                parts=tuple(self._parts(request, response, is_known=is_known)),
+            )
+            self.keys.update(str(part.key) for part in found.parts)
+            if is_known and version > 0 and request["Type"] in ("range", "txn", "leaseRevoke"):
+                place = f"line {line} of client {client}"
+                answer = Answer(place=place, call=call, end=end, revision=version)
+                self.answers.append(_with_keys(answer, request, response, found.parts))
+            if request["Type"] == "leaseRevoke":
+                self._revocations.append((request["LeaseRevoke"]["LeaseID"], found))
+        except (KeyError, TypeError, AttributeError, IndexError, ValueError, OverflowError):
+            refuse("not an operation of etcd's robustness tests", self.path, line)
+        return found
+
+    def revoked(self) -> Iterator[_Operation]:
+        """Yield the deletions that revoked leases may have caused, at an unknown time."""
+        for lease, revocation in self._revocations:
+            for key in sorted(self._leased.get(lease, ())):
+                yield replace(revocation, end=None, parts=(_Part(f="write", key=key),))
+
+    def _parts(self, request: Object, response: Object, *, is_known: bool) -> Iterator[_Part]:
+        """Yield the effect of an operation on each key, as far as it is known."""
+        kind = request["Type"]
+        if kind == "range":
+            if is_known and not request["Range"].get("Revision"):
+                yield from self._read(request["Range"], response["Range"])
+        elif kind == "txn":
+            yield from self._transaction(request["Txn"], response.get("Txn"), is_known=is_known)
+        elif kind not in _WITHOUT_EFFECT and kind != "leaseRevoke":
+            refuse(f"requests of the type {quoted_value(kind)} are not known", self.path, self.line)
+
+    def _transaction(
+        self, request: Object, response: Object | None, *, is_known: bool
+    ) -> Iterator[_Part]:
+        if is_known and response is not None:
+            chosen = request[
+                "OperationsOnFailure" if response["Failure"] else "OperationsOnSuccess"
+            ]
+            results: Sequence[Object] = response["Results"] or ()
+        else:
+            both = (request["OperationsOnSuccess"], request["OperationsOnFailure"])
+            chosen, results = [item for items in both for item in items or ()], ()
+        written = set()
+        held = _held(request, response) if is_known else ()
+        absent = {item["Key"] for item in held if not item["ExpectedRevision"]}
+        for index, item in enumerate(chosen or ()):
+            result = results[index] if index < len(results) else None
+            for part in self._micro(item, result):
+                if part.f == "read" and part.key in written:
+                    continue  # it saw what its own transaction wrote
+                written.add(part.key)
+                if part.value is not None and part.key in absent:
+                    absent.remove(part.key)
+                    yield replace(part, f="cas", value=[None, part.value])
+                else:
+                    yield part
+        yield from (_Part(f="read", key=key) for key in sorted(absent))
+
+    def _micro(self, item: Object, result: Object | None) -> Iterator[_Part]:
+        kind = _OLD_NAMES.get(item["Type"], item["Type"])
+        if kind == _READ:
+            if result is not None:
+                yield from self._read(item.get("Range") or item, result)
+        elif kind == _PUT:
+            put = item.get("Put") or item
+            if put.get("LeaseID"):
+                self._leased.setdefault(put["LeaseID"], set()).add(put["Key"])
+            yield _Part(
+                f="write",
+                key=put["Key"],
+                value=_value(put["Value"]),
+                lease=int(put.get("LeaseID") or 0) or None,
+            )
+        elif kind == _DELETE:
+            key, count = (item.get("Delete") or item)["Key"], (result or {}).get("Deleted")
+            if count is None:
+                yield _Part(f="write", key=key)
+            else:  # to delete nothing is to read that the key is missing
+                yield _Part(f="delete", key=key, result=True) if count else _Part(f="read", key=key)
+        else:
+            refuse(
+                f"operations of the type {quoted_value(item['Type'])} are not known",
+                self.path,
+                self.line,
+            )
+
+    def _read(self, request: Object, response: Object) -> Iterator[_Part]:
+        if request.get("Revision"):
+            return
+        start = request["Start"] if "Start" in request else request["Key"]
+        found = {
+            item.get("Key", start): _value(item["Value"]) for item in response.get("KVs") or ()
+        }
+        end = f"{start}\U0010ffff" if request.get("WithPrefix") else request.get("End")
+        if end and 0 < (request.get("Limit") or 0) <= len(found):
+            end = max(found)
+        keys = {k for k in self.keys if start <= k and (k < end or end == "\0")} if end else {start}
+        for key in sorted(keys | found.keys()):
+            yield _Part(f="read", key=key, result=found.get(key))
+
+
+def _held(request: Object, response: Object | None) -> list[Object]:
+    """Return the conditions on revisions that a transaction found to be true."""
+    conditions = request.get("Conditions") if response and not response["Failure"] else ()
+    return [c for c in conditions or () if "ExpectedRevision" in c and not c.get("ExpectedVersion")]
+
+
+def _with_keys(answer: Answer, request: Object, response: Object, parts: Sequence[_Part]) -> Answer:
+    """Return an answer with the keys that it changed, and those that it found unchanged."""
+    if request["Type"] == "leaseRevoke":
+        return replace(answer, revoked=int(request["LeaseRevoke"]["LeaseID"]))
+    leases = {str(part.key): part.lease for part in parts if part.lease is not None}
+    changed = {str(part.key) for part in parts if part.value is not None}
+    if request["Type"] == "range":
+        until = int(request["Range"].get("Revision") or answer.revision)
+        items, name = (response["Range"] or {}).get("KVs") or (), "ModRevision"
+    else:
+        until = answer.revision - bool(changed)
+        items, name = _held(request["Txn"], response.get("Txn")), "ExpectedRevision"
+    unchanged = [(str(item.get("Key")), int(item[name]), until) for item in items if item.get(name)]
+    return replace(answer, changed=changed, unchanged=unchanged, leases=leases)
+
+
+def etcd_operation_events(path: Path, seen: SeenFields) -> Iterator[Event | None]:
+    """Yield the events of all clients in the order of their times."""
+    records, first = [*_objects(path)], _Reader(path)
+    first.keys.update(key for answer in seen.answers for key in answer.changed)
+    for line, record in records:  # to know all keys
+        first.operation(line, record)
+    reader = _Reader(path, keys=first.keys, answers=seen.answers)
+    found = [reader.operation(line, record) for line, record in records]
+    found += reader.revoked()
+    yield from _in_order(found)
+
+
+def _in_order(found: Sequence[_Operation]) -> Iterator[Event]:
+    """Return all events by time. Operations whose events have the same time count as concurrent.
+
+    A client does one thing at a time: anything else it did meanwhile is assigned to another
+    process.
+    """
+    others = count(_PROCESSES * (1 + max((item.client for item in found), default=0)))
+    events: list[tuple[int, bool, Event]] = []
+    for item in found:
+        for index, part in enumerate(item.parts):
+            process = item.client if index == 0 and item.end is not None else next(others)
+            begun = Event(
+                line=item.line,
+                process=process,
+                session=item.client,
+                type=EventType.INVOKE,
+                f=part.f,
+                key=part.key,
+                value=part.value,
+                time_ns=item.call,
+            )
+            events.append((item.call, False, begun))
+            if item.end is not None:
+                done = replace(
+                    begun,
+                    type=EventType.OK,
+                    value=part.result if part.f in ("read", "delete") else part.value,
+                    time_ns=item.end,
+                    version=item.version,
+                )
+                events.append((item.end, True, done))
+    events.sort(key=lambda item: item[:2])
+    return (event for _, _, event in events)
+
+
+def _value(record: Any) -> Value:  # noqa: ANN401 - whatever JSON has there
+    """Return a value; long values are recorded only as a hash."""
+    if not isinstance(record, dict):
+        return str(record)
+    return f"hash {record['Hash']}" if record.get("Hash") else str(record.get("Value", ""))
+
+
+def _objects(path: Path) -> Iterator[tuple[int, Object]]:
+    """Yield the operations in a file, each with the line on which it begins."""
+    for line, text in json_objects(path):
+        require_shallow(text, path, line)
+        try:
+            value = json.loads(text)
+        except (ValueError, RecursionError) as error:
+            refuse(f"invalid JSON: {quoted(str(error), _SHOWN)}", path, line)
+        if not isinstance(value, dict):
+            refuse("an operation is a JSON object", path, line)
+        yield line, value

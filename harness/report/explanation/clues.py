@@ -1,0 +1,99 @@
+"""Collects the clues about an anomaly, and puts them into words for all reports."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from splitbrain.core.clues import Clue, Clues, OtherRuns, Window
+from splitbrain.core.evidence import OLD_DATA, Evidence
+from splitbrain.core.fault_history import FaultLife, fault_lives
+from splitbrain.core.file_damage import file_damage
+from splitbrain.core.suspects import likeliest, nodes_of, period_of, suspects_of
+from splitbrain.core.verdict import Anomaly
+from splitbrain.report.durations import moment_text
+from splitbrain.report.explanation.what_happened import HEADING
+from splitbrain.store.other_runs_file import read_other_runs
+
+NODES_SHOWN = 3
+FILE_SUSPECTS = 6
+"""Damage by so many of the likeliest faults is shown. It may lie unnoticed until a restart."""
+
+Section = tuple[str, Sequence[str]]
+"""A heading and its lines."""
+
+
+class Row(NamedTuple):
+    """A clue as three cells of a table."""
+
+    time: str
+    nodes: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"{self.time} {self.nodes}: {self.text}".lstrip()
+
+
+def clues_of(evidence: Evidence, anomaly: Anomaly, run: Path | None = None) -> Clues:
+    """Return the clues about an anomaly, which `Account.narrowed` should have narrowed.
+
+    run: the directory in which a hunt or `shrink` may have left the logs of other runs.
+    """
+    # Here, so that `check` of a history without an anomaly starts quickly.
+    from splitbrain.coverage.unusual_lines import unusual_lines  # noqa: PLC0415
+
+    faults = fault_lives(evidence.faults)
+    others = OtherRuns() if run is None else read_other_runs(run)
+    suspects = [suspect.fault for suspect in suspects_of(anomaly, faults)]
+    return Clues(
+        files=tuple(file_damage(evidence, suspects[:FILE_SUSPECTS])),
+        logs=tuple(unusual_lines(evidence, window_of(anomaly, faults), others)),
+        passing_runs=others.passing.runs,
+        has_old_data=bool(evidence.facts.get(OLD_DATA)),
+    )
+
+
+def window_of(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Window:
+    """Return the time from the earliest suspected fault to an anomaly."""
+    from_ns, until_ns = period_of(anomaly)
+    begins_ns = [fault.earliest_ns for fault in likeliest(anomaly, faults)]
+    if anomaly.operations and from_ns == until_ns:  # an outage: its cause may be logged during it
+        until_ns = float("inf")
+    return Window(min(begins_ns, default=from_ns), until_ns, nodes_of(anomaly))
+
+
+def evidence_sections(happened: Sequence[str], clues: Clues) -> Iterator[Section]:
+    """Yield what happened and the clues as lines of plain text, which need escaping."""
+    if happened:
+        yield HEADING, happened
+    for heading, rows in clue_sections(clues):
+        width = max(len(row.time) for row in rows)
+        yield heading, [f"{row.time:>{width}}  {row.nodes}: {row.text}" for row in rows]
+
+
+def clue_sections(clues: Clues) -> Iterator[tuple[str, Sequence[Row]]]:
+    """Yield a heading and rows for each kind of clue that there is. The rows need escaping."""
+    if clues.has_old_data:
+        text = "tokens or ids that earlier runs left may explain this; confirm it on fresh data"
+        yield "data was reused", [Row("", "all nodes", text)]
+    if clues.files:
+        yield "files", [*map(_row_of, clues.files)]
+    if clues.logs:
+        yield _logs_heading(clues.passing_runs), [*map(_row_of, clues.logs)]
+
+
+def _logs_heading(passing_runs: int) -> str:
+    if not passing_runs:
+        return "log lines that this run had not logged earlier"
+    if passing_runs == 1:
+        return "log lines that the passing run does not have"
+    return f"log lines that none of {passing_runs:,} passing runs has"
+
+
+def _row_of(clue: Clue) -> Row:
+    nodes = " ".join(clue.nodes[:NODES_SHOWN])
+    if len(clue.nodes) > NODES_SHOWN:
+        nodes = f"{clue.nodes[0]} and {len(clue.nodes) - 1} more"
+    time = "" if clue.time_ns is None else moment_text(clue.time_ns)
+    return Row(time, nodes, f"{clue.text} ({clue.remark})" if clue.remark else clue.text)

@@ -1,0 +1,1 @@
+"""Results for other programs: JSON, files for CI, plots and traces."""

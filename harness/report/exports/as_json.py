@@ -1,0 +1,123 @@
+"""Results as JSON objects, for programs."""
+
+from __future__ import annotations
+
+import msgspec
+
+from splitbrain.core.evidence import READY, VERSION
+from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.guarantee import CheckedLevel
+from splitbrain.core.run import MinimalHistory, RunResult
+from splitbrain.core.value import Value
+from splitbrain.core.verdict import Anomaly, Status, Verdict
+from splitbrain.report.durations import NS_PER_S
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.leaders import Term
+from splitbrain.report.explanation.what_happened import what_happened
+
+
+def result_as_json(result: RunResult) -> dict[str, Value]:
+    """Return the output of `--json` for one run or one checked history.
+
+    Optional fields: "guarantee" for runs whose workload has a consistency level, "cycle" for
+    anomalies with a cycle, "order" for those with a longest legal order, "what_happened" with the
+    events around an anomaly if they are known, and "context" with the same in one line, "seed" for
+    runs, "version" if the system reports it, "ready_s" with the seconds that each node took to be
+    ready, "faults" that took hold, "leaders" of an invalid run, "trace_hash" if equal seeds give
+    equal runs, "repetitions" with the hashes of repeated runs, "minimal" if requested and found,
+    "failure" if the harness itself failed, "interrupted" if the run was, "known_findings", "gaps",
+    "rules", "warnings" and "notes" if any.
+    """
+    account = Account.of(result.evidence)
+    value: dict[str, Value] = {
+        "path": str(result.path),
+        "verdict": result.status.value,
+        "checkers": {name: _verdict(verdict, account) for name, verdict in result.verdicts.items()},
+    }
+    level = CheckedLevel.of_facts(result.evidence.facts)
+    gaps = dict.fromkeys(gap for verdict in result.verdicts.values() for gap in verdict.gaps)
+    terms = account.terms if result.status is Status.INVALID else ()  # they take time to find
+    optional: dict[str, Value] = {
+        "seed": None if result.plan is None else result.plan.seed,
+        "guarantee": None if level is None else {**level.to_value(), "text": level.text},
+        "version": result.evidence.facts.get(VERSION),
+        "ready_s": result.evidence.facts.get(READY),
+        "faults": [_fault(fault, account) for fault in account.held] or None,
+        "leaders": [_term(term, account) for term in terms] or None,
+        "trace_hash": result.trace_hash,
+        "repetitions": list(result.repetitions) or None,
+        "minimal": [_minimal(item) for item in result.minimal] or None,
+        "failure": result.failure,
+        "interrupted": result.interrupted or None,
+        "known_findings": msgspec.to_builtins(result.known_findings) or None,
+        "rules": msgspec.to_builtins(result.rules) or None,
+        "gaps": msgspec.to_builtins([*gaps]) or None,
+        "warnings": list(result.warnings) or None,
+        "notes": list(result.notes) or None,
+    }
+    return value | {name: item for name, item in optional.items() if item is not None}
+
+
+def _minimal(minimal: MinimalHistory) -> Value:
+    return {
+        "checker": minimal.checker,
+        "anomaly": minimal.anomaly,
+        "path": str(minimal.path),
+        "operations": [msgspec.to_builtins(operation) for operation in minimal.operations],
+        "of": minimal.total,
+        "is_minimal": minimal.is_minimal,
+    }
+
+
+def _seconds(time_ns: int | None, account: Account) -> float | None:
+    """Return a time as reports count it, from the beginning of the load."""
+    return None if time_ns is None else round((time_ns - account.origin_ns) / NS_PER_S, 6)
+
+
+def _fault(fault: FaultLife, account: Account) -> Value:
+    return {
+        "id": fault.id,
+        "kind": fault.kind,
+        "nodes": list(fault.nodes),
+        "at_s": _seconds(fault.at_ns, account),
+        "healed_s": _seconds(fault.healed_ns, account),
+    }
+
+
+def _term(term: Term, account: Account) -> Value:
+    from_s, until_s = _seconds(term.from_ns, account), _seconds(term.until_ns, account)
+    return {"node": term.node, "from_s": from_s, "until_s": until_s}
+
+
+def _verdict(verdict: Verdict, account: Account) -> Value:
+    return {
+        "verdict": verdict.status.value,
+        "judges": verdict.judges,
+        "anomalies": [_anomaly(anomaly, account) for anomaly in verdict.anomalies],
+        "reasons": list(verdict.reasons),
+        "stats": dict(verdict.stats),
+    }
+
+
+def _anomaly(anomaly: Anomaly, account: Account) -> Value:
+    value: dict[str, Value] = {
+        "name": anomaly.name,
+        "explanation": anomaly.explanation,
+        "operations": [msgspec.to_builtins(operation) for operation in anomaly.operations],
+        "evidence": list(anomaly.evidence),
+    }
+    if anomaly.cycle:
+        types = [{"type": kind} for kind in anomaly.edges] or [{}] * len(anomaly.cycle)
+        value["cycle"] = [
+            {"operation": index, "reason": why, **kind}
+            for (index, why), kind in zip(anomaly.cycle, types, strict=True)
+        ]
+    if anomaly.order:
+        value["order"] = msgspec.to_builtins(anomaly.order)
+    if steps := what_happened(account, anomaly):
+        value["what_happened"] = [
+            {"at_s": _seconds(step.time_ns, account), "kind": step.kind.value, "text": step.text}
+            for step in steps
+        ]
+        value["context"] = "; ".join(f"at {account.moment(s.time_ns)} {s.text}" for s in steps)
+    return value

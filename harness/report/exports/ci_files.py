@@ -1,0 +1,164 @@
+"""Files for CI systems: a summary in Markdown, and results in JUnit's format."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+from splitbrain.core.run import RunResult
+from splitbrain.core.verdict import Status, found_anomalies
+from splitbrain.report.commands import command_line, command_to_repeat
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.what_happened import HEADING, step_lines, what_happened
+from splitbrain.report.glyphs import UNICODE
+from splitbrain.report.output import write_text
+from splitbrain.report.safe_text import escape_markdown
+from splitbrain.report.terminal.headline import about, names_text, unknown_reasons, verdict_reasons
+from splitbrain.report.terminal.timeline import draw
+
+SIGNS = {Status.VALID: "✅", Status.UNKNOWN: "⚠️", Status.INVALID: "❌"}
+SHOWN = 20
+"""Number of runs that are shown in full if not valid; GitHub limits a page to a megabyte."""
+WIDTH = 100
+TEXT_LIMIT = 1000
+OPERATIONS_SHOWN = 12
+
+
+@dataclass(slots=True)
+class CiFiles:
+    """Collects results, and writes the requested files at the end."""
+
+    summary: Path | None = None
+    """Path of a Markdown file."""
+    junit: Path | None = None
+    """Path of an XML file. None: not requested."""
+    command: str = "splitbrain run"
+    """The command that, with `--seed`, repeats a run that is not stored."""
+    _counts: Counter[Status] = field(default_factory=Counter)
+    _sections: list[str] = field(default_factory=list)
+    _warnings: list[str] = field(default_factory=list)
+    _cases: list[ET.Element] = field(default_factory=list)
+
+    def take(self, result: RunResult, path: Path | None) -> None:
+        """Add a result. path: the directory of its stored run, if any."""
+        if self.summary is None and self.junit is None:
+            return
+        self._counts[result.status] += 1
+        if result.plan is None:
+            command = command_line("check", result.path, *result.check_options)
+        elif path is None:
+            command = f"{self.command} --seed {result.plan.seed}"
+        else:
+            command = command_to_repeat(path)
+        if result.status is not Status.VALID and len(self._sections) < SHOWN:
+            self._sections.append("\n".join(_section(result, command)))
+        elif result.status is Status.VALID and len(self._warnings) < SHOWN:
+            label = escape_markdown(result.label + _names(result))
+            texts = (UNICODE.text(text, TEXT_LIMIT) for text in result.warnings)
+            self._warnings += [f"- valid, but: {escape_markdown(text)} ({label})" for text in texts]
+        self._cases.append(_case(result, command))
+
+    def write(self) -> None:
+        """Write the files. Raises: StoreError when one cannot be written."""
+        if self.summary is not None:
+            write_text(self.summary, self._markdown())
+        if self.junit is not None:
+            write_text(self.junit, self._xml())
+
+    def _markdown(self) -> str:
+        total = sum(self._counts.values())
+        counts = ", ".join(f"{n:,} {word.value}" for word, n in self._counts.items())
+        worst = next((s for s in (*reversed(Status),) if self._counts[s]), Status.UNKNOWN)
+        sections = self._sections
+        left_out = total - self._counts[Status.VALID] - len(sections)
+        more = [f"_and {left_out:,} more that are not valid_"] if left_out else []
+        head = f"### {SIGNS[worst]} splitbrain: {counts or 'nothing was run'}"
+        warnings = ["\n".join(self._warnings)] if self._warnings else []
+        return "\n\n".join([head, *sections, *more, *warnings]) + "\n"
+
+    def _xml(self) -> str:
+        suite = ET.Element(
+            "testsuite",
+            name="splitbrain",
+            tests=str(len(self._cases)),
+            failures=str(self._counts[Status.INVALID]),
+            errors=str(self._counts[Status.UNKNOWN]),
+        )
+        suite.extend(self._cases)
+        ET.indent(suite)
+        return ET.tostring(suite, encoding="unicode", xml_declaration=True) + "\n"
+
+
+def _names(result: RunResult) -> str:
+    return "" if result.plan is None else f", {names_text(result.plan, UNICODE)}"
+
+
+def _section(result: RunResult, command: str) -> Iterator[str]:
+    """Yield the section of a run that is not valid: worst anomaly, drawing, reasons, command."""
+    yield f"#### {SIGNS[result.status]} {escape_markdown(result.label + _names(result))}\n"
+    for _, anomaly in found_anomalies(result.verdicts)[:1]:
+        explanation = UNICODE.text(anomaly.explanation, TEXT_LIMIT)
+        yield f"**{escape_markdown(anomaly.name)}**: {escape_markdown(explanation)}"
+        faults = Account.of(result.evidence).faults
+        operations = anomaly.operations[:OPERATIONS_SHOWN]
+        origin_ns = result.evidence.origin_ns
+        lines = [line.plain for line in draw(operations, faults, WIDTH, origin_ns=origin_ns)]
+        if steps := _what_happened(result):
+            lines += ["", *steps] if lines else steps
+        if lines:
+            yield "\n".join(["", *(f"    {line}".rstrip() for line in lines), ""])
+    for line in _why(result):
+        yield f"- {escape_markdown(line)}"
+    for line in about(result, UNICODE)[:2]:
+        yield f"- {escape_markdown(line)}"
+    yield f"\n{as_code(command)}"
+
+
+def _what_happened(result: RunResult) -> list[str]:
+    """Return the steps around the worst anomaly below their heading; nothing if there are none."""
+    account = Account.of(result.evidence)
+    for _, anomaly in found_anomalies(result.verdicts)[:1]:
+        if lines := step_lines(account, what_happened(account, anomaly)):
+            return [f"{HEADING}:", *(f"  {UNICODE.text(line, TEXT_LIMIT)}" for line in lines)]
+    return []
+
+
+def as_code(command: str) -> str:
+    """Return a command as inline code of Markdown, whatever it contains."""
+    fence = "`" * (max(map(len, re.findall("`+", command)), default=0) + 1)
+    return f"{fence}{command}{fence}"
+
+
+def _why(result: RunResult) -> list[str]:
+    lines = [reason.text for reason in verdict_reasons(result, UNICODE)]
+    return lines + list(
+        unknown_reasons(result, UNICODE)[:3] if result.status is Status.UNKNOWN else ()
+    )
+
+
+def _case(result: RunResult, command: str) -> ET.Element:
+    plan = result.plan
+    case = ET.Element(
+        "testcase",
+        classname=UNICODE.text(result.label, 200),
+        name=UNICODE.text(str(result.path)) if plan is None else f"seed {plan.seed}",
+        time=f"{0.0 if plan is None else plan.time_limit_s:g}",
+    )
+    if result.status is Status.VALID:
+        if result.warnings:
+            ET.SubElement(case, "system-out").text = UNICODE.text("; ".join(result.warnings))
+        return case
+    lines = _why(result)
+    tag = "failure" if result.status is Status.INVALID else "error"
+    what = ET.SubElement(case, tag, message="; ".join(lines)[:TEXT_LIMIT])
+    shown = [
+        f"{item.name}: {UNICODE.text(item.explanation, TEXT_LIMIT)}"
+        for _, item in found_anomalies(result.verdicts)[:SHOWN]
+    ]
+    shown[1:1] = _what_happened(result)
+    what.text = "\n".join([*(UNICODE.text(line) for line in shown or lines), command])
+    return case

@@ -1,0 +1,75 @@
+"""Plots latencies and rates of a run, for papers and notebooks."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import numpy as np
+
+from splitbrain.core.errors import UsageError
+from splitbrain.core.history import OUTCOMES
+from splitbrain.core.run import RunResult
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.glyphs import UNICODE
+from splitbrain.report.operation_text import OUTCOME_WORDS
+from splitbrain.report.output import writing
+
+SIZE = (10.0, 5.0)
+COLOURS = ("#2f74b8", "#8d97a8", "#e08f00")
+FAULT_COLOUR = "#7559c9"
+VECTOR_LIMIT = 20_000
+"""With more points than this they are rasterised, since a vector file would be huge."""
+BINS = 120
+
+
+def write_plot(result: RunResult, target: Path) -> None:
+    """Plot latencies above rates over time, with faults shaded, in the format of the file's suffix.
+
+    Raises: UsageError without matplotlib, for an unsupported suffix, and if there is nothing to
+    plot; StoreError when the file cannot be written.
+    """
+    try:
+        from matplotlib.figure import Figure  # noqa: PLC0415 - an extra
+    except ModuleNotFoundError as error:
+        raise UsageError(f"plots need {error.name}: pip install 'splitbrain[plots]'") from error
+    history = result.evidence.history
+    if history is None or not history.end_ns.present.any() or not history.start_ns.any():
+        raise UsageError(f"{result.path} has no times to plot")
+    figure = Figure(figsize=SIZE, layout="constrained")
+    above, below = figure.subplots(2, 1, sharex=True, height_ratios=(3, 1))
+    origin_ns = result.evidence.origin_ns or 0
+    start = (history.start_ns - origin_ns) / 1e9
+    latency_ms = np.maximum(history.end_ns.items - history.start_ns, 1) / 1e6
+    edges = np.linspace(start.min(), start.max() + 1e-9, BINS + 1)
+    base = np.zeros(BINS)
+    for code, outcome in enumerate(OUTCOMES):
+        chosen = (history.outcome == code) & history.end_ns.present
+        word, colour = OUTCOME_WORDS[outcome], COLOURS[code]
+        above.plot(
+            start[chosen],
+            latency_ms[chosen],
+            ".",
+            markersize=2,
+            color=colour,
+            label=word,
+            rasterized=len(history) > VECTOR_LIMIT,
+        )
+        rate = np.histogram(start[history.outcome == code], edges)[0] / np.diff(edges)
+        below.stairs(base + rate, edges, baseline=base, fill=True, color=colour)
+        base += rate
+    for fault in Account.of(result.evidence).faults:
+        if fault.active_ns is not None:
+            begin = (fault.active_ns - origin_ns) / 1e9
+            end = start.max() if fault.healed_ns is None else (fault.healed_ns - origin_ns) / 1e9
+            for axes in (above, below):
+                axes.axvspan(begin, end, color=FAULT_COLOUR, alpha=0.12, linewidth=0)
+            name = UNICODE.text(f"{fault.kind} {fault.shape}", 30)
+            above.text(begin, 1.01, name, transform=above.get_xaxis_transform(), fontsize=7)
+    above.set(yscale="log", ylabel="latency in ms")
+    above.legend(loc="upper right", markerscale=4, fontsize=8)
+    below.set(ylabel="operations/s", xlabel="seconds")
+    try:
+        with writing(target):
+            figure.savefig(target)
+    except ValueError as error:
+        raise UsageError(f"{target} cannot be a plot: {error}") from error

@@ -1,0 +1,101 @@
+"""Writes a run in Chrome's trace format, for Perfetto, speedscope and chrome://tracing.
+
+Each client has its own track, since its operations never overlap; faults use as many tracks as
+overlap. Times are in microseconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import count
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.run import RunResult
+from splitbrain.core.value import Value
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.glyphs import UNICODE
+from splitbrain.report.operation_text import OUTCOME_WORDS, operation_text
+from splitbrain.report.output import writing
+from splitbrain.report.page.events import events
+
+CLIENTS, FAULTS, NODES = 1, 2, 3
+NAME_LIMIT = 100
+
+
+def write_trace(result: RunResult, target: Path) -> None:
+    """Write the trace of a run or history. Raises: StoreError when it cannot be written."""
+    value = {"traceEvents": list(trace_events(result)), "displayTimeUnit": "ms"}
+    with writing(target):
+        target.write_bytes(msgspec.json.encode(value))
+
+
+def trace_events(result: RunResult) -> Iterator[Mapping[str, Value]]:
+    """Yield the trace's events: slices for operations and faults, and marks for node events."""
+    evidence = result.evidence
+    end_ns = _end_ns(evidence)
+    for number, name in ((CLIENTS, "clients"), (FAULTS, "faults"), (NODES, "nodes")):
+        yield {"ph": "M", "pid": number, "name": "process_name", "args": {"name": name}}
+    clients = None if result.plan is None else result.plan.concurrency
+    yield from _operations(evidence, clients, end_ns)
+    account = Account.of(evidence)
+    yield from _faults(account.faults, end_ns)
+    tracks: dict[str, int] = {}
+    for event in events(account):
+        if event.kind is not None and event.time_ns is not None:
+            if event.source not in tracks:
+                tracks[event.source] = len(tracks)
+                yield _track(NODES, tracks[event.source], event.source)
+            mark: dict[str, Value] = {"ph": "i", "pid": NODES, "tid": tracks[event.source]}
+            yield mark | {"s": "t", "name": event.text, "ts": event.time_ns / 1000}
+
+
+def _operations(
+    evidence: Evidence, clients: int | None, end_ns: int
+) -> Iterator[Mapping[str, Value]]:
+    named = set[int]()
+    for item in evidence.history or ():
+        track = item.process % clients if clients else item.process
+        if track not in named:
+            named.add(track)
+            yield _track(CLIENTS, track, f"client {track}")
+        args: dict[str, Value] = {
+            "node": item.node,
+            "process": item.process,
+            "outcome": OUTCOME_WORDS[item.outcome],
+            "error": item.error,
+        }
+        until_ns = end_ns if item.end_ns is None else item.end_ns
+        name = operation_text(item, UNICODE, NAME_LIMIT)
+        yield _slice(CLIENTS, track, name, item.start_ns, until_ns) | {"args": args}
+
+
+def _faults(faults: Sequence[FaultLife], end_ns: int) -> Iterator[Mapping[str, Value]]:
+    free: list[int] = []  # when each track becomes free
+    for fault in faults:
+        if fault.active_ns is None:
+            continue
+        until_ns = end_ns if fault.healed_ns is None else fault.healed_ns
+        track = next(at for at in count() if at == len(free) or free[at] <= fault.active_ns)
+        free[track:] = [until_ns, *free[track + 1 :]]
+        name = UNICODE.text(" ".join([fault.kind, fault.shape, *fault.nodes]), NAME_LIMIT)
+        yield _slice(FAULTS, track, name, fault.active_ns, until_ns)
+
+
+def _slice(group: int, track: int, name: str, from_ns: int, to_ns: int) -> dict[str, Value]:
+    begin, length = from_ns / 1000, (to_ns - from_ns) / 1000
+    return {"ph": "X", "pid": group, "tid": track, "name": name, "ts": begin, "dur": length}
+
+
+def _track(group: int, track: int, name: str) -> Mapping[str, Value]:
+    return {"ph": "M", "pid": group, "tid": track, "name": "thread_name", "args": {"name": name}}
+
+
+def _end_ns(evidence: Evidence) -> int:
+    history = evidence.history
+    if history is None or not len(history):
+        return 0
+    return max(int(history.start_ns.max()), int(history.end_ns.items.max()))

@@ -1,0 +1,1 @@
+"""Diagrams of the messages around an anomaly."""

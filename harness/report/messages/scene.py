@@ -1,0 +1,250 @@
+"""Selects the content of a message diagram: messages and operations around an anomaly."""
+
+from __future__ import annotations
+
+import textwrap
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from splitbrain.core.evidence import Evidence, Message
+from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.operation import Operation
+from splitbrain.core.verdict import Anomaly
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.glyphs import Glyphs
+from splitbrain.report.proof import ProofMark, proof_marks
+from splitbrain.report.terminal.timeline import end_ns
+
+MARGIN_NS = 20_000_000
+REACH_NS = 100_000_000
+"""Maximum distance of messages from an anomaly if not all can be shown."""
+
+NODE_LIMIT = 12
+CLIENT_LIMIT = 7
+MARK_LIMIT = 10
+TITLE_LINES = 4
+UNRELATED = 3
+"""Factor on the distance of messages between other nodes, and of events after the anomaly."""
+
+CLIENT_MESSAGES = ("request", "reply")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Limits:
+    """The maximum number of items of each kind in a diagram."""
+
+    messages: int
+    operations: int
+    faults: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MessageScene:
+    """A time window of a run."""
+
+    lanes: tuple[str, ...]
+    """Nodes first, then the clients of the operations."""
+    messages: tuple[Message, ...]
+    operations: tuple[Operation, ...]
+    faults: tuple[FaultLife, ...]
+    begin_ns: int
+    end_ns: int
+    origin_ns: int
+    title: str = ""
+    """The anomaly and its explanation."""
+    marks: tuple[ProofMark, ...] = ()
+    """Records that prove it."""
+    left_out: tuple[tuple[str, int], ...] = ()
+    """How many items of each kind in this window are not shown."""
+
+    def begins_in(self, fault: FaultLife) -> bool:
+        """Return whether a fault became active in this window, and not before it."""
+        return fault.active_ns is not None and fault.active_ns > self.begin_ns
+
+    def title_lines(self, glyphs: Glyphs, cells: int) -> list[str]:
+        return glyphs.lines(self.title, cells, TITLE_LINES)
+
+    def left_out_lines(self, glyphs: Glyphs, cells: int) -> list[str]:
+        kinds = ", ".join(f"{count:,} {glyphs.text(kind, 24)}" for kind, count in self.left_out)
+        return textwrap.wrap(f"not shown: {kinds}" if kinds else "", cells, break_on_hyphens=False)
+
+
+def client_of(operation: Operation) -> str:
+    """Return the client of an operation, as named by the simulator."""
+    return f"p{operation.process}"
+
+
+def message_label(message: Message) -> str:
+    """Return the kind of a message, and whether it is a duplicate."""
+    duplicate = message.fate.removeprefix("delivered") if message.arrived_ns is not None else ""
+    return f"{message.kind}{duplicate}"
+
+
+def fault_label(fault: FaultLife) -> str:
+    """Return the id of a fault, its kind and its variant."""
+    return " ".join(filter(None, (fault.id, fault.kind, fault.shape)))
+
+
+def message_scene(
+    evidence: Evidence, anomaly: Anomaly | None, *, limits: Limits, origin_ns: int | None
+) -> MessageScene:
+    """Select what to show: everything if the run is small, else what is nearest to the anomaly.
+
+    If there are only a few operations all are shown; otherwise those that prove the anomaly, or the
+    nearest ones. Proof without a time, such as the final content of a replica, selects the
+    operations on its key.
+    """
+    every, sent = tuple(evidence.history or ()), evidence.messages or ()
+    proof = proof_marks(anomaly, sent)
+    marks = proof[:MARK_LIMIT]
+    own = () if anomaly is None else anomaly.operations[: limits.operations]
+    if anomaly is not None and not own and not marks:
+        proved = [
+            item["key"] for item in anomaly.evidence if isinstance(item, dict) and "key" in item
+        ]
+        own = tuple(item for item in every if item.key in proved)[-limits.operations :]
+    focus = _Focus(marks, own)
+    operations = _operations(every, own, focus, limits.operations)
+    lanes = (*_nodes(sent, focus.nodes), *dict.fromkeys(map(client_of, operations)))
+    messages = _nearest(_drawable(sent, lanes, operations), focus, limits.messages)
+
+    wide = [(begin - MARGIN_NS, end + MARGIN_NS) for begin, end in focus.ranges]
+    wide += [(item.start_ns - MARGIN_NS, end_ns(item) + MARGIN_NS) for item in operations]
+    wide += [(item.sent_ns, arrival_ns(item)) for item in messages]
+    begin = min((begin for begin, _ in wide), default=0)
+    end = max((end for _, end in wide), default=0)
+    lives = [
+        fault
+        for fault in Account.of(evidence).faults
+        if fault.active_ns is not None
+        and fault.active_ns <= end
+        and (fault.healed_ns is None or fault.healed_ns >= begin)
+    ]
+    faults = sorted(lives, key=focus.from_fault_ns)[: limits.faults]
+
+    seen = Counter(item.kind for item in sent if arrival_ns(item) >= begin and item.sent_ns <= end)
+    seen.subtract(item.kind for item in messages)
+    others = sum(item.start_ns <= end and end_ns(item) >= begin for item in every)
+    left_out = [
+        ("other operations", others - len(operations)),
+        ("of the faults", len(lives) - len(faults)),
+        ("of the proof", len(proof) - len(marks)),
+        *sorted(seen.items()),
+    ]
+    return MessageScene(
+        lanes=lanes,
+        messages=messages,
+        operations=operations,
+        faults=tuple(fault for fault in lives if fault in faults),
+        begin_ns=begin,
+        end_ns=end,
+        origin_ns=begin if origin_ns is None else origin_ns,
+        title="" if anomaly is None else f"{anomaly.name}: {anomaly.explanation}",
+        marks=marks,
+        left_out=tuple((what, count) for what, count in left_out if count > 0),
+    )
+
+
+class _Focus:
+    """The anomaly's time ranges, each with begin and end, and the nodes involved."""
+
+    def __init__(self, marks: Sequence[ProofMark], operations: Sequence[Operation]) -> None:
+        self.ranges = [(mark.time_ns, mark.time_ns) for mark in marks]
+        self.ranges += [(item.start_ns, end_ns(item)) for item in operations]
+        nodes = [mark.node for mark in marks] + [item.node for item in operations if item.node]
+        self.nodes = tuple(dict.fromkeys(nodes))[:NODE_LIMIT]
+
+    def from_ns(self, begin_ns: int, end_ns: int) -> int:
+        """Return the distance from the nearest time range; 0 if there is none."""
+        return min(
+            (max(first - end_ns, UNRELATED * (begin_ns - last), 0) for first, last in self.ranges),
+            default=0,
+        )
+
+    def from_message_ns(self, message: Message) -> int:
+        """Return the distance of a message; 0 for messages between a client and a node."""
+        if message.kind in CLIENT_MESSAGES:
+            return 0
+        is_near = message.sender in self.nodes or message.receiver in self.nodes
+        far_ns = self.from_ns(message.sent_ns, arrival_ns(message))
+        return far_ns if is_near else UNRELATED * far_ns
+
+    def from_fault_ns(self, fault: FaultLife) -> int:
+        ends = [time_ns for time_ns in (fault.active_ns, fault.healed_ns) if time_ns is not None]
+        return min((self.from_ns(time_ns, time_ns) for time_ns in ends), default=0)
+
+
+def _operations(
+    every: Sequence[Operation], own: Sequence[Operation], focus: _Focus, limit: int
+) -> tuple[Operation, ...]:
+    def far_ns(item: Operation) -> int:
+        return focus.from_ns(item.start_ns, end_ns(item))
+
+    if len(every) <= limit and len(set(map(client_of, every))) <= CLIENT_LIMIT:
+        return tuple(every)
+    candidates = own or sorted((item for item in every if far_ns(item) <= MARGIN_NS), key=far_ns)
+    kept: list[Operation] = []
+    clients = set[str]()
+    for item in candidates:
+        if len(kept) < limit and len(clients | {client_of(item)}) <= CLIENT_LIMIT:
+            kept.append(item)
+            clients.add(client_of(item))
+    return tuple(sorted(kept, key=lambda item: item.invoke_index))
+
+
+def _nodes(messages: Iterable[Message], first: Collection[str]) -> Iterator[str]:
+    """Return the nodes sorted by name; if there are too many, prefer those in `first`."""
+    nodes = set(first)
+    for item in messages:
+        if item.kind != "request":
+            nodes.add(item.sender)
+        if item.kind != "reply":
+            nodes.add(item.receiver)
+    kept = sorted(nodes, key=lambda name: (name not in first, len(name), name))[:NODE_LIMIT]
+    return iter(sorted(kept, key=lambda name: (len(name), name)))
+
+
+def _drawable(
+    messages: Iterable[Message], lanes: Collection[str], operations: Sequence[Operation]
+) -> list[Message]:
+    """Return the messages between lanes; for clients only those of operations that are shown."""
+
+    def belongs(message: Message, operation: Operation) -> bool:
+        ended = operation.end_ns is not None and message.sent_ns > operation.end_ns
+        is_client = client_of(operation) in (message.sender, message.receiver)
+        return is_client and operation.start_ns <= message.sent_ns and not ended
+
+    return [
+        item
+        for item in messages
+        if item.sender in lanes
+        and item.receiver in lanes
+        and (item.kind not in CLIENT_MESSAGES or any(belongs(item, one) for one in operations))
+    ]
+
+
+def _nearest(messages: Sequence[Message], focus: _Focus, limit: int) -> tuple[Message, ...]:
+    """Drop the farthest messages; at similar distance the most frequent kinds (heartbeats)."""
+    if len(messages) <= limit:
+        return tuple(messages)
+    common = Counter(map(_sort, messages))
+
+    def rank(item: Message) -> tuple[int, int, int, int]:
+        far_ns = focus.from_message_ns(item)
+        return far_ns // MARGIN_NS, common[_sort(item)], far_ns, -item.number
+
+    near = [item for item in messages if focus.from_message_ns(item) <= REACH_NS]
+    return tuple(sorted(sorted(near, key=rank)[:limit], key=lambda item: item.number))
+
+
+def _sort(message: Message) -> tuple[str, ...]:
+    """Return the group in which a message is counted: its kind, or for clients the connection."""
+    if message.kind in CLIENT_MESSAGES:
+        return message.sender, message.receiver
+    return (message.kind,)
+
+
+def arrival_ns(message: Message) -> int:
+    """Return when a message arrived, or when it was sent if it never did."""
+    return message.sent_ns if message.arrived_ns is None else message.arrived_ns

@@ -1,0 +1,184 @@
+"""Draws a message diagram as text: a lane for each node and client, time downwards."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from rich.console import Console
+from rich.text import Text
+
+from splitbrain.core.errors import UsageError
+from splitbrain.core.evidence import Message
+from splitbrain.core.run import RunResult
+from splitbrain.core.verdict import Anomaly
+from splitbrain.report.commands import command_line, command_to_repeat
+from splitbrain.report.glyphs import Glyphs, glyphs_for
+from splitbrain.report.messages.scene import (
+    Limits,
+    MessageScene,
+    arrival_ns,
+    client_of,
+    fault_label,
+    message_label,
+    message_scene,
+)
+from splitbrain.report.messages.svg import message_svg
+from splitbrain.report.operation_text import operation_text
+from splitbrain.report.output import write_text
+from splitbrain.report.proof import mark_lines
+from splitbrain.report.terminal.headline import is_simulated
+
+TIME_CELLS = 11
+LEAST_LANE = 4
+LEAST_NAME = 5
+MOST_LANE = 16
+NS_PER_MS = 1_000_000
+
+
+def message_lines(scene: MessageScene, width: int, glyphs: Glyphs) -> list[str]:
+    """Draw a scene in lines of at most `width` cells.
+
+    A message is drawn at its arrival, or where it was sent if it never arrived; the number after it
+    is its latency. The anomaly is named first, then faults that had begun before.
+    """
+    drawing = _Drawing(scene, width, glyphs)
+    rows = sorted(drawing.rows(), key=lambda row: (row[0], row[1]))
+    lines = [*scene.title_lines(glyphs, width), *drawing.active(), drawing.head()]
+    lines += [line for _, _, line in rows] + scene.left_out_lines(glyphs, width)
+    return [line.rstrip()[:width] for line in lines]
+
+
+class _Drawing:
+    def __init__(self, scene: MessageScene, width: int, glyphs: Glyphs) -> None:
+        self._scene = scene
+        self._glyphs = glyphs
+        count = max(1, len(scene.lanes))
+        # Half of the line is for text, but no lane is narrower than its name, or than an arrow.
+        room = (width - TIME_CELLS) // 2 // count
+        longest = max((len(name) for name in scene.lanes), default=0)
+        least = max(LEAST_LANE, min(LEAST_NAME, longest) + 1)
+        self._lane = min(MOST_LANE, max(least, room))
+        self._words = max(10, width - TIME_CELLS - self._lane * count - 1)
+        self._bar = "|" if glyphs.ascii_only else "│"
+
+    def head(self) -> str:
+        names = [self._glyphs.text(name, self._lane - 1) for name in self._scene.lanes]
+        return " " * TIME_CELLS + "".join(name.ljust(self._lane) for name in names)
+
+    def active(self) -> Iterator[str]:
+        """Yield the faults that had begun before the window."""
+        for fault in self._scene.faults:
+            if not self._scene.begins_in(fault):
+                what = " ".join(filter(None, (fault.kind, fault.shape, *fault.nodes)))
+                yield f"active: {self._glyphs.text(what)} ({self._glyphs.text(fault.id)})"
+
+    def rows(self) -> Iterator[tuple[int, int, str]]:
+        """Yield each row with its time and its rank among rows of the same time."""
+        scene = self._scene
+        for item in scene.operations:
+            lane = client_of(item)
+            name = operation_text(item, self._glyphs, self._words - 7)
+            yield item.start_ns, 0, self._at(item.start_ns, {lane: "o"}, f"begins {name}")
+            if item.end_ns is not None:
+                yield item.end_ns, 2, self._at(item.end_ns, {lane: "o"}, f"ends {name}")
+        for message in scene.messages:
+            when = arrival_ns(message)
+            rank = 3 if message.arrived_ns is None else 1  # sending is usually caused by an arrival
+            yield when, rank, self._arrow(when, message)
+        for mark in scene.marks:
+            first, *rest = mark_lines(mark, self._glyphs, self._words)
+            yield mark.time_ns, 2, self._at(mark.time_ns, {mark.node: self._glyphs.mark}, first)
+            for more in rest:
+                yield mark.time_ns, 2, " " * TIME_CELLS + self._lanes({}, more)
+        for fault in scene.faults:
+            text = self._glyphs.text(fault_label(fault), self._words - 10)
+            marks = dict.fromkeys(fault.nodes, self._glyphs.shade)
+            if fault.active_ns is not None and scene.begins_in(fault):
+                yield fault.active_ns, 4, self._at(fault.active_ns, marks, f"fault {text}")
+            if fault.healed_ns is not None and fault.healed_ns <= scene.end_ns:
+                yield fault.healed_ns, 4, self._at(fault.healed_ns, marks, f"healed {text}")
+
+    def _at(self, time_ns: int, marks: dict[str, str], words: str) -> str:
+        return self._time(time_ns) + self._lanes(marks, words)
+
+    def _lanes(self, marks: dict[str, str], words: str) -> str:
+        cells = [marks.get(name, self._bar).ljust(self._lane) for name in self._scene.lanes]
+        return "".join(cells) + words[: self._words]
+
+    def _arrow(self, time_ns: int, message: Message) -> str:
+        lanes, line = self._scene.lanes, self._glyphs.line
+        sender, receiver = lanes.index(message.sender), lanes.index(message.receiver)
+        first, last = min(sender, receiver), max(sender, receiver)
+        lost = message.arrived_ns is None
+        cells = []
+        for index in range(len(lanes)):
+            if first <= index < last:
+                cells.append((self._bar if index == first else line) + line * (self._lane - 1))
+            else:
+                cells.append(self._bar + " " * (self._lane - 1))
+        text = list("".join(cells))
+        begin, end = first * self._lane, last * self._lane
+        if sender < receiver:
+            text[end - 1] = self._glyphs.fail_end if lost else ">"
+        else:
+            text[begin + 1] = self._glyphs.fail_end if lost else "<"
+        if begin == end:  # to itself
+            text[begin + 2] = line
+        kind = self._glyphs.text(message_label(message), 40)
+        took = (message.arrived_ns or 0) - message.sent_ns
+        fate = self._glyphs.text(message.fate, 24) if lost else f"{took / NS_PER_MS:.2f} ms"
+        return self._time(time_ns) + "".join(text) + f"{kind} {fate}"[: self._words]
+
+    def _time(self, time_ns: int) -> str:
+        return f"{(time_ns - self._scene.origin_ns) / NS_PER_MS:>9.2f}".ljust(TIME_CELLS)
+
+
+TEXT_LIMITS = Limits(messages=60, operations=10, faults=6)
+"""About 120 lines."""
+
+SVG_LIMITS = Limits(messages=120, operations=16, faults=12)
+
+
+def _how_to_record(result: RunResult) -> str:
+    if is_simulated(result):
+        return f"record them with `{command_to_repeat(result.path)} --messages`"
+    if result.plan is None:
+        return "a history file has only operations, which `splitbrain show --html` draws"
+    return (
+        "only simulated runs and Maelstrom nodes have them; "
+        f"`{command_line('show', '--verbose', result.path)}` interleaves the nodes' logs"
+    )
+
+
+def write_diagram(
+    console: Console, result: RunResult, anomaly: Anomaly | None, file: Path | None
+) -> None:
+    """Print the message diagram of a run around an anomaly, or write it as SVG.
+
+    Raises: UsageError for a run without recorded messages or an unknown suffix, StoreError when the
+    file cannot be written.
+    """
+    if result.evidence.messages is None:
+        raise UsageError(f"{result.path} has no recorded messages", advice=_how_to_record(result))
+    if file is not None and file.suffix != ".svg":
+        message = f"a diagram is written as FILE.svg, not as {file}: name RUN before --diagram"
+        raise UsageError(message)
+    glyphs = glyphs_for(console)
+    if not result.evidence.messages:
+        path = glyphs.text(str(result.path))
+        console.print(Text(f"no messages were sent in {path}"), soft_wrap=True)
+        return
+    scene = message_scene(
+        result.evidence,
+        anomaly,
+        limits=TEXT_LIMITS if file is None else SVG_LIMITS,
+        origin_ns=result.evidence.origin_ns,
+    )
+    if file is not None:
+        write_text(file, message_svg(scene))
+        shown = glyphs.text(str(file))
+        console.print(Text(f"the diagram is written to {shown}"), soft_wrap=True)
+        return
+    for line in message_lines(scene, console.width, glyphs):
+        console.print(Text(line), soft_wrap=True, highlight=False)

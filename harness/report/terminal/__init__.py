@@ -1,0 +1,1 @@
+"""The reports in the terminal, and their layout."""

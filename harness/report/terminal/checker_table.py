@@ -1,0 +1,256 @@
+"""The table of checkers, and tables of figures from single checkers, such as latencies."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from rich.table import Table
+from rich.text import Text
+
+from splitbrain.core.value import Value
+from splitbrain.core.verdict import Status, Verdict
+from splitbrain.report.glyphs import Glyphs
+from splitbrain.report.terminal.indented import table_of
+
+STATUS_STYLES: Mapping[Status, str] = {
+    Status.VALID: "green",
+    Status.UNKNOWN: "yellow",
+    Status.INVALID: "red",
+}
+NAME_LIMIT = 20
+REASON_LIMIT = 400
+REASONS_SHOWN = 3
+LEAST_DISPLAY_LIMIT = 5
+"""Checkers that do not count their anomalies describe at least so many of each name."""
+FIGURES_SHOWN = 6
+ERRORS_SHOWN = 3
+LABEL_LIMIT = 32
+FIGURE_LIMIT = 24
+FIGURES_FOR_ALL: Mapping[str, Sequence[str]] = {
+    **dict.fromkeys(("linearizable", "sequential", "causal", "regular", "deletions"), ("keys",)),
+    "linearizable-writes": ("keys",),
+    **dict.fromkeys(("read-your-writes", "monotonic-reads"), ("sessions",)),
+    **dict.fromkeys(("monotonic-writes", "writes-follow-reads"), ("sessions",)),
+    **dict.fromkeys(("durability", "siblings", "vector-clocks"), ("keys",)),
+    "convergence": ("keys", "replicas"),
+    **dict.fromkeys(("quorum", "ring", "faults", "logs"), ()),
+    "staleness": ("stale_reads", "delta_ms"),
+    "cart": ("carts",),
+    "raft": ("elections",),
+    "membership": ("detection_ms", "mistakes", "query_accuracy"),
+    **dict.fromkeys(("list-append", "rw-register"), ("transactions",)),
+    "set": ("elements", "stale", "stale_for_ms"),
+    "counter": ("reads",),
+    "accounts": ("banks",),
+    **dict.fromkeys(("bank", "long-fork", "comments"), ("reads",)),
+    "g2": ("inserts",),
+    "unique-ids": ("generated",),
+    "monotonic": ("seen",),
+    "queue": ("model", "acknowledged", "dequeued"),
+    "log": ("sent", "polled"),
+    "watch": ("events",),
+    "leases": ("leases",),
+    "mutex": ("held",),
+    "echo": ("pings",),
+    "propagation": ("stable_latency_median_ms", "stable_latency_max_ms"),
+    "availability": ("succeeded",),
+    "messages": ("msgs_per_op", "sent", "lost", "delay_median_ms"),
+    "actors": ("failures", "dead_letters"),
+    "delivery": ("published", "delivered"),
+    "stream": ("published", "fetched"),
+    "assertions": ("commands", "assertions"),
+    "recovery": ("recovery_s",),
+    "stats": (
+        *("overlapping_operations", "availability_during_faults", "outage_s"),
+        *("keys_written", "keys_read_back", "reads_of_writes_during_faults"),
+    ),
+}
+"""The figures of built-in checkers that need no knowledge of their internals.
+
+The others are shown only with verbose. For other checkers the first few are shown.
+"""
+_UNITS = {"_s": " s", "_ms": " ms", "_hz": "/s"}
+
+
+def checker_table(
+    verdicts: Mapping[str, Verdict],
+    glyphs: Glyphs,
+    *,
+    reasons_shown: bool = False,
+    verbose: bool = False,
+) -> Table:
+    """Return the table of verdicts, the worst first.
+
+    reasons_shown: the report has the reasons of unknown verdicts already. verbose: every
+    reason and every figure, instead of the first few.
+    """
+    table = table_of(glyphs, ["left", "left", "wrapped"])
+    rank = [Status.INVALID, Status.UNKNOWN, Status.VALID]
+    ordered = sorted(
+        verdicts.items(), key=lambda item: (not item[1].judges, rank.index(item[1].status))
+    )
+    for name, verdict in ordered:
+        figures = _figures(name, verdict.stats, glyphs, verbose=verbose)
+        details = _details(verdict, figures, glyphs, reasons_shown=reasons_shown, verbose=verbose)
+        if details or verdict.judges or verbose:
+            table.add_row(Text(glyphs.text(name, NAME_LIMIT)), status_text(verdict), details)
+    return table
+
+
+def checker_lines(checker: str, verdict: Verdict, glyphs: Glyphs) -> Sequence[str]:
+    """Return the lines of a checker: its anomalies, its reasons if unknown, and its figures."""
+    figures = _figures(checker, verdict.stats, glyphs, verbose=False)
+    return _details(verdict, figures, glyphs, reasons_shown=False, verbose=True).plain.splitlines()
+
+
+def status_text(verdict: Verdict) -> Text:
+    """Return the status as one coloured word; "figures" for statistics."""
+    if not verdict.judges:
+        return Text("figures", style="dim")
+    return Text(verdict.status.value.upper(), style=f"bold {STATUS_STYLES[verdict.status]}")
+
+
+def anomaly_names(verdict: Verdict, glyphs: Glyphs) -> str:
+    """Return the names of a verdict's anomalies with their counts: "stale-read x2".
+
+    A checker describes only the first few. If it has not counted the rest, the count ends in "+".
+    """
+    found = verdict.stats.get("found")
+    totals = found if isinstance(found, dict) else verdict.stats  # where `log` has its counts
+    left_out = verdict.stats.get("anomalies_not_shown")
+    if isinstance(found, int):
+        left_out = found - len(verdict.anomalies)
+    texts = []
+    for name, shown in Counter(anomaly.name for anomaly in verdict.anomalies).items():
+        total = totals.get(name)
+        if isinstance(total, int):
+            count = f"{max(shown, total):,}"
+        elif left_out or (left_out is None and shown >= LEAST_DISPLAY_LIMIT):
+            count = f"{shown:,}+"
+        else:
+            count = f"{shown:,}"
+        texts.append(glyphs.text(name, 40) + ("" if count == "1" else f" {glyphs.times}{count}"))
+    return ", ".join(texts)
+
+
+def _details(
+    verdict: Verdict, figures: str, glyphs: Glyphs, *, reasons_shown: bool, verbose: bool
+) -> Text:
+    lines: list[Text] = []
+    if verdict.anomalies:
+        lines.append(Text(anomaly_names(verdict, glyphs)))
+    if reasons_shown and verdict.status is Status.UNKNOWN:
+        lines.append(Text("for the reason above", style="dim"))
+    else:
+        lines += _reasons(verdict, glyphs, verbose=verbose)
+    if figures:
+        lines.append(Text(figures, style="dim"))
+    if isinstance(errors := verdict.stats.get("rare_errors"), dict):
+        for error, count in [*errors.items()][: None if verbose else ERRORS_SHOWN]:
+            line = f"rare error {glyphs.times}{count}: {error}"
+            lines.append(Text(glyphs.text(line, REASON_LIMIT), style="dim"))
+    return Text("\n").join(lines)
+
+
+def _reasons(verdict: Verdict, glyphs: Glyphs, *, verbose: bool) -> Iterator[Text]:
+    shown = verdict.reasons if verbose else verdict.reasons[:REASONS_SHOWN]
+    for reason in shown:
+        yield Text(glyphs.text(reason, REASON_LIMIT))
+    if len(shown) < len(verdict.reasons):
+        yield Text(f"and {len(verdict.reasons) - len(shown)} more", style="dim")
+
+
+def _figures(checker: str, stats: Mapping[str, Value], glyphs: Glyphs, *, verbose: bool) -> str:
+    """Return the scalar figures on one line; nested ones are shown only with verbose."""
+    names = stats if verbose else FIGURES_FOR_ALL.get(checker, stats)
+    plain = [
+        _named_figure(name, value, glyphs)
+        for name in names
+        if (value := stats.get(name)) is not None
+        and (verbose or not isinstance(value, (dict, list)))
+    ]
+    shown = plain if verbose else plain[:FIGURES_SHOWN]
+    return f" {glyphs.dot} ".join(shown)
+
+
+def _named_figure(name: str, value: Value, glyphs: Glyphs) -> str:
+    """Format `recovered_in_s` of 0.8 as "recovered in 0.8 s"."""
+    unit = next((unit for suffix, unit in _UNITS.items() if name.endswith(suffix)), "")
+    words = name.rpartition("_")[0] if unit else name
+    return f"{glyphs.text(words.replace('_', ' '), LABEL_LIMIT)} {_figure(value, glyphs)}{unit}"
+
+
+def _figure(value: Value, glyphs: Glyphs) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if isinstance(value, int) and abs(value) < 10**15:
+        return f"{value:,}"
+    if isinstance(value, float):
+        value = min(value, 0.999) if value < 1 else value  # 1 would say that nothing is missing
+        return f"{value:,.3g}" if abs(value) < 1000 else f"{value:,.0f}"
+    if isinstance(value, str):
+        return glyphs.text(value, FIGURE_LIMIT)
+    return glyphs.value(value, 2 * FIGURE_LIMIT)
+
+
+_COUNTS = ("count", "mistakes")
+"""The columns that are whole numbers."""
+
+
+@dataclass(frozen=True, slots=True)
+class FigureTable:
+    """The source of a table's figures, and its layout.
+
+    name, about: its heading. checker, figure: the checker and the key in its `stats`; the value is
+    an object with one entry per row, which has the columns.
+    """
+
+    name: str
+    about: str
+    checker: str
+    figure: str
+    columns: Sequence[str] = ("count", "p50", "p95", "p99", "max")
+
+    def rows(self, verdicts: Mapping[str, Verdict], glyphs: Glyphs) -> Sequence[Sequence[str]]:
+        """Return the cells of each row, its name first; empty if the checker has no figures."""
+        verdict = verdicts.get(self.checker)
+        figures = None if verdict is None else verdict.stats.get(self.figure)
+        return [
+            [glyphs.text(row_name, 20), *(_cell(name, row.get(name)) for name in self.columns)]
+            for row_name, row in (figures.items() if isinstance(figures, dict) else ())
+            if isinstance(row, dict)
+        ]
+
+    def of(self, verdicts: Mapping[str, Verdict], glyphs: Glyphs) -> Table | None:
+        """Return the table; None if the checker has no such figures."""
+        rows = self.rows(verdicts, glyphs)
+        if not rows:
+            return None
+        table = table_of(glyphs, ["left", *["right"] * len(self.columns)], ["", *self.columns])
+        for row in rows:
+            table.add_row(*map(Text, row))
+        return table
+
+
+def _cell(column: str, value: Value) -> str:
+    if isinstance(value, bool) or not isinstance(value, (int, float)):
+        return "-"
+    if column in _COUNTS:
+        return f"{value:,.0f}"
+    return f"{value:,.2f}" if abs(value) < 10 else f"{value:,.1f}"
+
+
+FIGURE_TABLES = (
+    FigureTable("latency", "in ms", "stats", "latency_ms"),
+    FigureTable("delivery", "in ms, from publishing to delivery", "delivery", "latency_ms"),
+    FigureTable(
+        "phi",
+        "effect of each threshold: times in ms, mistakes per hour and pair",
+        "membership",
+        "thresholds",
+        ("detection", "longest", "mistakes", "an hour", "mistake"),
+    ),
+)
+"""The tables of the report, in order."""

@@ -1,0 +1,81 @@
+"""The coverage of many runs: goals reached, and how many new behaviours still appear."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rich.console import Group, RenderableType
+from rich.table import Table
+from rich.text import Text
+
+from splitbrain.coverage.coverage import HUNDRED
+from splitbrain.coverage.summary import CoverageSummary, GoalReached
+from splitbrain.report.glyphs import Glyphs
+from splitbrain.report.terminal.headline import count_text
+from splitbrain.report.terminal.indented import Indented
+
+GOAL_LIMIT = 60
+WHAT_LIMIT = 80
+FAULTS_LIMIT = 50
+LATEST_SHOWN = 5
+HUNDREDS_SHOWN = 40
+
+
+def goals_report(coverage: CoverageSummary, glyphs: Glyphs) -> RenderableType:
+    """Return the goals, unreached ones first."""
+    never = len(coverage.never_reached)
+    shown = f"{never} of {len(coverage.goals)} never reached" if never else "all reached"
+    rows = [
+        (
+            Text(glyphs.text(goal.goal, GOAL_LIMIT)),
+            Text(reached_text(goal), style="dim" if goal.runs else "yellow"),
+        )
+        for goal in sorted(coverage.goals, key=lambda goal: goal.runs > 0)
+    ]
+    return section("goals", f"{shown} in {count_text(coverage.runs, 'run')}", rows)
+
+
+def coverage_report(coverage: CoverageSummary, glyphs: Glyphs) -> RenderableType:
+    """Return the goals, the rate of new behaviours, and the latest."""
+    goals = [goals_report(coverage, glyphs), Text()] if coverage.goals else []
+    return Group(*goals, _behaviours(coverage, glyphs))
+
+
+def reached_text(goal: GoalReached) -> str:
+    """Return how often a goal was reached, and a seed that reaches it."""
+    return f"{count_text(goal.runs, 'run')}, first by seed {goal.seed}" if goal.runs else "never"
+
+
+def pace_text(coverage: CoverageSummary) -> str:
+    """Return how many behaviours were seen, and after enough runs how many more to expect."""
+    found = f"{coverage.behaviours:,} in {count_text(coverage.runs, 'run')}"
+    if coverage.runs < HUNDRED:
+        return found
+    if coverage.exhausted:
+        return f"{found}; no new behaviours are expected"
+    return f"{found}; the next hundred may show {coverage.expected_new:,.0f} more"
+
+
+def _behaviours(coverage: CoverageSummary, glyphs: Glyphs) -> RenderableType:
+    hundreds = coverage.new_by_hundred[-HUNDREDS_SHOWN:]
+    rows = [
+        (
+            Text(f"seed {new.seed}", style="dim"),
+            Text(glyphs.text(new.what, WHAT_LIMIT)),
+            Text(glyphs.text(new.faults, FAULTS_LIMIT), style="dim"),
+        )
+        for new in coverage.latest[:LATEST_SHOWN]
+    ]
+    most, top = max([*hundreds, 1]), len(glyphs.levels) - 1
+    bars = "".join(glyphs.levels[-(-count * top // most)] for count in hundreds)
+    curve = f"  {bars}" if len(hundreds) > 1 else ""
+    return section("behaviours", pace_text(coverage) + curve, rows)
+
+
+def section(name: str, shown: str, rows: Sequence[Sequence[Text]]) -> RenderableType:
+    """Return a heading with a remark, and a table below it."""
+    table = Table.grid(padding=(0, 2, 0, 0))
+    for row in rows:
+        table.add_row(*row)
+    head = Text(name, style="bold").append(f"  {shown}", "not bold dim")
+    return Group(head, Indented(table)) if rows else head

@@ -1,0 +1,126 @@
+"""The table of faults: kind, nodes, start and duration of each, and which were missed."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from rich.table import Table
+from rich.text import Text
+
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.journal import FaultState
+from splitbrain.core.roles import recorded_roles
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.glyphs import Glyphs
+from splitbrain.report.terminal.indented import table_of
+
+ROWS_SHOWN = 12
+NODES_LIMIT = 26
+REASON_LIMIT = 200
+NODES_COUNTED = 10
+IDS_SHOWN = 5
+
+
+def fault_table(account: Account, glyphs: Glyphs, *, verbose: bool = False) -> Table:
+    """Return the table of faults.
+
+    verbose: all faults, instead of `ROWS_SHOWN`, which omits faults that went as planned.
+    """
+    columns = ("left", "wrapped", "wrapped", "right", "right", "left")
+    table = table_of(glyphs, columns, ("", "shape", "nodes", "at", "for", ""))
+    faults = account.faults
+    shown = faults if verbose else _chosen(faults)
+    for fault in shown:
+        cells = fault_cells(fault, account, glyphs)
+        table.add_row(*map(Text, cells), fault_state(fault))
+    if len(shown) < len(faults):
+        left_out = f"{glyphs.ellipsis} {len(faults) - len(shown)} more"
+        table.add_row(Text(left_out, style="dim"), "", "", "", "", "")
+    return table
+
+
+def fault_cells(fault: FaultLife, account: Account, glyphs: Glyphs) -> Sequence[str]:
+    """Return name, shape, nodes, start and duration of a fault; it ends with the run at last."""
+    evidence = account.evidence
+    end_ns = evidence.phases[-1][1].time_ns if evidence.phases else None
+    return (
+        glyphs.text(fault.id if fault.kind in fault.id else f"{fault.id} {fault.kind}", 24),
+        glyphs.text(fault.shape, 24),
+        glyphs.text(_nodes_text(fault.nodes, evidence), NODES_LIMIT),
+        account.moment(fault.at_ns) if fault.took_hold or fault.begun_ns is not None else "-",
+        _seconds(fault.active_ns, end_ns if fault.healed_ns is None else fault.healed_ns),
+    )
+
+
+def _nodes_text(nodes: Sequence[str], evidence: Evidence) -> str:
+    """Return nodes, after the name of their role if they have one."""
+    groups = [
+        f"{name}: {' '.join(own)}"
+        for name, role in recorded_roles(evidence.facts).items()
+        if (own := [node for node in nodes if node in role.nodes])
+    ]
+    return ", ".join(groups) or " ".join(nodes)
+
+
+def fault_summary(faults: Sequence[FaultLife], glyphs: Glyphs) -> str:
+    """Return one line with the number of injected faults, and how often each node was hit."""
+    held = [fault for fault in faults if fault.took_hold]
+    missed = sum(fault.missed for fault in faults)
+    words = [f"{len(held)} took hold" + (f", {missed} missed" if missed else "")]
+    hits = Counter(node for fault in held for node in fault.nodes)
+    most = sorted(hits.items())[:NODES_COUNTED]
+    if most:
+        words.append(" ".join(f"{glyphs.text(n, 16)} {glyphs.times}{c}" for n, c in most))
+    return f" {glyphs.dot} ".join(words)
+
+
+def _chosen(faults: Sequence[FaultLife]) -> Sequence[FaultLife]:
+    """Return the faults to show, in order; if there are too many, drop some that were healed."""
+    if len(faults) <= ROWS_SHOWN:
+        return faults
+    healed_last = sorted(
+        faults, key=lambda fault: fault.state == FaultState.HEALED and not fault.missed
+    )
+    kept = {fault.id for fault in healed_last[:ROWS_SHOWN]}
+    return [fault for fault in faults if fault.id in kept]
+
+
+def _seconds(from_ns: int | None, to_ns: int | None) -> str:
+    """Return a duration with one decimal, since all values of a column are in seconds."""
+    return "-" if from_ns is None or to_ns is None else f"{(to_ns - from_ns) / 1e9:,.1f} s"
+
+
+def fault_reasons(faults: Sequence[FaultLife], glyphs: Glyphs) -> list[Text]:
+    """Return a line for each reason why faults were missed, not healed, or not proved."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for fault in faults:
+        if fault.state != FaultState.EXPIRED and (fault.missed or fault.state != FaultState.HEALED):
+            verb = "missed" if fault.missed else "not healed"
+            reason = fault.reason or (f"it stayed {fault.state}" if fault.missed else "")
+            groups.setdefault((verb, reason), []).append(fault.id)
+        if fault.unproved is not None:
+            groups.setdefault(("unproved", fault.unproved), []).append(fault.id)
+    lines = []
+    for (verb, reason), ids in groups.items():
+        if reason:
+            more = f" and {len(ids) - IDS_SHOWN} more" if len(ids) > IDS_SHOWN else ""
+            names = ", ".join(glyphs.text(item, 24) for item in ids[:IDS_SHOWN])
+            style = "red" if verb == "not healed" else "yellow"
+            why = glyphs.text(reason, REASON_LIMIT)
+            lines.append(Text(f"{names}{more} {verb}: {why}", style=style))
+    return lines
+
+
+def fault_state(fault: FaultLife) -> Text:
+    """Return the final state of a fault in a word or two."""
+    if fault.state == FaultState.EXPIRED:
+        return Text("lease ran out", style="magenta")
+    if fault.missed:
+        return Text("missed", style="yellow")
+    if fault.state == FaultState.HEALED and fault.unproved is not None:
+        return Text("unproved", style="yellow")
+    if fault.state == FaultState.HEALED:
+        return Text("healed", style="dim")
+    return Text("not healed", style="red")

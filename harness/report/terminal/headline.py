@@ -1,0 +1,190 @@
+"""The beginning of a report: the reasons for the verdict, and the parameters of the run."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from splitbrain.core.effects import OF_OLDER_RUNS
+from splitbrain.core.evidence import MACHINE, OVERTIME, READY, VERSION
+from splitbrain.core.fault import Schedule
+from splitbrain.core.guarantee import CheckedLevel
+from splitbrain.core.roles import recorded_roles
+from splitbrain.core.run import MatchedFinding, Plan, RunResult
+from splitbrain.core.value import Value
+from splitbrain.core.verdict import Failure, Status, found_anomalies
+from splitbrain.report.applied_rules import rule_lines
+from splitbrain.report.glyphs import Glyphs
+from splitbrain.report.operation_text import counts_text
+from splitbrain.report.terminal.checker_table import anomaly_names
+
+REASON_LIMIT = 400
+FAILURE_LIMIT = 4000
+"""Errors of the harness include the solution, for each host that lacks something."""
+READY_NAMED = 9
+"""Of more nodes only the shortest and the longest time to be ready are shown."""
+LABEL_LIMIT = 60
+NOTES_SHOWN = 5
+HASH_SHOWN = 8
+
+
+@dataclass(frozen=True, slots=True)
+class VerdictReason:
+    """One reason for a verdict."""
+
+    text: str
+    status: Status
+    """The verdict that it would lead to alone."""
+    is_failure: bool = False
+    """The harness failed, or something unsupported was requested."""
+
+
+def verdict_reasons(result: RunResult, glyphs: Glyphs) -> Iterator[VerdictReason]:
+    """Yield the reasons for a verdict, and what limits it; see also `unknown_reasons`."""
+    if result.failure is not None:
+        line = "" if result.refused else "the run failed: "
+        line += glyphs.text(result.failure, FAILURE_LIMIT)
+        yield VerdictReason(line, Status.INVALID, is_failure=True)
+    for warning in result.warnings:
+        yield VerdictReason(glyphs.text(warning, REASON_LIMIT), Status.UNKNOWN)
+    if result.interrupted:
+        yield VerdictReason("interrupted: only journaled operations were checked", Status.UNKNOWN)
+    for name, verdict in result.verdicts.items():
+        if verdict.status is Status.INVALID and verdict.judges:
+            names = anomaly_names(verdict, glyphs)
+            yield VerdictReason(f"{glyphs.text(name, 40)}: {names}", Status.INVALID)
+    if any(item.name.startswith("lost-") for _, item in found_anomalies(result.verdicts)):
+        from splitbrain.report.page.fates import loss_text  # noqa: PLC0415 - only for losses
+
+        if (size := loss_text(result)) is not None:
+            yield VerdictReason(size, Status.INVALID)
+    for finding in result.known_findings:
+        yield VerdictReason(_finding_text(finding), Status.UNKNOWN)
+
+
+def _finding_text(finding: MatchedFinding) -> str:
+    """Return which anomalies a known finding explains, and what to do about it."""
+    anomalies = dict.fromkeys(Failure.parse(text).anomaly for text in finding.failures)
+    parts = [f"known finding {finding.name} ({', '.join(anomalies)}): {finding.claim}"]
+    parts += [f"it does not happen {finding.avoided}"] if finding.avoided else []
+    parts += [f"it is repaired in {', '.join(finding.repaired_in)}"] if finding.repaired_in else []
+    return "; ".join([*parts, f"see {finding.source}"])
+
+
+def unknown_reasons(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
+    """Return why checkers could not decide; empty only if the run failed or was interrupted."""
+    reasons = [
+        f"{glyphs.text(name, 40)}: {glyphs.text(reason, REASON_LIMIT)}"
+        for name, verdict in result.verdicts.items()
+        if verdict.status is Status.UNKNOWN and verdict.judges
+        for reason in verdict.reasons
+    ]
+    if reasons or result.failure is not None or result.interrupted:
+        return reasons
+    if any(verdict.judges for verdict in result.verdicts.values()):
+        return ["the run ended early"]
+    return ["nothing was checked"]
+
+
+def names_text(plan: Plan, glyphs: Glyphs) -> str:
+    """Return the run's planted bug and seed."""
+    bug = "" if plan.bug is None else f"bug {glyphs.text(plan.bug, LABEL_LIMIT)}  "
+    return f"{bug}seed {plan.seed}"
+
+
+def about(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
+    """Return lines about the plan, the consistency level, the operations, rules, and notes.
+
+    Notes about single nodes, such as a lease that expired, come last.
+    """
+    history = result.evidence.history
+    counts = "no history" if history is None else counts_text(history, glyphs)
+    level = CheckedLevel.of_facts(result.evidence.facts)
+    checked = "" if level is None else glyphs.text(level.text, REASON_LIMIT)
+    times = Counter(f"{note.node}: {note.text}" for _, note in result.evidence.notes if note.node)
+    of_nodes = [text if count == 1 else f"{text} ({count} times)" for text, count in times.items()]
+    notes = [*rule_lines(result), *result.notes, *of_nodes[:NOTES_SHOWN]]
+    if len(of_nodes) > NOTES_SHOWN:
+        notes.append(f"and {len(of_nodes) - NOTES_SHOWN} more notes, in run.log")
+    ready = glyphs.text(_ready_text(result.evidence.facts.get(READY)), REASON_LIMIT)
+    roles = f" {glyphs.dot} ".join(
+        glyphs.text(f"{name}: {' '.join(role.nodes)}{' (spared)' * role.spared}", REASON_LIMIT)
+        for name, role in recorded_roles(result.evidence.facts).items()
+    )
+    lines = [*filter(None, [_plan_text(result, glyphs), roles, checked, counts, ready])]
+    lines += filter(None, [_repetitions_text(result)])
+    return lines + [glyphs.text(note, REASON_LIMIT) for note in notes]
+
+
+def is_simulated(result: RunResult) -> bool:
+    """Return whether a run was simulated, without importing the cluster that it names."""
+    return result.trace_hash is not None and MACHINE not in result.evidence.facts
+
+
+def count_text(number: int, noun: str) -> str:
+    """Return a number with its noun, in the plural unless it is 1."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def _plan_text(result: RunResult, glyphs: Glyphs) -> str:
+    plan, version = result.plan, result.evidence.facts.get(VERSION)
+    if plan is None:
+        return ""
+    parts = [] if version is None else [glyphs.text(str(version), LABEL_LIMIT)]
+    parts += [_nodes_text(plan, glyphs)]
+    overtime_s = result.evidence.facts.get(OVERTIME)
+    more = f" + {overtime_s:g} s" if isinstance(overtime_s, int | float) else ""
+    parts += [f"{plan.time_limit_s:g} s{more}", count_text(plan.concurrency, "client")]
+    parts.append(", ".join(glyphs.text(name, 40) for name in _kinds(plan, result)) or "no faults")
+    return f" {glyphs.dot} ".join(parts)
+
+
+def _nodes_text(plan: Plan, glyphs: Glyphs) -> str:
+    """Return a text such as "5 embedded nodes", also for a cluster that is given by a path."""
+    if plan.cluster.partition(":")[0] == "vagrant":
+        return count_text(plan.node_count, "Vagrant machine")
+    if plan.cluster.isidentifier():
+        return count_text(plan.node_count, f"{glyphs.text(plan.cluster, 40)} node")
+    name = glyphs.text(plan.cluster.rpartition("/")[2] or plan.cluster, 40)
+    return f"{count_text(plan.node_count, 'node')} of {name}"
+
+
+def _repetitions_text(result: RunResult) -> str:
+    """Return the trace hash of a run that was repeated or emulated, and how many had the same."""
+    trace_hash, repetitions = result.trace_hash, result.repetitions
+    if trace_hash is None or not (repetitions or MACHINE in result.evidence.facts):
+        return ""
+    shown, runs = f"trace hash {trace_hash[:HASH_SHOWN]}", len(repetitions) + 1
+    if not repetitions:
+        return shown
+    equal = 1 + repetitions.count(trace_hash)
+    if equal == runs:
+        return f"{shown}: replayed {equal} of {runs}"
+    return f"{shown}: the repeated run differs: only {equal} of {runs} have this hash"
+
+
+def _ready_text(ready_s: Value) -> str:
+    """Return how long each node took to be ready; the fact may come from a stored run."""
+    if not isinstance(ready_s, dict) or not ready_s:
+        return ""
+    times = [taken_s for taken_s in ready_s.values() if isinstance(taken_s, int | float)]
+    if len(times) > READY_NAMED:
+        return f"ready after {min(times)} s to {max(times)} s"
+    return f"ready after {', '.join(f'{taken_s} s ({node})' for node, taken_s in ready_s.items())}"
+
+
+def _kinds(plan: Plan, result: RunResult) -> Sequence[str]:
+    """Return the kinds of fault that may occur in the run."""
+    if plan.resolved is not None:
+        return Schedule(tuple(item.fault for item in plan.resolved)).kinds
+    if plan.schedule is not None:
+        return [kind.rpartition(":")[2].rpartition("/")[2] for kind in plan.schedule.kinds]
+    # A user's nemesis is given as file.py or file.py:Name, and only its faults show its kind.
+    named = [name for name in plan.nemeses if ":" not in name and not name.endswith(".py")]
+    if len(named) == len(plan.nemeses):
+        return named
+    occurred = {event.kind for _, event in result.evidence.faults or () if event.resolved}
+    classes = [Path(name.rpartition(":")[2]).stem for name in plan.nemeses if name not in named]
+    return [*named, *(sorted(occurred - {*named, *OF_OLDER_RUNS}) or classes)]

@@ -1,0 +1,72 @@
+"""Tables of the available names, and of what this machine lacks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from rich.console import Console
+from rich.text import Text
+
+from splitbrain.core.verdict import Status
+from splitbrain.report.glyphs import glyphs_for
+from splitbrain.report.output import buffered_output
+from splitbrain.report.terminal.checker_table import STATUS_STYLES
+from splitbrain.report.terminal.indented import Indented, table_of
+
+DoctorRow = tuple[str, str, Sequence[tuple[str, str]]]
+"""A cluster, its status (OK, DEGRADED, MISSING), and what it lacks, each with a solution."""
+
+_STYLES = {"OK": "bold green", "DEGRADED": "bold yellow", "MISSING": "bold red"}
+NAME_LIMIT = 40
+SUMMARY_LIMIT = 400
+
+
+def show_listing(console: Console, title: str, rows: Mapping[str, str]) -> None:
+    """Print names with a description each."""
+    glyphs = glyphs_for(console)
+    table = table_of(glyphs, ["left", "wrapped"])
+    for name, summary in rows.items():
+        table.add_row(
+            Text(glyphs.text(name, NAME_LIMIT), style="bold"),
+            Text(glyphs.text(summary, SUMMARY_LIMIT)),
+        )
+    body = table if rows else Text("none", style="dim")
+    with buffered_output(console):
+        console.print(Text(glyphs.text(title, NAME_LIMIT), style="dim"))
+        console.print(Indented(body))
+
+
+def show_runs(console: Console, rows: Sequence[Mapping[str, Any]]) -> None:
+    """Print runs with their verdicts, one a line. rows: as in the table of the store."""
+    glyphs = glyphs_for(console)
+    table = table_of(
+        glyphs, ["left", "left", "right", "wrapped"], ["verdict", "run", "seed", "found"]
+    )
+    for row in rows:
+        verdict = (
+            "unknown match" if row["matches"] == "unknown" else row["counts"] or row["verdict"]
+        )
+        is_judged = row["verdict"] in [*Status]
+        style = STATUS_STYLES[Status(row["verdict"])] if is_judged else ""
+        texts = (f"{row['family']}/{row['name']}", row["seed"], ", ".join(row["found"]))
+        cells = (Text(glyphs.text(text, SUMMARY_LIMIT)) for text in texts)
+        table.add_row(Text(glyphs.text(verdict, NAME_LIMIT), style=style), *cells)
+    with buffered_output(console):
+        console.print(Indented(table, 0) if rows else Text("no runs", style="dim"))
+
+
+def show_doctor(console: Console, rows: Sequence[DoctorRow]) -> None:
+    """Print the state of each cluster; commands are on lines of their own, without line breaks."""
+    glyphs = glyphs_for(console)
+    width = max((len(glyphs.text(name, NAME_LIMIT)) for name, _, _ in rows), default=0)
+    with buffered_output(console):
+        for name, status, missing in rows:
+            line = Text(glyphs.text(name, NAME_LIMIT).ljust(width + 2), style="bold")
+            line.append(glyphs.text(status, NAME_LIMIT), _STYLES.get(status, ""))
+            console.print(line, soft_wrap=True)
+            for what, advice in missing:
+                console.print(Indented(Text(glyphs.text(what, SUMMARY_LIMIT))))
+                if advice:
+                    line = Text(f"    {glyphs.right} ", style="dim")
+                    console.print(line.append(glyphs.text(advice), "not dim"), soft_wrap=True)

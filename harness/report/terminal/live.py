@@ -1,0 +1,136 @@
+"""Shows the progress of a run."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import queue
+import sys
+import threading
+from pathlib import Path
+from typing import Self
+
+from rich.console import Console
+from rich.live import Live
+from rich.text import Text
+
+from splitbrain.core.run import Plan, Progress
+from splitbrain.report.durations import clock_text
+from splitbrain.report.glyphs import glyphs_for
+from splitbrain.report.output import closed_pipe_raises
+from splitbrain.report.terminal.live_view import LiveView
+
+logger = logging.getLogger(__name__)
+
+PLAIN_EVERY_S = 5.0
+BOOTING_EVERY_S = 15.0
+"""Virtual machines may take many minutes to come up."""
+PENDING_LIMIT = 1000
+"""Maximum number of lines that wait for a blocked terminal; further lines are dropped."""
+
+STOP_LIMIT_S = 2.0
+
+
+class LiveReport:
+    """A monitor that draws with rich on a terminal, and writes plain lines elsewhere.
+
+    A separate thread writes everything, so that a slow terminal does not delay the run. quiet: show
+    nothing. Use as a context manager, or call `close`.
+    """
+
+    def __init__(self, console: Console, quiet: bool = False) -> None:
+        self._console = console
+        self._quiet = quiet
+        self._view = LiveView(glyphs_for(console))
+        self._pending: queue.Queue[Progress | str | None] = queue.Queue(PENDING_LIMIT)
+        """Snapshots and lines; None ends the thread."""
+        self._lock = threading.Lock()
+        self._thread: threading.Thread | None = None
+        self._closed = False
+        self._elapsed_s = 0.0
+        self._plain_due_s = 0.0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def started(self, plan: Plan, path: Path) -> None:
+        glyphs = self._view.glyphs
+        words = [f"{plan.system} {plan.workload}", f"seed {plan.seed}"]
+        words += [f"bug {plan.bug}"] if plan.bug else []
+        words += [str(path)]
+        self._put(f" {glyphs.dot} ".join(glyphs.text(word) for word in words))
+
+    def progress(self, moment: Progress) -> None:
+        self._elapsed_s = moment.elapsed_s
+        self._put(moment)
+
+    def message(self, text: str) -> None:
+        shown = self._view.glyphs.text(text)
+        self._put(f"{clock_text(self._elapsed_s):>8}  {shown}")
+
+    def close(self) -> None:
+        """Write what is still queued, and restore the terminal; may be called again."""
+        with self._lock:
+            self._closed = True
+            thread, self._thread = self._thread, None
+        if thread is None or not thread.is_alive() or thread is threading.current_thread():
+            return
+        with contextlib.suppress(queue.Full):
+            self._pending.put(None, timeout=STOP_LIMIT_S)
+        thread.join(STOP_LIMIT_S)
+
+    def _put(self, item: Progress | str) -> None:
+        if self._quiet:
+            return
+        with self._lock:
+            if self._closed:
+                return
+            if self._thread is None:
+                self._thread = threading.Thread(target=self._write, name="report", daemon=True)
+                self._thread.start()
+        with contextlib.suppress(queue.Full):
+            self._pending.put_nowait(item)
+
+    def _write(self) -> None:
+        animated = self._console.is_terminal and not self._console.is_dumb_terminal
+        try:
+            with closed_pipe_raises():
+                (self._animate if animated else self._write_lines)()
+        except OSError:
+            pass  # the report at the end will fail in the same way
+        except Exception:
+            logger.exception("the report could not be shown")
+        self._quiet = True  # nothing reads the queue any longer
+
+    def _write_lines(self) -> None:
+        while (item := self._pending.get()) is not None:
+            if isinstance(item, str):
+                self._print(item)
+            elif self._view.see(item) or item.elapsed_s >= self._plain_due_s:
+                every_s = BOOTING_EVERY_S if item.phase == "up" else PLAIN_EVERY_S
+                self._plain_due_s = item.elapsed_s + every_s
+                self._print(self._view.plain())
+
+    def _animate(self) -> None:
+        live = Live(
+            console=self._console,
+            auto_refresh=False,
+            transient=True,
+            redirect_stdout=sys.stdout.isatty(),
+            redirect_stderr=sys.stderr.isatty(),
+            vertical_overflow="crop",
+        )
+        with live:
+            while (item := self._pending.get()) is not None:
+                if isinstance(item, str):
+                    self._print(item)
+                    continue
+                self._view.see(item)
+                if self._pending.empty():
+                    live.update(self._view.lines(self._console.width), refresh=True)
+
+    def _print(self, line: str) -> None:
+        self._console.print(Text(line), soft_wrap=True, highlight=False)

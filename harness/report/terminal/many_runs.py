@@ -1,0 +1,306 @@
+"""The reports of campaigns and hunts: progress, and failures with commands to reproduce them."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Self
+
+from rich.console import Console
+from rich.live import Live
+from rich.text import Text
+
+from splitbrain.core.verdict import Status
+from splitbrain.report.applied_rules import summary_rule_lines
+from splitbrain.report.code_coverage import code_tables, code_text
+from splitbrain.report.commands import command_line
+from splitbrain.report.durations import clock_text
+from splitbrain.report.findings import coverage_lines, recheck_lines, show_findings
+from splitbrain.report.glyphs import glyphs_for
+from splitbrain.report.output import buffered_output, closed_pipe_raises
+from splitbrain.report.situations import tested_report
+from splitbrain.report.terminal.checker_table import STATUS_STYLES
+from splitbrain.report.terminal.coverage import coverage_report, goals_report, section
+from splitbrain.report.terminal.headline import count_text
+from splitbrain.report.terminal.indented import Indented, table_of
+from splitbrain.store.summary_file import (
+    RARE_ERROR,
+    CampaignSummary,
+    FailureGroup,
+    HuntSummary,
+    Summary,
+    UnknownGroup,
+    WarningGroup,
+    lcov_of,
+    page_of,
+)
+
+TERMINAL_S = 0.25
+PLAIN_S = 10.0
+TEXT_LIMIT = 400
+LINE_LIMIT = 4000
+SEEDS_SHOWN = 5
+REASONS_SHOWN = 20
+REASON_LIMIT = 1000
+FUNCTIONS_SHOWN = 8
+UNKNOWN_SHOWN = 5
+UNKNOWN_SHOWN_HUNT = 3
+
+
+class ProgressLine:
+    """Shows progress: in place on a terminal, and every `PLAIN_S` seconds elsewhere.
+
+    quiet: show nothing. Use as a context manager.
+    """
+
+    def __init__(self, console: Console, *, quiet: bool) -> None:
+        self._console = console
+        self._quiet = quiet
+        self._due_s = 0.0
+        animated = console.is_terminal and not console.is_dumb_terminal and not quiet
+        self._live = Live(console=console, transient=True, auto_refresh=False) if animated else None
+        self._every_s = TERMINAL_S if animated else PLAIN_S
+        self.is_live = animated
+        self.clusters: Callable[[], Sequence[str]] = tuple
+        """Returns a line for each cluster; of several, only a terminal shows more than a number."""
+
+    def __enter__(self) -> Self:
+        if self._live is not None:
+            self._live.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._live is not None:
+            with suppress(OSError):
+                self._live.stop()
+
+    def say(self, line: str) -> None:
+        if not self._quiet:
+            with suppress(OSError), closed_pipe_raises():
+                self._console.print(Text(glyphs_for(self._console).text(line, TEXT_LIMIT)))
+
+    def update(self, line: Callable[[], str]) -> None:
+        """Show the present state, if that is due; write errors must not end the runs."""
+        now_s = time.monotonic()
+        if self._quiet or now_s < self._due_s:
+            return
+        self._due_s = now_s + self._every_s
+        with suppress(OSError), closed_pipe_raises():
+            clusters = self.clusters()
+            first = line() + f"; {len(clusters)} clusters" * (len(clusters) > 1)
+            if self._live is None and len(clusters) == 1:  # such as the last line of `vagrant up`
+                first += f"; {glyphs_for(self._console).text(clusters[0], TEXT_LIMIT)}"
+            if self._live is not None:
+                glyphs, width = glyphs_for(self._console), self._console.width - 2
+                lines = [first, *(glyphs.text(one, width) for one in clusters)]
+                self._live.update(Text("\n  ".join(lines), style="dim"), refresh=True)
+            else:
+                self._console.print(Text(first), soft_wrap=True)
+
+
+def seeds_line(
+    counts: Mapping[Status, int], count: int, elapsed_s: float, *, interrupted: bool = False
+) -> str:
+    """Return how many of a campaign's seeds are done, and with which verdicts."""
+    done = sum(counts.values())
+    per_minute = 60 * done / max(1e-9, elapsed_s)
+    seeds = f"{done:,} of {count:,} seeds{', interrupted' if interrupted else ''}"
+    return f"{seeds}: {_counts_text(counts) or 'none yet'}; {per_minute:,.0f} a minute"
+
+
+def show_many_runs(
+    console: Console, summary: Summary, path: Path | None = None, *, shows_coverage: bool = False
+) -> None:
+    """Print failures by kind and unknown runs by reason. path: where the summary is stored.
+
+    shows_coverage: print the tables of a hunt, and not only a few lines about them.
+    Raises: BrokenPipeError if the reader has closed the pipe.
+    """
+    with buffered_output(console):
+        console.print()
+        if isinstance(summary, HuntSummary):
+            _show_hunt(console, summary, path, shows_coverage=shows_coverage)
+        elif isinstance(summary, CampaignSummary):
+            _show_campaign(console, summary)
+        if path is not None:
+            if not isinstance(summary, HuntSummary):
+                console.print()
+            if lcov_of(path).is_file():
+                console.print(Text(f"code coverage in {lcov_of(path)}"), soft_wrap=True)
+            if page_of(path).is_file():
+                console.print(Text(f"page in {page_of(path)}"), soft_wrap=True)
+            console.print(Text(f"summary in {path}"), soft_wrap=True)
+
+
+def _show_campaign(console: Console, summary: CampaignSummary) -> None:
+    first, last = summary.seeds
+    line = seeds_line(
+        summary.counts, last - first + 1, summary.elapsed_s, interrupted=summary.interrupted
+    )
+    console.print(Text(line), soft_wrap=True)
+    _show_lines(console, [*summary_rule_lines(summary.rules)])
+    again = f"again   {summary.command or 'splitbrain run'} --seed"
+    for failure in summary.failures:
+        _show_failure(console, failure, [f"{again} {seed}" for seed in failure.seeds[:1]])
+        _show_seeds(console, failure, failure.stored, most=REASONS_SHOWN)
+    for group in summary.unknown_reasons[:UNKNOWN_SHOWN]:
+        _show_unknown(console, group)
+        _show_lines(console, [f"{again} {seed}" for seed in group.seeds[:1]])
+    more = len(summary.unknown_reasons) - UNKNOWN_SHOWN
+    if more > 0:
+        _show_heading(console, Status.UNKNOWN, f"unknown for {more} more reasons")
+    if never := summary.coverage.never_reached:  # these goals were not tested
+        names = ", ".join(glyphs_for(console).text(name, 120) for name in never)
+        console.print()
+        console.print(Indented(Text(f"no run reached: {names}")))
+
+
+def _show_hunt(
+    console: Console, summary: HuntSummary, path: Path | None, *, shows_coverage: bool
+) -> None:
+    """Print what was tested, and then the findings, so that these stay on the screen."""
+    glyphs = glyphs_for(console)
+    console.print(Text(glyphs.text(runs_text(summary), LINE_LIMIT)), soft_wrap=True)
+    if summary.operations:
+        console.print(Indented(Text(glyphs.text(tested_text(summary), TEXT_LIMIT))))
+    if shows_coverage:
+        _show_coverage(console, summary)
+    else:
+        for line in coverage_lines(summary):
+            console.print(Indented(Text(glyphs.text(line, TEXT_LIMIT))))
+        if path is not None:
+            tables = f"tables and advice: {command_line('show', path, glyphs=glyphs)}"
+            console.print(Text(f"  {tables}", "dim"), soft_wrap=True)
+    rules = summary_rule_lines(summary.rules, summary.hunt_rules)
+    for line in (*rules, *rare_error_lines(summary)[:UNKNOWN_SHOWN_HUNT]):
+        console.print(Indented(Text(glyphs.text(line, TEXT_LIMIT), "dim")))
+    for group in summary.unknown_reasons[:UNKNOWN_SHOWN_HUNT]:
+        _show_unknown(console, group)
+    for group in summary.unsettled[:UNKNOWN_SHOWN_HUNT]:
+        _show_heading(console, Status.UNKNOWN, f"slow to settle in {len(group.seeds):,}")
+        _show_lines(console, [group.reason, _seeds_text(group.seeds)])
+    for status, line in recheck_lines(summary):
+        _show_heading(console, status, line)
+    show_findings(console, summary, None if path is None else path.parents[1])
+    _show_warnings_and_doubts(console, summary)
+
+
+def _show_warnings_and_doubts(console: Console, summary: HuntSummary) -> None:
+    glyphs = glyphs_for(console)
+    for line in warning_lines(summary):
+        console.print()
+        text = glyphs.text(line, LINE_LIMIT)
+        console.print(Text(text, STATUS_STYLES[Status.UNKNOWN]), soft_wrap=True)
+    for doubt in summary.all_doubts:
+        console.print()
+        text = glyphs.text(f"unknown: {doubt}", LINE_LIMIT)
+        console.print(Text(text, f"bold {STATUS_STYLES[Status.UNKNOWN]}"), soft_wrap=True)
+
+
+def _show_coverage(console: Console, summary: HuntSummary) -> None:
+    glyphs = glyphs_for(console)
+    sections = [coverage_report(summary.coverage, glyphs)]
+    if summary.tested is not None:
+        sections = [goals_report(summary.coverage, glyphs)] if summary.coverage.goals else []
+        sections += tested_report(summary.tested, glyphs)
+    if summary.code is not None:
+        sections.append(section("code", glyphs.text(code_text(summary.code), TEXT_LIMIT), []))
+        for heading, rows in code_tables(summary.code).items():
+            cells = [[Text(glyphs.text(cell, TEXT_LIMIT)) for cell in row] for row in rows]
+            sections.append(section(heading, "", cells[:FUNCTIONS_SHOWN]))
+    for part in sections:
+        console.print()
+        console.print(part)
+
+
+def warning_lines(summary: HuntSummary) -> Sequence[str]:
+    """Return a line for each rule that warned in runs of a hunt, with one example."""
+    by_rule: dict[str, list[WarningGroup]] = {}
+    for group in summary.warnings:
+        if group.rule != RARE_ERROR:
+            by_rule.setdefault(group.rule, []).append(group)
+    lines = []
+    for groups in by_rule.values():
+        first, seeds = groups[0], {seed for group in groups for seed in group.seeds}
+        where = f"see {first.run}" if first.run else " ".join(_seeds_text(first.seeds).split())
+        example = ", for example" * (len(groups) > 1)
+        lines.append(f"warning in {count_text(len(seeds), 'run')}{example}: {first.text}; {where}")
+    return lines
+
+
+def rare_error_lines(summary: HuntSummary) -> Sequence[str]:
+    """Return a line for each error that few operations of a hunt's runs had, the rarest first."""
+    return [
+        f"rare error in {count_text(len(group.seeds), 'run')}: {group.text}"
+        for group in summary.warnings
+        if group.rule == RARE_ERROR
+    ]
+
+
+def runs_text(summary: HuntSummary) -> str:
+    """Return how many runs a hunt had, with which verdicts, and why it ended."""
+    counts = _counts_text(summary.counts)
+    runs = f"{count_text(summary.runs, 'run')} in {clock_text(summary.elapsed_s)}"
+    branched = f"{summary.branched} of them from branches; " * bool(summary.branched)
+    return f"{runs}{': ' * bool(counts)}{counts}; {branched}{summary.ended}"
+
+
+def tested_text(summary: HuntSummary) -> str:
+    """Return what the runs of a hunt that have a verdict tested."""
+    version = f" of {summary.version}" * bool(summary.version)
+    faults = ", ".join(f"{number:,} {kind}" for kind, number in summary.faults.items())
+    operations = count_text(summary.operations, "operation")
+    return f"judged {operations}{version}; faults: {faults or 'none'}"
+
+
+def _counts_text(counts: Mapping[Status, int]) -> str:
+    return ", ".join(f"{counts[status]:,} {status}" for status in Status if counts.get(status))
+
+
+def _seeds_text(seeds: Sequence[int]) -> str:
+    more = f" and {len(seeds) - SEEDS_SHOWN} more" if len(seeds) > SEEDS_SHOWN else ""
+    return f"seeds   {', '.join(map(str, seeds[:SEEDS_SHOWN]))}{more}"
+
+
+def _show_seeds(
+    console: Console, failure: FailureGroup, stored: Mapping[int, str], *, most: int
+) -> None:
+    """Print each failing seed with what proves its failure, and where its run is stored."""
+    glyphs = glyphs_for(console)
+    table = table_of(glyphs, ["right", "wrapped"])
+    for seed in failure.seeds[:most]:
+        reason = Text(glyphs.text(failure.reasons.get(seed, ""), REASON_LIMIT))
+        if seed in stored:
+            reason.append(f"\nstored in {glyphs.text(stored[seed])}", "dim")
+        table.add_row(Text(str(seed), "dim"), reason)
+    console.print(Indented(table))
+    more = len(failure.seeds) - most
+    if more > 0:
+        console.print(Indented(Text(f"and {count_text(more, 'seed')} more", "dim")))
+
+
+def _show_heading(console: Console, status: Status, text: str) -> None:
+    shown = glyphs_for(console).text(text, TEXT_LIMIT)
+    console.print()
+    console.print(Text(shown, style=f"bold {STATUS_STYLES[status]}"))
+
+
+def _show_failure(console: Console, group: FailureGroup, lines: Iterable[str]) -> None:
+    _show_heading(console, Status.INVALID, str(group.failure))
+    _show_lines(console, lines)
+
+
+def _show_unknown(console: Console, group: UnknownGroup) -> None:
+    _show_heading(console, Status.UNKNOWN, f"unknown in {len(group.seeds):,}")
+    reason = f"{group.checker}: {group.reason}".removeprefix(": ")
+    console.print(Indented(Text(glyphs_for(console).text(reason, TEXT_LIMIT))))
+    _show_lines(console, [_seeds_text(group.seeds)])
+
+
+def _show_lines(console: Console, lines: Iterable[str]) -> None:
+    """Print indented lines without line breaks, so that commands can be copied."""
+    for line in lines:
+        shown = glyphs_for(console).text(line, LINE_LIMIT)
+        console.print(Text(f"  {shown}"), soft_wrap=True)

@@ -1,0 +1,67 @@
+"""The terminal's blocks on the course of an anomaly: what happened, clues, and logs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from splitbrain.core.verdict import Anomaly
+from splitbrain.report.explanation import log_excerpt, what_happened
+from splitbrain.report.explanation.clues import clue_sections
+from splitbrain.report.explanation.what_happened import StepKind
+from splitbrain.report.terminal.anomaly_card import Scene
+from splitbrain.report.terminal.indented import Indented, table_of
+
+STEP_LIMIT = 300
+CLUE_LIMIT = 400
+SOURCE_LIMIT = 24
+
+_STYLES = {
+    StepKind.FAULT: "magenta",
+    StepKind.HEALING: "dim",
+    StepKind.LEADER: "",
+    StepKind.PROOF: "bold",
+}
+
+
+def steps_block(anomaly: Anomaly, scene: Scene) -> RenderableType | None:
+    """Return what happened around an anomaly; None if nothing is known beside its proof."""
+    steps = what_happened.what_happened(scene.account, anomaly)
+    table = table_of(scene.glyphs, ["right", "wrapped"])
+    for step in steps:
+        text = Text(scene.glyphs.text(step.text, STEP_LIMIT), style=_STYLES[step.kind])
+        table.add_row(Text(scene.account.moment(step.time_ns), style="dim"), text)
+    return _section(what_happened.HEADING, table) if steps else None
+
+
+def clue_blocks(anomaly: Anomaly, scene: Scene) -> Iterator[RenderableType]:
+    """Yield what faults did to files, and the unusual log lines, if there are any."""
+    for heading, rows in clue_sections(scene.clues(anomaly)):
+        cells = [(row.time, row.nodes, row.text, "") for row in rows]
+        yield _section(heading, _table(cells, CLUE_LIMIT, scene))
+
+
+def logs_block(anomaly: Anomaly, scene: Scene) -> RenderableType | None:
+    """Return the logs from the fault to an anomaly; None if nothing was logged."""
+    rows = log_excerpt.log_excerpt(scene.account, anomaly)
+    cells = [
+        (row.time, row.source, row.text, _STYLES[row.kind] if row.kind else "") for row in rows
+    ]
+    table = _table(cells, log_excerpt.LINE_LIMIT, scene)
+    return _section(log_excerpt.HEADING, table) if rows else None
+
+
+def _table(rows: Sequence[tuple[str, str, str, str]], limit: int, scene: Scene) -> RenderableType:
+    """Return rows of time, nodes, text and the text's style. limit: of the text, in cells."""
+    glyphs = scene.glyphs
+    table = table_of(glyphs, ["right", "left", "wrapped"])
+    for time, nodes, text, style in rows:
+        where = Text(glyphs.text(nodes, SOURCE_LIMIT))
+        table.add_row(Text(time, style="dim"), where, Text(glyphs.text(text, limit), style=style))
+    return table
+
+
+def _section(heading: str, body: RenderableType) -> RenderableType:
+    return Group(Text(heading, style="bold"), Indented(body))

@@ -1,0 +1,287 @@
+"""Draws a few operations on a time line: one row for each process, and for each active fault.
+
+The order is exact: an operation that completed before another began ends to the left of it, and
+concurrent operations overlap, according to the journal. Lengths are only approximate.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from itertools import count, groupby
+
+from rich.cells import cell_len
+from rich.text import Text
+
+from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.operation import Operation, Outcome
+from splitbrain.report.durations import moment_text
+from splitbrain.report.glyphs import UNICODE, Glyphs
+from splitbrain.report.operation_text import operation_text
+from splitbrain.report.terminal.time_scale import TimeScale, scale
+
+MARGIN = 2
+NAME_LIMIT = 18
+LEAST_AREA = 20
+NO_TIMES = "in this order; the history has no times"
+APART = 4
+"""Minimum blanks between a label on the left of its bar and the previous operation's bar."""
+
+OPEN_TAIL = 5
+"""Columns after the last event if an operation is still open there."""
+
+_COLOURS = {Outcome.OK: "cyan", Outcome.FAIL: "red", Outcome.INFO: "yellow"}
+_SHADE = "magenta"
+_FAINT = "dim"
+
+
+@dataclass(frozen=True, slots=True)
+class Bar:
+    """A bar between two columns, inclusive, with its label."""
+
+    left: int
+    right: int
+    drawn: str
+    label: str
+    style: str
+
+
+class _Canvas:
+    """The rows of one lane: bars at the bottom, and labels that did not fit beside them above."""
+
+    def __init__(self, width: int) -> None:
+        self.width = width
+        self._rows: defaultdict[int, list[tuple[int, str, str]]] = defaultdict(list)
+
+    def put(self, row: int, column: int, text: str, style: str) -> None:
+        self._rows[row].append((column, text, style))
+
+    def free(self, row: int, left: int, right: int) -> bool:
+        """Return whether these columns, and one on either side, are empty in this row."""
+        if left < 0 or right >= self.width:
+            return False
+        return all(
+            right + 1 < column or left - 1 >= column + cell_len(text)
+            for column, text, _ in self._rows[row]
+        )
+
+    def free_row(self, left: int, right: int) -> int:
+        """Return the first row above the bars in which these columns are empty."""
+        return next(row for row in count(1) if self.free(row, left, right))
+
+    def lines(self) -> list[Text]:
+        lines = []
+        for _, parts in sorted(self._rows.items(), reverse=True):
+            line = Text()
+            for column, text, style in sorted(parts):
+                line.append(" " * (column - line.cell_len))
+                line.append(text, style)
+            lines.append(line)
+        return lines
+
+
+def draw(
+    operations: Sequence[Operation],
+    faults: Sequence[FaultLife],
+    width: int,
+    *,
+    glyphs: Glyphs = UNICODE,
+    origin_ns: int | None = None,
+) -> list[Text]:
+    """Draw operations and the faults around them, in lines of at most `width` cells.
+
+    origin_ns: the zero of the first label on the axis. Faults that were not active between the
+    first event and the last are omitted. Pure.
+    """
+    if not operations:
+        return []
+    ordered = sorted(operations, key=lambda operation: operation.invoke_index)
+    near = [fault for fault in faults if touches(fault, ordered)]
+    processes: dict[int, list[Operation]] = {}
+    for item in ordered:
+        processes.setdefault(item.process, []).append(item)
+    nodes = {
+        process: {item.node for item in items} - {None} for process, items in processes.items()
+    }
+    names = [fault.id for fault in near]
+    names += [
+        " ".join([f"p{process}", *(map(str, nodes[process]) if len(nodes[process]) == 1 else ())])
+        for process in processes
+    ]
+    names = [glyphs.text(name, NAME_LIMIT) for name in names]
+    margin = max(map(cell_len, names)) + MARGIN
+    area = max(LEAST_AREA, width - margin)
+    layout = Layout(ordered, area, glyphs)
+    lanes = [[layout.shade(fault)] for fault in near]
+    lanes += [
+        [layout.bar(item, item.node if len(nodes[process]) > 1 else None) for item in items]
+        for process, items in processes.items()
+    ]
+    lines = [
+        line
+        for name, bars in zip(names, lanes, strict=True)
+        for line in _drawn(name, bars, margin, area)
+    ]
+    return [*lines, Text(" " * margin).append_text(layout.axis(origin_ns))]
+
+
+def end_ns(operation: Operation) -> int:
+    """Return when an operation completed, or when it began if it never did."""
+    return operation.start_ns if operation.end_ns is None else operation.end_ns
+
+
+def event_times(operations: Iterable[Operation]) -> list[tuple[int, int]]:
+    """Return the events as (index in the journal, time), in the order of the journal."""
+    begun = {(item.invoke_index, item.start_ns) for item in operations}
+    ended = {
+        (item.complete_index, end_ns(item))
+        for item in operations
+        if item.complete_index is not None
+    }
+    return sorted(begun | ended)
+
+
+def window_ns(operations: Sequence[Operation]) -> tuple[int, int]:
+    """Return the first and the last time of some operations."""
+    return min(item.start_ns for item in operations), max(map(end_ns, operations))
+
+
+def touches(fault: FaultLife, operations: Sequence[Operation]) -> bool:
+    """Return whether a fault was active at any time during these operations."""
+    return fault.overlaps(*window_ns(operations))
+
+
+class Layout:
+    """The columns of the operations' events."""
+
+    def __init__(self, operations: Sequence[Operation], area: int, glyphs: Glyphs) -> None:
+        self.area = area
+        self.glyphs = glyphs
+        events = event_times(operations)
+        still_open = any(item.outcome is Outcome.INFO for item in operations)
+        self.scale: TimeScale = scale(
+            [time_ns for _, time_ns in events], area - (OPEN_TAIL if still_open else 0)
+        )
+        self._column = {
+            index: column for (index, _), column in zip(events, self.scale.columns, strict=True)
+        }
+        self._breaks = self.scale.break_columns()
+
+    def bar(self, operation: Operation, node: str | None) -> Bar:
+        left = self._column[operation.invoke_index]
+        right = left + 1
+        if operation.complete_index is not None:
+            right = max(right, self._column[operation.complete_index])
+        drawn = self._body(operation, left, min(right, self.area - 1))
+        label = operation_text(operation, self.glyphs, self.area * 2 // 3, node=node)
+        style = _COLOURS[operation.outcome]
+        return Bar(left, left + len(drawn) - 1, drawn, label, style)
+
+    def _body(self, operation: Operation, left: int, right: int) -> str:
+        marks = self.glyphs
+        inner = self.broken(marks.line * max(0, right - left - 1), left + 1)
+        if operation.outcome is not Outcome.INFO:
+            failed = operation.outcome is Outcome.FAIL
+            return marks.start + inner + (marks.fail_end if failed else marks.end)
+        if operation.complete_index is None:
+            tail = self.broken(marks.open_line * (self.area - left - 2), left + 1)
+            return marks.start + tail + marks.arrow
+        rest = self.broken(marks.open_line * (self.area - right - 2), right + 1)
+        return marks.start + inner + marks.unknown + rest + marks.arrow
+
+    def shade(self, fault: FaultLife) -> Bar:
+        """Return the bar of a fault, which is fainter until the fault has taken hold."""
+        left = self.scale.column_at(fault.injected_ns)
+        right = self.area - 1
+        if fault.healed_ns is not None and fault.healed_ns <= self.scale.times_ns[-1]:
+            right = max(left, self.scale.column_at(fault.healed_ns))
+        is_late = fault.at_ns > self.scale.times_ns[-1]
+        held = right + 1 if is_late else min(self.scale.column_at(fault.at_ns), right)
+        body = self.glyphs.injecting * (held - left) + self.glyphs.shade * (right + 1 - held)
+        drawn = self.broken(body, left)
+        kind = "" if fault.kind in fault.id else fault.kind
+        what = " ".join(filter(None, [kind, fault.shape, *fault.nodes]))
+        label = self.glyphs.text(what, self.area // 2)
+        return Bar(left, right, drawn, label, _SHADE)
+
+    def broken(self, body: str, left: int) -> str:
+        """Insert the break marks into a body that begins at this column."""
+        cells = list(body)
+        for column in self._breaks:
+            if left <= column < left + len(cells):
+                cells[column - left] = self.glyphs.broken
+        return "".join(cells)
+
+    def axis(self, origin_ns: int | None) -> Text:
+        """Draw the time labels: the first as a time, the others as distances from it."""
+        times, columns = self.scale.times_ns, self.scale.columns
+        if len(times) > 1 and times[0] == times[-1]:
+            return Text(NO_TIMES[: self.area], style=_FAINT)
+        first = "0" if origin_ns is None else f"at {moment_text(times[0] - origin_ns)}"
+        labels = [(0, first)]
+        if times[-1] > times[0]:
+            last = f"+{moment_text(times[-1] - times[0])}"
+            labels.append((min(columns[-1], self.area - len(last)), last))
+            for time_ns, column in zip(times[1:-1], columns[1:-1], strict=True):
+                text = f"+{moment_text(time_ns - times[0])}"
+                if _clear(labels, column, len(text)):
+                    labels.append((column, text))
+        labels += [(c, self.glyphs.broken) for c in self._breaks if _clear(labels, c, 1)]
+        line = Text(style=_FAINT)
+        for column, text in sorted(labels):
+            line.append(" " * (column - len(line)) + text)
+        return line
+
+
+def _clear(labels: Sequence[tuple[int, str]], column: int, length: int) -> bool:
+    return all(column + length < at or column > at + len(text) for at, text in labels)
+
+
+def _drawn(name: str, bars: Sequence[Bar], margin: int, area: int) -> list[Text]:
+    """Return the lines of a process or fault: its name at the left of the last one."""
+    canvas = _Canvas(area)
+    unlabelled = [bar for bar in bars if not _put_bar(canvas, bar)]
+    for bar in unlabelled:
+        _put_label(canvas, bar, alone=len(bars) == 1)
+    *above, last = canvas.lines()
+    heads = [*(Text(" " * margin) for _ in above), Text(name + " " * (margin - cell_len(name)))]
+    return [head.append_text(line) for head, line in zip(heads, [*above, last], strict=True)]
+
+
+def _put_bar(canvas: _Canvas, bar: Bar) -> bool:
+    """Draw a bar, with its label inside if there is space; return whether there was."""
+    length = cell_len(bar.label)
+    at = _room_within(bar.drawn, length + 2)
+    if not length or at is None:
+        canvas.put(0, bar.left, bar.drawn, bar.style)
+        return not length
+    canvas.put(0, bar.left, bar.drawn[:at], bar.style)
+    canvas.put(0, bar.left + at, f" {bar.label} ", "bold")
+    rest = at + length + 2
+    canvas.put(0, bar.left + rest, bar.drawn[rest:], bar.style)
+    return True
+
+
+def _room_within(drawn: str, length: int) -> int | None:
+    """Return where a bar has this many cells without a mark, with one cell left at each end."""
+    at = 0
+    for _, marks in groupby(drawn):
+        size = len(list(marks))
+        if size >= length + 2:
+            return at + 1
+        at += size
+    return None
+
+
+def _put_label(canvas: _Canvas, bar: Bar, *, alone: bool) -> None:
+    """Draw a label to the right of its bar, to the left if the bar is alone, or else above."""
+    length = cell_len(bar.label)
+    right, left = bar.right + 2, bar.left - 1 - length
+    if canvas.free(0, right, right + length - 1):
+        canvas.put(0, right, bar.label, "bold")
+    elif canvas.free(0, left if alone else left - APART, left + length - 1):
+        canvas.put(0, left, bar.label, "bold")
+    else:
+        at = max(0, min(bar.left, canvas.width - length))
+        canvas.put(canvas.free_row(at, at + length - 1), at, bar.label, "bold")

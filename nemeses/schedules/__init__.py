@@ -1,0 +1,1 @@
+"""Draws random schedules from the faults that the nemeses offer."""

@@ -1,0 +1,57 @@
+"""Lets crashes coincide with faults that make a system do something rare, such as a compaction.
+
+Drawn independently, the two would seldom hit the same node at the same time. A nemesis asks for
+this with the attribute `invites_crash`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec import structs
+
+from splitbrain.core.effects import OF_OLDER_RUNS
+from splitbrain.core.fault import After, DrawContext, Fault
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.plugin import implemented
+from splitbrain.core.randomness import Keyed
+from splitbrain.nemeses.schedules.varied_faults import only_ends_daemons
+
+CRASHES = ("restart", "file-crash", "file-power", "failpoint")
+"""The kinds that crash often, or aim at rare code."""
+BLIND_CRASHES = ("kill", "power")
+"""Those that are used if a run has none of these. Both lists are fixed, so that a seed keeps its
+faults; further kinds join the second by their effects."""
+SHARE = 0.75
+LEAST_S = 3.0
+"""The least length of a fault that a crash joins."""
+_DOWN_S = 0.3
+
+
+def with_crashes(
+    faults: Iterable[Fault], nemeses: Mapping[str, Nemesis], seed: int, context: DrawContext
+) -> Iterator[Fault]:
+    """Yield the faults, and after most that invite it a crash of the same nodes while they last."""
+    kinds = [kind for kind in CRASHES if kind in nemeses]
+    added = sorted(nemeses.keys() - OF_OLDER_RUNS.keys())
+    blind = [*BLIND_CRASHES, *(kind for kind in added if only_ends_daemons(nemeses[kind]))]
+    kinds = kinds or [kind for kind in blind if kind in nemeses]
+    for fault in faults:
+        rng = Keyed.of(seed, "coincidence", fault.id)
+        invites = nemeses[fault.kind].invites_crash
+        if not (invites and kinds and rng.uniform(0, 1) < SHARE):
+            yield fault
+            continue
+        lasts_s, kind = max(LEAST_S, fault.duration_s or 0.0), rng.choice(kinds, 1)
+        yield structs.replace(fault, duration_s=fault.duration_s and lasts_s)
+        crash = Fault(
+            id=f"{kind}-in-{fault.id}",
+            kind=kind,
+            start=After(fault.id, round(rng.uniform(0, lasts_s / 4, 2), 3)),
+            duration_s=round(lasts_s * 3 / 4, 3) if kind == "restart" else _DOWN_S,
+            target={"same": fault.id},
+        )
+        nemesis = nemeses[kind]
+        if implemented(nemesis.varied):
+            crash = nemesis.varied(crash, rng.child("parameters"), context)
+        yield crash

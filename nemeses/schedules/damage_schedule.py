@@ -1,0 +1,63 @@
+"""Draws schedules in which one follower is damaged, and may then become the leader.
+
+Damage on a follower shows only once its data is used. Nothing else fails meanwhile, so the other
+nodes hold every acknowledged write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from splitbrain.core.errors import UsageError
+from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule, Start
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.value import Value
+from splitbrain.nemeses.schedules.varied_faults import VariedFaults
+
+BEGINS = (0.2, 0.3)
+"""When the follower goes down, as a share of the time limit."""
+AWAY = 0.09
+"""How long it stays down, and the leader after it, as a share of the time limit."""
+DAMAGES = 3
+_PARAMETERS: dict[str, dict[str, Value]] = {
+    "corruption": {"shape": "bitflip", "by_size": True},
+    "membership": {"wish": "transfer"},
+}
+
+
+def draw_damage(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -> Schedule:
+    """Draw the second kind on a follower, the first kind meanwhile, and the second on the leader.
+
+    With `stop` as the second kind, files are damaged at rest. After a crash most systems verify
+    their files; after a clean stop they trust them. Further kinds then hit the follower again:
+    `membership` makes it the leader.
+
+    Raises: UsageError for a system with roles.
+    """
+    if context.roles:
+        raise UsageError("the drawing damage needs nodes that are all alike", advice="use another")
+    faults, rng = VariedFaults(nemeses, seed, context), Keyed.of(seed, "damage")
+    has_leader = "primaries" in context.powers and len(context.nodes) > 1
+    away_s = round(AWAY * context.time_limit_s, 3)
+    damage, *others = nemeses
+    down, *further = others or [damage]
+
+    def drawn(nemesis: Nemesis, start: Start, lasts_s: float, target: Value) -> Fault:
+        fault = faults.add(nemesis.kind, start, lasts_s, rng.child(len(faults.found)))
+        return structs.replace(
+            fault, target=target, params=_PARAMETERS.get(fault.kind, fault.params)
+        )
+
+    begins = At(round(rng.uniform(*BEGINS) * context.time_limit_s, 3))
+    found = [drawn(down, begins, away_s, "one-follower" if has_leader else "one")]
+    follower: Value = {"same": found[0].id}
+    for _ in range(DAMAGES):
+        found.append(drawn(damage, After(found[-1].id), away_s / 2, follower))
+    leader: Value = "leader" if has_leader else {"others": found[0].id, "size": 1}
+    later = [(down, leader), *((other, follower) for other in further)] if others else []
+    for nemesis, target in later:
+        found.append(drawn(nemesis, After(found[-1].id, away_s, healed=True), away_s, target))
+    return Schedule(tuple(found))

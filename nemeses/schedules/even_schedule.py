@@ -1,0 +1,198 @@
+"""Draws schedules in which every kind of fault comes equally often, mild faults first.
+
+Up to `TURNS_FROM` kinds are active side by side throughout the run. More kinds take turns: the main
+phase is cut into stretches, in each of which a few kinds are active, as if it were a run of its
+own. After a round in which every kind had its turn comes a quiet stretch, in which the system can
+show that it recovers. (Jepsen's NATS suite changes its mix over time as well.)
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from msgspec import structs
+
+from splitbrain.core.errors import ContractError, HarnessError
+from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule, Start, When
+from splitbrain.core.nemesis import Nemesis, by_kind
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.value import require_value
+from splitbrain.nemeses.schedules.by_role import drawn_by_role
+
+TURNS_FROM = 4
+TOGETHER = 3
+STRETCH_S = 20.0
+QUIET_SHARE = 0.5
+
+
+def draw_evenly(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -> Schedule:
+    """Draw every kind as often as the others.
+
+    Raises: UsageError when two nemeses are of one kind, ContractError when one draws invalid
+    faults.
+    """
+    draw = draw_mix if len(nemeses) > TURNS_FROM else draw_schedule
+    return draw(nemeses, seed, context)
+
+
+def draw_schedule(nemeses: Sequence[Nemesis], seed: int, shape: DrawContext) -> Schedule:
+    """Draw the faults of all kinds, sorted by their start.
+
+    The faults of a kind depend only on the seed and the kind, so adding or removing another kind
+    does not change them. Every kind has a fault that starts in the first two thirds of the main
+    phase.
+
+    Raises: UsageError when two nemeses are of one kind, ContractError when one draws faults of
+    another kind, none in time, or a duplicate id.
+    """
+    found: list[Fault] = []
+    for kind, nemesis in sorted(by_kind(nemeses).items()):
+        drawn = drawn_by(nemesis, Keyed.of(seed, "draw", kind), shape)
+        if not any(_in_time(fault, shape) for fault in drawn):
+            message = (
+                f"the nemesis {kind!r} drew no fault that starts in the first two thirds of "
+                f"{shape.time_limit_s:g} s for {', '.join(shape.nodes)}"
+            )
+            raise ContractError(message, advice="take more nodes, or a longer time limit")
+        found.extend(drawn)
+    _require_unique(found)
+    return Schedule(tuple(sorted(found, key=by_start)))
+
+
+def drawn_by(nemesis: Nemesis, rng: Keyed, shape: DrawContext) -> tuple[Fault, ...]:
+    """Let one nemesis draw, and check its faults. Raises: ContractError for an invalid one."""
+
+    def draw(context: DrawContext) -> tuple[Fault, ...]:
+        return checked(nemesis.kind, lambda: nemesis.draw(rng, context))
+
+    if shape.roles:
+        return drawn_by_role(nemesis.kind, draw, rng.child("roles"), shape)
+    return draw(shape)
+
+
+def checked(kind: str, draw: Callable[[], Iterable[Fault]]) -> tuple[Fault, ...]:
+    """Return the faults that `draw` yields, and check that they can be stored as JSON.
+
+    Raises: ContractError where they cannot.
+    """
+    try:
+        drawn = tuple(draw())
+    except HarnessError:
+        raise
+    except Exception as error:
+        message = f"the nemesis {kind!r} cannot draw: {type(error).__name__}: {error}"
+        raise ContractError(message) from error
+    for fault in drawn:
+        if not isinstance(fault, Fault):
+            raise ContractError(f"the nemesis {kind!r} drew {fault!r}, which is not a Fault")
+        if fault.kind != kind:
+            raise ContractError(f"the nemesis {kind!r} drew a fault of the kind {fault.kind!r}")
+    _require_unique(drawn)
+    try:
+        return Schedule.from_value(require_value(Schedule(drawn).to_value())).faults
+    except (HarnessError, TypeError, ValueError, AttributeError) as error:
+        message = f"the nemesis {kind!r} drew a fault that cannot be stored: {error}"
+        raise ContractError(message) from error
+
+
+def _require_unique(found: Sequence[Fault]) -> None:
+    seen: set[str] = set()
+    for fault in found:
+        if fault.id in seen:
+            message = f"the nemesis {fault.kind!r} drew a second fault with the id {fault.id!r}"
+            raise ContractError(message)
+        seen.add(fault.id)
+
+
+def _in_time(fault: Fault, shape: DrawContext) -> bool:
+    """Return whether a fault starts early enough; of one that waits, only the run can tell."""
+    return not isinstance(fault.start, At) or fault.start.s <= shape.time_limit_s * 2 / 3
+
+
+def by_start(fault: Fault) -> tuple[float, str]:
+    """Return the sort key of a fault; those that wait for a condition come last."""
+    return (fault.start.s if isinstance(fault.start, At) else float("inf"), fault.id)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Stretch:
+    """A part of the main phase, and the kinds that are active in it; none in a quiet one."""
+
+    number: int
+    start_s: float
+    length_s: float
+    kinds: tuple[str, ...]
+
+
+def draw_mix(nemeses: Sequence[Nemesis], seed: int, shape: DrawContext) -> Schedule:
+    """Draw faults of all kinds, a few kinds at a time, sorted by their start.
+
+    Every kind has a stretch that begins in the first two thirds. Which kinds come together depends
+    on the seed and on all kinds: adding or removing one may change everything.
+
+    Raises: as `draw_evenly`.
+    """
+    table = by_kind(nemeses)
+    found: list[Fault] = []
+    counts = dict.fromkeys(table, 0)
+    for stretch in stretches(sorted(table), Keyed.of(seed, "mix"), shape):
+        part = replace(
+            shape,
+            time_limit_s=stretch.length_s,
+            interval_s=min(shape.interval_s, stretch.length_s),
+        )
+        for kind in stretch.kinds:
+            rng = Keyed.of(seed, "draw", kind).child("stretch", stretch.number)
+            drawn = drawn_by(table[kind], rng, part)
+            found.extend(_placed(drawn, stretch.start_s, kind, counts[kind]))
+            counts[kind] += len(drawn)
+    return Schedule(tuple(sorted(found, key=by_start)))
+
+
+def stretches(kinds: Sequence[str], rng: Keyed, shape: DrawContext) -> Sequence[Stretch]:
+    """Cut the main phase into rounds in which every kind has its turn, with quiet between them."""
+    if not kinds:
+        return ()
+    turns = -(-len(kinds) // TOGETHER)
+    length_s = min(STRETCH_S, shape.time_limit_s * 2 / 3 / turns)
+    found: list[Stretch] = []
+    at_s = 0.0
+    for number in range(10_000):
+        order = rng.child("round", number).shuffled(list(kinds))
+        for group in _grouped(order, turns):
+            if at_s + length_s > shape.time_limit_s * (1 + 1e-9):
+                return found
+            found.append(
+                Stretch(number=len(found) + 1, start_s=at_s, length_s=length_s, kinds=group)
+            )
+            at_s += length_s
+        quiet_s = min(length_s * QUIET_SHARE, max(0.0, shape.time_limit_s - at_s))
+        found.append(Stretch(number=len(found) + 1, start_s=at_s, length_s=quiet_s, kinds=()))
+        at_s += length_s * QUIET_SHARE
+    return found
+
+
+def _grouped(order: Sequence[str], turns: int) -> Iterable[tuple[str, ...]]:
+    return (tuple(sorted(order[turn::turns])) for turn in range(turns))
+
+
+def _placed(drawn: Iterable[Fault], by_s: float, kind: str, before: int) -> Iterable[Fault]:
+    """Move faults to their stretch and renumber them; references between them are kept."""
+    faults = list(drawn)
+    ids = {fault.id: f"{kind}-{before + index}" for index, fault in enumerate(faults, start=1)}
+    return [
+        structs.replace(fault, id=ids[fault.id], start=_moved(fault.start, by_s, ids))
+        for fault in faults
+    ]
+
+
+def _moved(start: Start, by_s: float, ids: Mapping[str, str]) -> Start:
+    if isinstance(start, At):
+        return At(round(start.s + by_s, 3))
+    if isinstance(start, After):
+        return structs.replace(start, fault=ids.get(start.fault, start.fault))
+    assert isinstance(start, When)
+    return structs.replace(
+        start, after=None if start.after is None else ids.get(start.after, start.after)
+    )

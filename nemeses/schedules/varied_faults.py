@@ -1,0 +1,115 @@
+"""Draws single faults with any parameters, on any targets, for the schedules of `drawing`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from msgspec import structs
+
+from splitbrain.core.effects import KILL, POWER_CUT, Effect, declared_effects
+from splitbrain.core.fault import Condition, DrawContext, Fault, Start, in_role, split_role
+from splitbrain.core.nemesis import Nemesis, by_kind
+from splitbrain.core.plugin import implemented
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.value import Value
+from splitbrain.nemeses.schedules.by_role import contexts_for
+from splitbrain.nemeses.schedules.even_schedule import checked, drawn_by
+
+_RELATED = 0.6
+_LED = ("leader", "leader", "one-follower")
+_SIZES = (1, 1, 2)
+
+
+class VariedFaults:
+    """The faults of one schedule, drawn one after the other."""
+
+    def __init__(
+        self,
+        nemeses: Iterable[Nemesis],
+        seed: int,
+        context: DrawContext,
+        events: Sequence[Condition] = (),
+    ) -> None:
+        """Raises: UsageError when two nemeses are of one kind."""
+        self.nemeses = dict(sorted(by_kind(nemeses).items()))
+        self.seed, self.context = seed, context
+        self.events = events
+        """Events at which faults start, if there are any."""
+        self.found: list[Fault] = []
+        self._usual: dict[str, Sequence[Fault]] = {}
+
+    def kinds(self, rng: Keyed, count: int = 1) -> Sequence[str]:
+        ends = [kind for kind, nemesis in self.nemeses.items() if only_ends_daemons(nemesis)]
+        groups = [[kind] for kind in self.nemeses if kind not in ends] + [ends] * bool(ends)
+        return [rng.choice(group) for group in rng.child("groups").sample(groups, count)]
+
+    def add(
+        self, kind: str, start: Start, duration_s: float, rng: Keyed, earlier: Fault | None = None
+    ) -> Fault:
+        """Draw one more fault. earlier: a fault, to whose targets this one may be related.
+
+        Raises: ContractError when a nemesis draws an invalid fault.
+        """
+        role, context = None, self.context
+        if context.roles:
+            contexts = contexts_for(kind, context)
+            role = rng.child("role").choice([*contexts])
+            context = contexts[role]
+            if earlier is not None:
+                earlier = _within(earlier, role, context)
+        draft = Fault(
+            id=f"{kind}-{len(self.found) + 1}",
+            kind=kind,
+            start=start,
+            duration_s=round(duration_s, 3),
+            target=self._random_target(rng.child("victims"), earlier, context),
+        )
+        fault = self._with_parameters(draft, rng.child("parameters"), role, context)
+        self.found.append(fault)
+        return fault
+
+    def _random_target(self, rng: Keyed, earlier: Fault | None, context: DrawContext) -> Value:
+        if len(context.nodes) == 1 and not self.context.roles:
+            return "one"  # it has no follower, and there are no others
+        if earlier is not None and earlier.target is not None and rng.uniform(0, 1) < _RELATED:
+            if earlier.target == "all" or rng.uniform(0, 1, 1) < 0.5:
+                return {"same": earlier.id}
+            return {"others": earlier.id, "size": rng.choice(_SIZES, 2)}
+        candidates = ["one", "majority", "all"] + ["minority"] * (len(context.nodes) >= 3)
+        if "primaries" in context.powers:
+            candidates += _LED
+        return rng.choice(candidates, 3)
+
+    def _with_parameters(
+        self, draft: Fault, rng: Keyed, role: str | None, context: DrawContext
+    ) -> Fault:
+        """Let the nemesis choose parameters; one that cannot reuses those of a fault it draws."""
+        nemesis = self.nemeses[draft.kind]
+        if implemented(nemesis.varied):
+            varied = nemesis.varied
+            (fault,) = checked(draft.kind, lambda: [varied(draft, rng, context)])
+            return structs.replace(fault, target=in_role(role, fault.target))
+        if draft.kind not in self._usual:
+            own = Keyed.of(self.seed, "draw", draft.kind)
+            self._usual[draft.kind] = drawn_by(nemesis, own, self.context)
+        usual = self._usual[draft.kind]
+        if not usual:
+            return draft
+        chosen = rng.choice(usual)
+        return structs.replace(draft, target=chosen.target, params=chosen.params)
+
+
+def only_ends_daemons(nemesis: Nemesis) -> bool:
+    """Return whether it does so at any moment. Such kinds are drawn as if they were one."""
+    is_aimed = getattr(nemesis, "facet", "daemons") not in ("daemons", "hosts")
+    return not is_aimed and {Effect.ENDS_PROCESS} <= declared_effects(nemesis) <= {
+        *KILL,
+        *POWER_CUT,
+    }
+
+
+def _within(earlier: Fault, role: str, context: DrawContext) -> Fault | None:
+    """Return an earlier fault with its target within a role; None if it is of another role."""
+    own, target = split_role(earlier.target)
+    is_all = len(context.nodes) == 1 or (len(context.nodes) == 2 and target != "one")
+    return structs.replace(earlier, target="all" if is_all else target) if own == role else None
