@@ -28,7 +28,6 @@ from hypothesis.internal.conjecture.engine import ConjectureRunner
 from hypothesis.internal.escalation import InterestingOrigin
 
 from splitbrain import catalog
-from splitbrain.core.delta_debugging import reduced
 from splitbrain.core.fault import Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure
@@ -37,6 +36,7 @@ from splitbrain.runs.execute import execute
 from splitbrain.shrinking.oracle import SimulatedOracle
 from splitbrain.shrinking.shrinker import LEAST_NODES, of_nodes
 from splitbrain.shrinking.stored_run import at_their_times, shrink
+from splitbrain.util.delta_debugging import reduced
 from splitbrain.verdicts.check import show_path
 
 T = TypeVar("T")

@@ -25,9 +25,9 @@ from pathlib import Path
 
 from msgspec import structs
 
-from splitbrain.core.crash import error_text
 from splitbrain.core.errors import UsageError
 from splitbrain.core.roles import Roles
+from splitbrain.plugins.tracebacks import error_text
 
 _PASSED = re.compile(r"in-python(-\d+)?:\w+")
 _DECLARED = re.compile(r"system-[\w-]+:\w+")

@@ -9,13 +9,13 @@ from typing import Any
 
 from msgspec import json
 
-from splitbrain.core.crash import definition_location
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Injection, ResolvedFault
 from splitbrain.core.nemesis import Nemesis
-from splitbrain.core.plugin_adapter import Adapter
 from splitbrain.core.value import require_value
 from splitbrain.deprecated.testbed import with_former_testbed
+from splitbrain.plugins.adapter import Adapter
+from splitbrain.plugins.tracebacks import definition_location
 
 
 class NemesisAdapter(Adapter, Nemesis):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.core.plugin_adapter import AdapterWithFacts
+from splitbrain.plugins.adapter import AdapterWithFacts
 from splitbrain.workloads.workload import Workload
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import islice
 
+from splitbrain.analysis import node_time
+from splitbrain.analysis.controller_pause import NS
+from splitbrain.analysis.node_time import NodeTime
 from splitbrain.checkers.every_run.daemon_exits import Exit, log_lines
-from splitbrain.core import node_time
-from splitbrain.core.controller_pause import NS
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.fault_history import FaultLife, fault_lives
-from splitbrain.core.node_time import NodeTime
 
 _DATED_LINES = 200
 """A timestamp further up says little about the time of a crash."""

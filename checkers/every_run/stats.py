@@ -14,12 +14,12 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.analysis.controller_pause import paused_load_s
 from splitbrain.checkers.every_run.blind_spots import with_blind_spots
 from splitbrain.checkers.every_run.failing_operations import failing_operations
 from splitbrain.checkers.every_run.overlaps import count_overlaps
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.core.columns import Booleans, Integers
-from splitbrain.core.controller_pause import paused_load_s
 from splitbrain.core.effects import STOPPING
 from splitbrain.core.evidence import OWN_CLIENTS, Evidence
 from splitbrain.core.fault_history import fault_lives

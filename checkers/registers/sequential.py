@@ -30,9 +30,9 @@ from splitbrain.checkers.registers.total_order.single_key import add_single_key_
 from splitbrain.checkers.registers.version_order import versions
 from splitbrain.checkers.shared.findings import AnomalyCollector
 from splitbrain.core.columns import Integers
-from splitbrain.core.delta_debugging import reduced
 from splitbrain.core.errors import UsageError
 from splitbrain.core.verdict import Anomaly
+from splitbrain.util.delta_debugging import reduced
 
 _REDUCTION_TRIES = 400
 _REDUCTION_LIMIT = 2000

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Generic, TypeVar
 
-from splitbrain.core.spill_file import Shelf
+from splitbrain.util.spill_file import Shelf
 
 T = TypeVar("T")
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.core.plugin_adapter import Adapter
 from splitbrain.core.verdict import Checker
+from splitbrain.plugins.adapter import Adapter
 
 
 class CheckerAdapter(Adapter, Checker):

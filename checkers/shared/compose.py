@@ -8,21 +8,21 @@ from functools import partial
 
 from splitbrain.checkers.shared.adapter import adapted
 from splitbrain.checkers.shared.plain_values import plain_text, plain_value, plain_values
-from splitbrain.core.crash import definition_location, located_error, own_frames
 from splitbrain.core.errors import CheckerError, PluginError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.gaps import Gap, GapKind
-from splitbrain.core.plugin_calls import (
+from splitbrain.core.value import Value
+from splitbrain.core.verdict import Checker, Verdict, unknown, valid
+from splitbrain.plugins.calls import (
     USUAL_S,
     Supervision,
     call_plugin,
     is_users,
     supervised,
 )
-from splitbrain.core.resource_limits import Limits, within
-from splitbrain.core.value import Value
-from splitbrain.core.verdict import Checker, Verdict, unknown, valid
+from splitbrain.plugins.tracebacks import definition_location, located_error, own_frames
 from splitbrain.signals import is_interruption
+from splitbrain.util.resource_limits import Limits, within
 from splitbrain.verdicts.rules import Rule
 
 

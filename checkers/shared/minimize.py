@@ -16,12 +16,12 @@ import numpy as np
 
 from splitbrain.checkers.shared.effects import Effects
 from splitbrain.checkers.shared.findings import MINIMUM_OK
-from splitbrain.core.delta_debugging import reduced
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly, Checker, Status
+from splitbrain.util.delta_debugging import reduced
 
 TIMELY = frozenset({"linearizable", "regular", "staleness"})
 """Checkers that never explain a read by a write that began after the read had ended."""

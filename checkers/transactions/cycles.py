@@ -33,7 +33,7 @@ from splitbrain.checkers.transactions.accesses import Accesses
 from splitbrain.checkers.transactions.real_time import fits_real_time
 from splitbrain.core.columns import Booleans, Codes, Integers, order_by
 from splitbrain.core.history import OPEN, History
-from splitbrain.core.resource_limits import give_back_memory
+from splitbrain.util.resource_limits import give_back_memory
 
 Kinds = NDArray[np.int8]
 WW, WR, RW, RWW, PROCESS, REALTIME, ON = range(7)

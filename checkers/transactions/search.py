@@ -20,9 +20,9 @@ from splitbrain.checkers.transactions.levels import transaction_names
 from splitbrain.checkers.transactions.registers import Registers
 from splitbrain.checkers.transactions.serial_order import GaveUpError, SerialOrder, Steps
 from splitbrain.core.columns import Integers, offsets_of, order_by
-from splitbrain.core.delta_debugging import reduced
 from splitbrain.core.history import OPEN
 from splitbrain.core.verdict import Anomaly
+from splitbrain.util.delta_debugging import reduced
 
 WORK = 300_000
 """How often a search may look at a step, in addition to the work for each transaction."""

@@ -11,13 +11,13 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from splitbrain.core.crash import located_error
 from splitbrain.core.errors import ContractError, HarnessError, UsageError
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
-from splitbrain.core.plugin_calls import as_plugin_error
-from splitbrain.core.role_systems import own_system
 from splitbrain.core.system import System
+from splitbrain.plugins.calls import as_plugin_error
+from splitbrain.plugins.role_systems import own_system
+from splitbrain.plugins.tracebacks import located_error
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

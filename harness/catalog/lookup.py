@@ -40,17 +40,17 @@ from splitbrain.catalog.plugins import (
 from splitbrain.catalog.system_adapter import SystemAdapter
 from splitbrain.checkers.shared.adapter import CheckerAdapter
 from splitbrain.core.cluster_kind import ClusterKind
-from splitbrain.core.crash import located_error
 from splitbrain.core.errors import ContractError, HarnessError, UsageError
 from splitbrain.core.fault import FORMER_KINDS
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.nemesis import Nemesis
-from splitbrain.core.plugin_calls import call_plugin
-from splitbrain.core.role_systems import WithRoleSystems
 from splitbrain.core.roles import split_aim
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
 from splitbrain.deprecated.forwarding import former_argument
+from splitbrain.plugins.calls import call_plugin
+from splitbrain.plugins.role_systems import WithRoleSystems
+from splitbrain.plugins.tracebacks import located_error
 from splitbrain.references import names_object
 
 if TYPE_CHECKING:

@@ -11,8 +11,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING
 
-from splitbrain.core.crash import is_harness_module, located_error
 from splitbrain.core.errors import UsageError
+from splitbrain.core.plugin import is_harness_module
+from splitbrain.plugins.tracebacks import located_error
 from splitbrain.references import module_name_of, named_object, names_object
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from typing import Any
 
 from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS, WORKLOADS
 from splitbrain.core.errors import ContractError
-from splitbrain.core.plugin_adapter import AdapterWithFacts
 from splitbrain.core.system import System
+from splitbrain.plugins.adapter import AdapterWithFacts
 from splitbrain.references import declared_name, with_named_systems
 
 

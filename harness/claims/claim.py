@@ -10,7 +10,6 @@ from splitbrain import catalog
 from splitbrain.catalog.plugins import looks_like_file
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.findings import Needs, Symptom
-from splitbrain.core.passwords import passwords_in
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure
 from splitbrain.runs.batch import started
@@ -18,6 +17,7 @@ from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import is_attached
 from splitbrain.shrinking.attempts import attempt_of
+from splitbrain.util.passwords import passwords_in
 
 _OF_ACCESS = ("port", "user", "database", "tls", "emulated")
 

@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from splitbrain import catalog
+from splitbrain.analysis.suspects import SUSPECTS
 from splitbrain.claims.claim import Claim
 from splitbrain.claims.excerpts import log_excerpts, transcript
 from splitbrain.claims.passwords import mask_passwords
 from splitbrain.core.evidence import MACHINE, VERSION
 from splitbrain.core.guarantee import CheckedLevel, level_name
-from splitbrain.core.suspects import SUSPECTS
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.clues import clues_of, evidence_sections
 from splitbrain.report.explanation.what_happened import step_lines, what_happened

@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator, Sequence
 from math import inf
 
-from splitbrain.core.node_time import LogLine, NodeTime, log_lines
+from splitbrain.analysis.node_time import LogLine, NodeTime, log_lines
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.clues import window_of

@@ -13,8 +13,8 @@ from pathlib import Path
 from urllib.parse import quote, unquote
 
 from splitbrain.core.journal import FRAME, MAGIC, MARK
-from splitbrain.core.passwords import NAME, passwords_in
 from splitbrain.store import history_cache
+from splitbrain.util.passwords import NAME, passwords_in
 
 _BEFORE = rf"""(?:://[^/\s:]{{0,99}}:|(?i:{NAME})[\\"'\s=:,]{{1,40}})"""
 DISTINCT = 6

@@ -166,8 +166,8 @@ def check(
     as_json: bool,
 ) -> int:
     """Check stored runs, or histories from Jepsen, JSON, CSV and other files; - reads stdin."""
-    from splitbrain.core.resource_limits import Limits  # noqa: PLC0415
     from splitbrain.core.value import canonical  # noqa: PLC0415
+    from splitbrain.util.resource_limits import Limits  # noqa: PLC0415
     from splitbrain.verdicts.check import require_options  # noqa: PLC0415
     from splitbrain.verdicts.check_many import check_paths  # noqa: PLC0415
     from splitbrain.verdicts.options import CheckOptions  # noqa: PLC0415
@@ -237,7 +237,7 @@ def export(
     memory_mb: int | None,
 ) -> int:
     """Convert the history of a stored run or a file, for other checkers and tools."""
-    from splitbrain.core.resource_limits import Limits  # noqa: PLC0415
+    from splitbrain.util.resource_limits import Limits  # noqa: PLC0415
     from splitbrain.verdicts.check import export_history  # noqa: PLC0415
 
     if with_machine:
@@ -293,10 +293,10 @@ def show(
     The history in a FILE is checked first, as by `splitbrain check`. The summary of a hunt is shown
     with its tables.
     """
-    from splitbrain.core.resource_limits import Limits  # noqa: PLC0415
     from splitbrain.report.terminal.console import show_result  # noqa: PLC0415
     from splitbrain.store.reading import readable  # noqa: PLC0415
     from splitbrain.store.run_directory import find_run  # noqa: PLC0415
+    from splitbrain.util.resource_limits import Limits  # noqa: PLC0415
     from splitbrain.verdicts.check import check_path, show_path  # noqa: PLC0415
     from splitbrain.verdicts.options import CheckOptions  # noqa: PLC0415
 

@@ -71,7 +71,7 @@ def _report_error(error: BaseException) -> int:
         return say(usage_line(error), BAD_USAGE)
     if isinstance(error, HarnessError):
         return say(str(error), BAD_USAGE if isinstance(error, UsageError) else FAILED)
-    from splitbrain.core.plugin_calls import as_plugin_error  # noqa: PLC0415 - slow to import
+    from splitbrain.plugins.calls import as_plugin_error  # noqa: PLC0415 - slow to import
 
     if (mistake := as_plugin_error(error)) is not None:
         return say(str(mistake), BAD_USAGE)

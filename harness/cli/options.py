@@ -239,7 +239,7 @@ def plan_option(name: str, field: str, text: str, *, metavar: str | None = None)
 def _use_plugin_timeout(context: click.Context, _: object, timeout_s: float | None) -> float | None:
     """Apply the limit to the whole command, which loads plug-ins before it has a plan."""
     if timeout_s is not None:
-        from splitbrain.core.plugin_calls import with_timeout  # noqa: PLC0415 - slow to import
+        from splitbrain.plugins.calls import with_timeout  # noqa: PLC0415 - slow to import
 
         context.with_resource(with_timeout(timeout_s))
     return timeout_s

@@ -17,7 +17,7 @@ from click.core import ParameterSource
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
-from splitbrain.core.text_files import decoded, parsed_toml, read_settings
+from splitbrain.util.text_files import decoded, parsed_toml, read_settings
 
 OWN_FILE = "splitbrain.toml"
 SHARED_FILE = "pyproject.toml"

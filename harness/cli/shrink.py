@@ -116,8 +116,8 @@ def open_run(
 ) -> tuple[Path, Plan | None]:
     """Find a run, make sure that it is trusted, and enter the network of its cluster or another."""
     from splitbrain.cli.trust import trust_plans  # noqa: PLC0415
-    from splitbrain.core.resource_limits import USUAL, within  # noqa: PLC0415
     from splitbrain.store.run_directory import find_run, load_run  # noqa: PLC0415
+    from splitbrain.util.resource_limits import USUAL, within  # noqa: PLC0415
 
     path = find_run(store, name)
     with within(USUAL, path):

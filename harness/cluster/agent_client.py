@@ -18,8 +18,8 @@ from splitbrain.cluster.agent.program import python_arguments
 from splitbrain.cluster.clock_libraries import crash_library
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.host import Host
-from splitbrain.core.plugin_calls import supervision
 from splitbrain.core.value import Value
+from splitbrain.plugins.calls import supervision
 
 FOLDER = "/usr/local/lib/splitbrain"
 PRELOAD = f"{FOLDER}/clock_preload.so"

@@ -17,7 +17,6 @@ from splitbrain.cluster.agent.paths import LOGS
 from splitbrain.cluster.agent_client import AgentHost, NodeRefusedError, ask
 from splitbrain.cluster.layers import DaemonLayers, Hold, Target
 from splitbrain.cluster.parallel import on_nodes
-from splitbrain.core.crash import located_error
 from splitbrain.core.errors import (
     ESCAPES,
     ContractError,
@@ -26,10 +25,11 @@ from splitbrain.core.errors import (
     SetupError,
 )
 from splitbrain.core.host import Host
-from splitbrain.core.polling import pause_after, wait_until
 from splitbrain.core.start_order import awaited_daemons
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
+from splitbrain.plugins.tracebacks import located_error
+from splitbrain.util.polling import pause_after, wait_until
 
 logger = logging.getLogger(__name__)
 

@@ -25,9 +25,9 @@ from splitbrain.cluster.ssh.login import Login
 from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError
 from splitbrain.core.facets import Hosts
-from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
+from splitbrain.util.polling import tries
 
 OWN_FOLDERS = (
     "/run/splitbrain/",

@@ -44,7 +44,6 @@ from splitbrain.controller.start_up import StartUp
 from splitbrain.controller.stuck_agents import StuckAgents
 from splitbrain.controller.timing import Workers, timing_of
 from splitbrain.core.client import ClientFactory
-from splitbrain.core.crash import located_error
 from splitbrain.core.episode import failover_s
 from splitbrain.core.errors import (
     ESCAPES,
@@ -72,7 +71,14 @@ from splitbrain.core.journal import (
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.observed import OBSERVED
 from splitbrain.core.plugin import Rules, implemented
-from splitbrain.core.plugin_calls import (
+from splitbrain.core.run import Monitor, Plan
+from splitbrain.core.scenario import PLAYED, Played
+from splitbrain.core.schedule_validation import without_kinds
+from splitbrain.core.system import needed_packages, recovery_bound_s
+from splitbrain.core.value import Value
+from splitbrain.core.workload import Load, known_facts
+from splitbrain.coverage.traced_messages import traced_messages
+from splitbrain.plugins.calls import (
     Supervision,
     as_plugin_error,
     call_plugin,
@@ -80,14 +86,8 @@ from splitbrain.core.plugin_calls import (
     supervised,
     supervision,
 )
-from splitbrain.core.run import Monitor, Plan
-from splitbrain.core.scenario import PLAYED, Played
-from splitbrain.core.schedule_validation import without_kinds
-from splitbrain.core.system import needed_packages, recovery_bound_s
-from splitbrain.core.value import Value
-from splitbrain.core.watchdog import with_heartbeat
-from splitbrain.core.workload import Load, known_facts
-from splitbrain.coverage.traced_messages import traced_messages
+from splitbrain.plugins.tracebacks import located_error
+from splitbrain.plugins.watchdog import with_heartbeat
 from splitbrain.service.blocking import needed_groups
 from splitbrain.service.watch import ServiceWatch
 from splitbrain.store.run_directory import MemoryRun, RunDirectory

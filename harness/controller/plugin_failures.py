@@ -20,10 +20,10 @@ from dataclasses import dataclass, field
 
 from splitbrain.controller.clients.completion import one_line
 from splitbrain.controller.run_journal import RunJournal
-from splitbrain.core.crash import definition_location
 from splitbrain.core.errors import PluginError, PluginTimeoutError
 from splitbrain.core.gaps import Gap, GapKind
-from splitbrain.core.plugin_calls import supervision
+from splitbrain.plugins.calls import supervision
+from splitbrain.plugins.tracebacks import definition_location
 
 logger = logging.getLogger(__name__)
 

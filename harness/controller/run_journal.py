@@ -6,10 +6,10 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from splitbrain.analysis.controller_pause import pause_note
 from splitbrain.controller.control import Control
 from splitbrain.controller.timing import Timing
 from splitbrain.core.cluster import Cluster
-from splitbrain.core.controller_pause import pause_note
 from splitbrain.core.errors import HarnessError, StoreError
 from splitbrain.core.gaps import Gap
 from splitbrain.core.journal import ClockSample, FaultEvent, FaultState, Header, Note, Phase

@@ -13,13 +13,13 @@ from splitbrain.controller.timing import Timing, Workers
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
-from splitbrain.core.plugin_calls import allowing
-from splitbrain.core.polling import pause_after
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
 from splitbrain.generators import DONE, Invocation, limit, once, repeat, reserve, until_ok
+from splitbrain.plugins.calls import allowing
 from splitbrain.service.kinds import ATTEMPTS
+from splitbrain.util.polling import pause_after
 
 SETTLE_POLL_S = 0.1
 FINAL_LIMIT_S = 60.0

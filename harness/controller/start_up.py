@@ -15,7 +15,6 @@ from splitbrain.controller.clients.completion import one_line
 from splitbrain.controller.control import Control
 from splitbrain.controller.hosts import RunHosts, Specs
 from splitbrain.core.cluster import Cluster, can_mount
-from splitbrain.core.crash import step_error_text
 from splitbrain.core.errors import (
     DaemonStartError,
     HarnessError,
@@ -26,10 +25,11 @@ from splitbrain.core.errors import (
 )
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
-from splitbrain.core.plugin_calls import allowing, as_plugin_error
-from splitbrain.core.role_systems import parts_of
 from splitbrain.core.start_order import awaited_daemons
 from splitbrain.core.system import System
+from splitbrain.plugins.calls import allowing, as_plugin_error
+from splitbrain.plugins.role_systems import parts_of
+from splitbrain.plugins.tracebacks import step_error_text
 
 _PAUSE_S = 0.5
 _PATH = re.compile(r"(?<![\w/])(?:/[\w.+-]*\w){2,}")

@@ -30,10 +30,11 @@ from splitbrain.core.evidence import Message
 from splitbrain.core.facets import CallLater
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Header, Note
-from splitbrain.core.plugin_calls import call_plugin, is_users
-from splitbrain.core.simulated import WALL_NS, SimulatedCluster, client_cores, require_simulated
-from splitbrain.core.watchdog import Step
+from splitbrain.core.simulated import WALL_NS, SimulatedCluster, require_simulated
 from splitbrain.deprecated.clients import with_exchange
+from splitbrain.plugins.calls import call_plugin, is_users
+from splitbrain.plugins.simulated_clients import client_cores
+from splitbrain.plugins.watchdog import Step
 from splitbrain.store.journal_file import Journal
 
 Workers: TypeAlias = Interpreter | MultiprocessInterpreter | VirtualInterpreter

@@ -151,6 +151,11 @@ def implemented(bound: F) -> F | None:
     return None if inspect.isfunction(function) and function in _DEFAULTS else bound
 
 
+def is_harness_module(name: str) -> bool:
+    """Return whether a module is a part of splitbrain."""
+    return name.partition(".")[0] == "splitbrain"
+
+
 def unwrapped(plugin: object) -> Any:  # noqa: ANN401
     """Return the object that a user's class has created, without adapters."""
     inner = getattr(plugin, "__dict__", {}).get("__wrapped__")

@@ -8,7 +8,7 @@ steps, with the delays, losses, duplicates and torn writes of real networks, dis
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, NoReturn, Protocol, TypeAlias, runtime_checkable
 
 import msgspec
@@ -19,9 +19,8 @@ from splitbrain.core.evidence import Message
 from splitbrain.core.former_names import former_names
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
-from splitbrain.core.plugin import members_of, unwrapped
-from splitbrain.core.plugin_calls import guard
-from splitbrain.core.system import DaemonSpec, System
+from splitbrain.core.plugin import unwrapped
+from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 
 WALL_NS = 1_767_225_600_000_000_000
@@ -170,14 +169,6 @@ def require_simulated(system: object) -> Simulated:
             "I/O (`splitbrain manual simulator` says what that takes)"
         )
     return own
-
-
-def client_cores(system: object, vocabulary: Vocabulary, topology: Topology) -> ClientCoreFactory:
-    """Call a system's `client_core` under the same rules as its `client`."""
-    own, member = require_simulated(system), members_of(System)["client"]
-    return guard("system", own, replace(member, name="client_core"), own.client_core)(
-        vocabulary, topology
-    )
 
 
 def require_hosted(system: object) -> None:

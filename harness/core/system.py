@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Annotated, Protocol
 from msgspec import json
 
 from splitbrain.core.client import ClientFactory, with_addresses
-from splitbrain.core.crash import is_harness_module
 from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.evidence import Trace
 from splitbrain.core.former_names import former_names
@@ -28,6 +27,7 @@ from splitbrain.core.plugin import (
     class_name,
     derived,
     implemented,
+    is_harness_module,
     method,
     promises_of,
 )

@@ -15,13 +15,13 @@ from typing import NamedTuple
 
 import numpy as np
 
+from splitbrain.analysis.node_time import NodeTime, dated_lines
 from splitbrain.core.columns import CodedColumn, Integers
 from splitbrain.core.evidence import Evidence, Log, Message, Trace
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.history import OUTCOMES, History
-from splitbrain.core.node_time import NodeTime, dated_lines
-from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.value import Value, from_canonical
+from splitbrain.util.resource_limits import no_collection
 
 RUN_LIMIT = 2_000
 """Maximum number of behaviours per run."""

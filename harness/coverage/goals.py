@@ -7,15 +7,15 @@ from dataclasses import dataclass
 
 import msgspec
 
+from splitbrain.analysis.trace_events import Record, records_with
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Trace
 from splitbrain.core.fault import Condition
 from splitbrain.core.options import options_of
-from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.system import System
-from splitbrain.core.trace_events import Record, records_with
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import GOALS, Verdict
+from splitbrain.util.resource_limits import no_collection
 
 
 @no_collection()

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from splitbrain.analysis.node_time import NodeTime
+from splitbrain.analysis.trace_events import event_counts
 from splitbrain.core.evidence import Evidence, Message
-from splitbrain.core.node_time import NodeTime
-from splitbrain.core.trace_events import event_counts
 from splitbrain.coverage.behaviour import timed_pieces
 
 

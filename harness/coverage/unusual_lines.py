@@ -19,11 +19,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
+from splitbrain.analysis.node_time import LogLine, NodeTime, log_lines
 from splitbrain.core.clues import Clue, LogForms, OtherRuns, Window
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.core.node_time import LogLine, NodeTime, log_lines
 from splitbrain.coverage.behaviour import READ_LIMIT, masked
 
 SHOWN = 5

@@ -54,6 +54,12 @@ REGROUPED: Mapping[tuple[str, str], str] = {
     "json_lines json_operations parquet spreadsheet workbook",
     ("nemeses", "nemeses.schedules"): "by_role catch_up_schedule coincidence crash_loop_schedule "
     "damage_schedule drawing even_schedule failover_schedule varied_faults",
+    ("core", "plugins"): "watchdog role_systems",
+    ("core", "analysis"): "controller_pause file_damage node_time suspect_pauses suspects "
+    "trace_events",
+    ("core", "util"): "delta_debugging digits log_encodings passwords polling resource_limits "
+    "spill_file text_files",
+    ("core", "store"): "arrow parquet string_limits",
 }
 """By former and present package: the modules that moved from one to the other."""
 
@@ -79,6 +85,8 @@ MOVED: Mapping[str, str] = {
     "splitbrain.report.message_diagram": "splitbrain.report.messages.text",
     "splitbrain.report.message_scene": "splitbrain.report.messages.scene",
     "splitbrain.report.message_svg": "splitbrain.report.messages.svg",
+    "splitbrain.core.plugin_calls": "splitbrain.plugins.calls",
+    "splitbrain.core.crash": "splitbrain.plugins.tracebacks",
 }
 """Modules and packages that moved with all that they hold."""
 
@@ -119,7 +127,7 @@ MERGED: Mapping[str, str] = {
     "core.fault_targets": "nemeses.targets",
     "core.history": "core.from_frame",
     "core.names": "core.known_names core.listed_names",
-    "core.node_time": "core.dated_lines",
+    "analysis.node_time": "core.dated_lines",
     "core.run": "core.planned core.shrunk",
     "core.schedule_validation": "core.schedule_filter core.startable",
     "core.system": "core.recovery_bound",
@@ -183,7 +191,7 @@ MODULES: Mapping[str, tuple[str, ...]] = {
         "splitbrain.formats.imported",
     ),
     "splitbrain.foreign.judged": ("splitbrain.formats.export",),
-    "splitbrain.core.arrow_numbers": ("splitbrain.core.arrow",),
+    "splitbrain.core.arrow_numbers": ("splitbrain.store.arrow",),
     "splitbrain.core.interruption": ("splitbrain.signals",),
     "splitbrain.nemeses.complete": ("splitbrain.nemeses.adapter",),
     "splitbrain.nemeses.draw": ("splitbrain.nemeses.schedules.even_schedule",),
@@ -330,9 +338,9 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     },
     "splitbrain.core.conversation": _CONVERSATION,
     "splitbrain.core.crash": {
-        "said": "splitbrain.core.crash:error_text",
-        "told": "splitbrain.core.crash:client_error_text",
-        "where": "splitbrain.core.crash:located_error",
+        "said": "splitbrain.plugins.tracebacks:error_text",
+        "told": "splitbrain.plugins.tracebacks:client_error_text",
+        "where": "splitbrain.plugins.tracebacks:located_error",
     },
     "splitbrain.core.fault": {
         **_protocols("splitbrain.core.nemesis:Nemesis"),
@@ -371,7 +379,7 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     "splitbrain.generators.workers": _GENERATORS,
     f"{_SYSTEMS}.conversation": _CONVERSATION,
     f"{_TESTED}.databases.shared.database": {
-        "wait_until_settled": "splitbrain.core.polling:wait_until"
+        "wait_until_settled": "splitbrain.util.polling:wait_until"
     },
     f"{_TESTED}.node.store.anti_entropy": {"leaf_of": f"{_REFERENCE}.node.store.hash_tree:leaf_of"},
     f"{_REFERENCE}.raft": {"RaftSystem": f"{_REFERENCE}.raft.system:RaftSystem"},

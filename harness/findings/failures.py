@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from splitbrain.analysis.suspects import SUSPECTS
 from splitbrain.core.run import RunResult
-from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.verdict import Anomaly, Failure, Status, Verdict, found_anomalies
 from splitbrain.store.summary_file import UnknownGroup
 

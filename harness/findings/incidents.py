@@ -16,12 +16,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import mode
 
+from splitbrain.analysis.suspects import described, earliest, likeliest, period_of
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.findings import NeededFault, Symptom, Trigger, symptoms_of
 from splitbrain.core.observed import observed_in
 from splitbrain.core.run import RunResult
-from splitbrain.core.suspects import described, earliest, likeliest, period_of
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
 from splitbrain.findings.explained import accepted_as
 from splitbrain.findings.failures import failures_of, has_failed

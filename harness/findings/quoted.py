@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from splitbrain.analysis.suspects import earliest
 from splitbrain.core.run import RunResult
-from splitbrain.core.suspects import earliest
 from splitbrain.core.verdict import Anomaly, Failure, found_anomalies
 
 

@@ -14,11 +14,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from math import inf
 
+from splitbrain.analysis.suspects import Suspect, is_loss, nodes_of, suspects_of
 from splitbrain.core.effects import EFFECTS, LASTING, MILD, STOPPING, Effect
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.findings import OUTAGES, Trigger
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.suspects import Suspect, is_loss, nodes_of, suspects_of
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
 
 _ISOLATING = frozenset({Effect.CUTS_MESSAGES, Effect.PAUSES_PROCESS})

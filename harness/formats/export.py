@@ -16,13 +16,13 @@ from splitbrain.core.columns import missing, present_in
 from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.parquet import write_parquet
 from splitbrain.core.value import Value, canonical, from_canonical, quoted, quoted_value
 from splitbrain.formats.edn_value import NULL, TUPLE, write_edn
 from splitbrain.formats.header import COMMENT, Header, first_writes, unusual_facts
 from splitbrain.formats.pairing import NO_RESULT
 from splitbrain.formats.time_order import joins_logs
 from splitbrain.formats.transactions import MICRO_OPERATIONS, TRANSACTION, TRANSFER, is_transaction
+from splitbrain.store.parquet import write_parquet
 
 _KEYS_SHOWN = 10
 

@@ -22,13 +22,13 @@ from typing import NamedTuple
 import numpy as np
 
 from splitbrain.core.columns import Integers, indexes_of
-from splitbrain.core.digits import PART_BYTES, Letters, digits_in, numbers_at, runs_of
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.value import Value
 from splitbrain.formats.event import Event, EventType
 from splitbrain.formats.field_names import SeenFields
 from splitbrain.formats.polls import POLL
 from splitbrain.formats.transactions import MICRO_OPERATIONS, TRANSACTION
+from splitbrain.util.digits import PART_BYTES, Letters, digits_in, numbers_at, runs_of
 
 Read = Callable[[str, SeenFields], Event | None]
 """Reads the event of a line exactly, None for one of the nemesis; raises for invalid lines."""

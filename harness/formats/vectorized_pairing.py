@@ -33,7 +33,6 @@ from splitbrain.core.columns import (
 )
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, OPEN, History
-from splitbrain.core.resource_limits import give_back_memory
 from splitbrain.core.value import Value, canonical, from_canonical, same
 from splitbrain.formats.event_table import TYPES, EventTable
 from splitbrain.formats.key_values import KeyValueColumn
@@ -50,6 +49,7 @@ from splitbrain.formats.pairing import (
 )
 from splitbrain.formats.polls import PollColumn
 from splitbrain.formats.transactions import TRANSACTION, mismatch
+from splitbrain.util.resource_limits import give_back_memory
 
 Objects = NDArray[np.object_]
 

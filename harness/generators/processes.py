@@ -21,7 +21,6 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.core.crash import definition_location, located_error
 from splitbrain.core.errors import PluginError
 from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
 from splitbrain.core.names import did_you_mean
@@ -30,6 +29,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import require_value
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Step
+from splitbrain.plugins.tracebacks import definition_location, located_error
 
 SHORTEST_SLEEP_NS = 1_000_000
 """Time must pass in a loop that only sleeps, or a simulated run would never end."""

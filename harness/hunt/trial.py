@@ -13,10 +13,10 @@ from typing import TypeAlias
 import msgspec
 
 from splitbrain import catalog
+from splitbrain.analysis.controller_pause import starved_s
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
 from splitbrain.core.code_coverage import CodeCoverage
-from splitbrain.core.controller_pause import starved_s
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, PluginError, UsageError
 from splitbrain.core.evidence import VERSION

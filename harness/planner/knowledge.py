@@ -17,7 +17,6 @@ from msgspec import structs
 from splitbrain.controller.experiment import Experiment
 from splitbrain.core.effects import Effect
 from splitbrain.core.observed import FileOperation
-from splitbrain.core.role_systems import reports_leader
 from splitbrain.core.run import Plan
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
@@ -36,6 +35,7 @@ from splitbrain.planner.fault_kinds import (
 )
 from splitbrain.planner.situations import Situation, State
 from splitbrain.planner.times import Times, times_of
+from splitbrain.plugins.role_systems import reports_leader
 
 CRASH_POINT_ATTEMPTS = 2
 """A crash point that has missed so often, and never sprung, is dropped: each miss costs seconds."""

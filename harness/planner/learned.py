@@ -8,10 +8,10 @@ from statistics import median
 
 from splitbrain import catalog
 from splitbrain.core.episode import FAILOVER
-from splitbrain.core.role_systems import reports_leader
 from splitbrain.core.run import Plan
 from splitbrain.planner.design import Leadership, majority_of
 from splitbrain.planner.experience import Experience, file_of
+from splitbrain.plugins.role_systems import reports_leader
 from splitbrain.runs.preparation.prepare import failover_of
 
 

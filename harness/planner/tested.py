@@ -8,13 +8,13 @@ from statistics import median
 from splitbrain import catalog
 from splitbrain.core.operation import CAS, WRITE
 from splitbrain.core.plugin import implemented
-from splitbrain.core.role_systems import reports_leader
 from splitbrain.coverage.summary import REPORTED_LEADER, Tested
 from splitbrain.planner.design import Leadership, is_confirmed
 from splitbrain.planner.fault_kinds import FaultKind
 from splitbrain.planner.knowledge import Knowledge
 from splitbrain.planner.situations import situations_of
 from splitbrain.planner.weights import Weights
+from splitbrain.plugins.role_systems import reports_leader
 
 _POINTS_NAMED = 5
 """More names of file operations would not fit the line."""

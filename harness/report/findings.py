@@ -11,8 +11,8 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from splitbrain.analysis.suspects import SUSPECTS
 from splitbrain.core.findings import OUTAGES
-from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.summary import REPORTED_LEADER, UNKNOWN_DESIGN
 from splitbrain.report.code_coverage import code_text

@@ -21,17 +21,17 @@ from splitbrain.controller.evidence.stall_detector import reporting_stalls
 from splitbrain.controller.experiment import Experiment, RunOutcome
 from splitbrain.controller.hosts import FreshHosts, RunHosts
 from splitbrain.controller.lifecycle import Lifecycle
-from splitbrain.core.crash import located_error
 from splitbrain.core.errors import HarnessError, StoreError, UsageError
 from splitbrain.core.evidence import MACHINE, Evidence
 from splitbrain.core.journal import INTERRUPTED, Phase
-from splitbrain.core.plugin_calls import with_timeout
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.coverage.goals import goals_in, reached
+from splitbrain.plugins.calls import with_timeout
+from splitbrain.plugins.tracebacks import located_error
 from splitbrain.report.page import PAGE
 from splitbrain.runs.deadline import is_interrupted, time_is_up
 from splitbrain.runs.early_stop import early_stop, require_streamed

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import MACHINE
-from splitbrain.core.resource_limits import USUAL, within
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.store.result_file import result_if_readable
 from splitbrain.store.run_directory import OWN_MACHINE, load_run
+from splitbrain.util.resource_limits import USUAL, within
 from splitbrain.version import __version__
 
 _HASH_SHOWN = 8

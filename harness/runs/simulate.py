@@ -15,12 +15,12 @@ from splitbrain.controller.control import Control
 from splitbrain.controller.evidence.stall_detector import reporting_stalls
 from splitbrain.controller.experiment import RunOutcome
 from splitbrain.controller.lifecycle import Lifecycle
-from splitbrain.core.crash import located_error
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.plugin_calls import Supervision, supervised, supervision
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
+from splitbrain.plugins.calls import Supervision, supervised, supervision
+from splitbrain.plugins.tracebacks import located_error
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import lateness
 from splitbrain.runs.early_stop import early_stop, require_streamed

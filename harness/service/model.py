@@ -22,7 +22,6 @@ from functools import cached_property
 import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers, TransactionColumn
-from splitbrain.core.crash import is_programming_error
 from splitbrain.core.effects import MILD
 from splitbrain.core.evidence import CLIENTS, Evidence
 from splitbrain.core.fault_history import by_beginning, fault_lives
@@ -30,6 +29,7 @@ from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
 from splitbrain.core.operation import TXN
 from splitbrain.core.value import Value, from_canonical
+from splitbrain.plugins.tracebacks import is_programming_error
 from splitbrain.service.kinds import (
     ATTEMPTS,
     LEAST_FAILURES,

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from splitbrain import catalog
+from splitbrain.analysis.suspects import described, earliest, suspects_of
 from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.controller.control import Control
 from splitbrain.core.clues import LogForms
@@ -29,7 +30,6 @@ from splitbrain.core.places import pauses_in
 from splitbrain.core.plugin import unwrapped
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Played, Scenario
-from splitbrain.core.suspects import described, earliest, suspects_of
 from splitbrain.core.verdict import Anomaly, Status, found_anomalies
 from splitbrain.coverage.unusual_lines import log_forms
 from splitbrain.findings.incidents import Incident, incidents_of

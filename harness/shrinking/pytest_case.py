@@ -16,11 +16,11 @@ from splitbrain import catalog
 from splitbrain.checkers.shared.phrases import counted
 from splitbrain.cluster.vagrant.kind import PREFIX as VAGRANT
 from splitbrain.core.findings import Needs, Symptom
-from splitbrain.core.passwords import named_items, password_spans
 from splitbrain.core.run import DRAWINGS, Plan
 from splitbrain.core.value import Value
 from splitbrain.shrinking.python_source import INDENT, WIDTH, Expression, SourceWriter, literal
 from splitbrain.shrinking.recheck import required_runs
+from splitbrain.util.passwords import named_items, password_spans
 
 
 def function_name(symptom: Symptom) -> str:

@@ -9,7 +9,6 @@ import math
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from splitbrain.core.delta_debugging import reduced
 from splitbrain.core.fault import At, Fault
 from splitbrain.core.operation import Operation
 from splitbrain.core.run import LIMITS, Plan, PlannedOperation, RunResult, planned_of
@@ -26,6 +25,7 @@ from splitbrain.shrinking.plan_edits import (
     with_pause_after,
     with_round_times,
 )
+from splitbrain.util.delta_debugging import reduced
 
 LEAST_NODES = 3
 ROUNDS = 4

@@ -13,7 +13,6 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import OVERTIME
 from splitbrain.core.fault import BRANCH, Schedule
 from splitbrain.core.findings import Needs, Symptom, Tally, symptoms_of
-from splitbrain.core.resource_limits import USUAL, within
 from splitbrain.core.run import Monitor, Plan, RunResult, Shrunk, planned_of
 from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.simulated import OnlySimulated, require_hosted
@@ -35,6 +34,7 @@ from splitbrain.shrinking.shrinker import Shrinker
 from splitbrain.signals import collected_interrupts
 from splitbrain.store.needs_file import read_needs, write_needs
 from splitbrain.store.run_directory import load_run, resolved_of
+from splitbrain.util.resource_limits import USUAL, within
 from splitbrain.verdicts.check import show_path
 
 TIME_LIMIT_S = 50.0

@@ -10,9 +10,9 @@ from pickle import PickleBuffer
 import msgspec
 
 from splitbrain.core.encoded_dumps import EncodedDumps
-from splitbrain.core.spill_file import Shelf
 from splitbrain.core.value import Value
 from splitbrain.store.reading import JSON_LIMIT_BYTES, decode_json, read_regular
+from splitbrain.util.spill_file import Shelf
 
 DUMPS = "dumps.json"
 SHORT_BYTES = 4 * 1024 * 1024

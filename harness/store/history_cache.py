@@ -15,10 +15,10 @@ from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.evidence import Evidence, from_columns
 from splitbrain.core.history import OPEN, History
 from splitbrain.core.journal import decode_but_operations
-from splitbrain.core.parquet import read_parquet_parts, write_parquet_parts
 from splitbrain.core.value import Value
 from splitbrain.store.journal_file import mapped_journal
 from splitbrain.store.long_history import history_of
+from splitbrain.store.parquet import read_parquet_parts, write_parquet_parts
 
 NAME = "history.parquet"
 _PIECE_BYTES = 1 << 20

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.core.evidence import Log
-from splitbrain.core.log_encodings import AS_LATIN_1, log_text
 from splitbrain.store.reading import open_regular, readable
+from splitbrain.util.log_encodings import AS_LATIN_1, log_text
 
 TEXT_LIMIT_BYTES = 16 * 1024 * 1024
 """A log of up to this size is kept in memory."""

@@ -11,8 +11,8 @@ import numpy as np
 
 from splitbrain.core.columns import stacked
 from splitbrain.core.history import History, joined_history
-from splitbrain.core.resource_limits import give_back_memory
-from splitbrain.core.spill_file import Shelf
+from splitbrain.util.resource_limits import give_back_memory
+from splitbrain.util.spill_file import Shelf
 
 IN_MEMORY = 500_000
 """Histories of up to so many operations stay in memory."""

@@ -15,8 +15,8 @@ from typing import BinaryIO
 import msgspec
 
 from splitbrain.core.errors import UsageError
-from splitbrain.core.text_files import decoded, why_no_json
 from splitbrain.core.value import Value, require_value
+from splitbrain.util.text_files import decoded, why_no_json
 
 JSON_LIMIT_BYTES = 256 * 1024 * 1024
 LEVELS_AROUND = 16

@@ -17,12 +17,12 @@ from typing import Any, BinaryIO, overload
 
 import msgspec
 
+from splitbrain.analysis.trace_events import IndexedRecords, Record, event_of
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Trace
-from splitbrain.core.resource_limits import no_collection
-from splitbrain.core.trace_events import IndexedRecords, Record, event_of
 from splitbrain.core.value import DEPTH_LIMIT, Value
 from splitbrain.store.reading import decode_json, is_cut, open_regular, readable
+from splitbrain.util.resource_limits import no_collection
 
 BLOCK_BYTES = 256 * 1024
 """About so much of a file is decoded at once."""

@@ -17,7 +17,6 @@ from splitbrain.core.evidence import Evidence, MissingEvidence, from_history
 from splitbrain.core.history import History
 from splitbrain.core.journal import INTERRUPTED
 from splitbrain.core.names import did_you_mean
-from splitbrain.core.resource_limits import USUAL, Limits, within
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Verdict, valid
@@ -35,6 +34,7 @@ from splitbrain.store.result_file import (
     result_to_value,
 )
 from splitbrain.store.run_directory import RunDirectory, StoredRun, is_run, load_run
+from splitbrain.util.resource_limits import USUAL, Limits, within
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.chosen_model import has_own_state, require_model
 from splitbrain.verdicts.files.final_reads import with_final_facts

@@ -13,13 +13,13 @@ from dataclasses import replace
 
 from splitbrain.checkers.shared.compose import judging
 from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
-from splitbrain.core.resource_limits import no_collection
 from splitbrain.core.run import RunResult
-from splitbrain.core.spill_file import drop_mapped_pages
 from splitbrain.core.verdict import AppliedRule, Checker, Status, Verdict, valid, worst
 from splitbrain.findings.crash_signatures import with_logged_signatures
 from splitbrain.findings.explained import known_findings
 from splitbrain.signals import raise_noted
+from splitbrain.util.resource_limits import no_collection
+from splitbrain.util.spill_file import drop_mapped_pages
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.failed_plugins import first_mistake
 from splitbrain.verdicts.lost_evidence import stored_verdicts

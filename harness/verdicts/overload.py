@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from splitbrain.analysis.controller_pause import NS, starved_s
 from splitbrain.core.anomalies import anomaly_kind
-from splitbrain.core.controller_pause import NS, starved_s
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.gaps import GapKind, recorded_gaps

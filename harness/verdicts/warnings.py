@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from splitbrain.analysis.controller_pause import paused_load_s
 from splitbrain.checkers.every_run.faults import missed_faults
 from splitbrain.checkers.every_run.stats import ERROR_SHOWN, most_frequent_error
 from splitbrain.checkers.shared.findings import final_phase
-from splitbrain.core.controller_pause import paused_load_s
 from splitbrain.core.evidence import PLAN_WARNINGS, Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import INFO_CODE, OPEN

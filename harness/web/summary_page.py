@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote
 
+from splitbrain.analysis.suspects import SUSPECTS
 from splitbrain.core.errors import HarnessError
-from splitbrain.core.suspects import SUSPECTS
 from splitbrain.coverage.code_summary import CodeSummary
 from splitbrain.coverage.summary import Tested
 from splitbrain.findings.quoted import quoted_anomaly

@@ -11,10 +11,10 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 from splitbrain.core.client import ABSENT, CancelledOperationError, Fail, Info, Reply
-from splitbrain.core.crash import client_error_text
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.value import Value
+from splitbrain.plugins.tracebacks import client_error_text
 
 if TYPE_CHECKING:
     from splitbrain.event_loop import EventLoop

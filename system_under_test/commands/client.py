@@ -13,7 +13,6 @@ from splitbrain.core.client import Fail, Info, Ok, Reply, Sink
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.host import SHARED, Host
-from splitbrain.core.polling import tries
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.commands.assertions import (
     FILE,
@@ -26,6 +25,7 @@ from splitbrain.system_under_test.commands.assertions import (
 from splitbrain.system_under_test.commands.keeper import OUTPUT_LIMIT
 from splitbrain.system_under_test.commands.local_commands import LocalCommands
 from splitbrain.system_under_test.commands.templates import Command
+from splitbrain.util.polling import tries
 
 WATCH_S = 0.5
 _GREETING = re.compile(rb"Assertion output will be sent to: .*\n")

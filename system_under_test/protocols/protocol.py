@@ -12,13 +12,13 @@ from typing import Annotated, Any, ClassVar
 from msgspec import Meta
 
 from splitbrain.core.client import ClientFactory
-from splitbrain.core.crash import client_error_text
 from splitbrain.core.errors import UsageError
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implemented
 from splitbrain.core.system import DaemonSpec
+from splitbrain.plugins.tracebacks import client_error_text
 from splitbrain.system_under_test.client.address import Address
 from splitbrain.system_under_test.client.connected_client import Meaning, client_for
 from splitbrain.system_under_test.client.database_client import DatabaseClient

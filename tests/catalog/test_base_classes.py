@@ -34,8 +34,8 @@ from splitbrain.core import fault, system
 from splitbrain.core.errors import ContractError
 from splitbrain.core.operation import REGISTER
 from splitbrain.core.plugin import implemented
-from splitbrain.core.plugin_adapter import warnings_of
 from splitbrain.core.run import Plan
+from splitbrain.plugins.adapter import warnings_of
 from splitbrain.references import passing
 from splitbrain.runs.simulate import simulate
 from splitbrain.system_under_test.databases.etcd.system import Etcd

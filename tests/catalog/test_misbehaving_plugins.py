@@ -25,8 +25,8 @@ from splitbrain.core.evidence import from_history
 from splitbrain.core.exit_code import BAD_USAGE, INVALID, UNKNOWN, VALID, code_of
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.plugin import members_of
-from splitbrain.core.plugin_calls import with_timeout
 from splitbrain.core.run import Plan, RunResult
+from splitbrain.plugins.calls import with_timeout
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.simulate import simulate

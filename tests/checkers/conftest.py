@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from splitbrain.checkers.shared import compose
-from splitbrain.core.crash import located_error, own_frames
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.plugins.tracebacks import located_error, own_frames
 
 sys.path.insert(0, str(Path(__file__).parent))  # for the modules in this directory
 

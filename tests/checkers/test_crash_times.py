@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 from failing_runs import run
 
+from splitbrain.analysis.suspects import likeliest
 from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.core.evidence import Log
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.journal import Phase
-from splitbrain.core.suspects import likeliest
 
 SECOND = 10**9
 KILLS = [("kill", "n1", at * SECOND, (at + 1) * SECOND) for at in (2, 6, 10, 14, 18)]

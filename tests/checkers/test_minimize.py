@@ -15,12 +15,12 @@ from scaling import scaled
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checkers.shared.effects import Effects
 from splitbrain.checkers.shared.minimize import CALL_LIMIT, minimize
-from splitbrain.core.delta_debugging import reduced
 from splitbrain.core.evidence import Evidence, Need, from_history
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import same
 from splitbrain.core.verdict import Anomaly, Status, invalid, valid
+from splitbrain.util.delta_debugging import reduced
 
 # Two dumb judges by definition. Both allow each unknown operation to have happened or not; one
 # keeps "ended before the other began", the other the order of each session alone.

@@ -9,9 +9,9 @@ from dataclasses import replace
 import pytest
 from scaling import scaled
 
+from splitbrain.analysis.controller_pause import overload_note
 from splitbrain.checkers.every_run.outages import CHANCE
 from splitbrain.checkers.every_run.recovery import Recovery
-from splitbrain.core.controller_pause import overload_note
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.history import History
 from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase

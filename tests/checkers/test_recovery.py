@@ -6,13 +6,13 @@ from dataclasses import replace
 import pytest
 
 from splitbrain.checkers.every_run.recovery import Recovery
-from splitbrain.core.crash import client_error_text
 from splitbrain.core.evidence import Evidence, Trace
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
+from splitbrain.plugins.tracebacks import client_error_text
 
 S = 1_000_000_000
 HEALED = 20

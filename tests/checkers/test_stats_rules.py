@@ -9,17 +9,17 @@ import pytest
 from scaling import scaled
 from timed_runs import NODES, fault, ns, op, timed_run
 
+from splitbrain.analysis.controller_pause import pause_note
 from splitbrain.checkers.every_run.availability import Availability
 from splitbrain.checkers.every_run.faults import Faults, missed_faults
 from splitbrain.checkers.every_run.messages import Messages
 from splitbrain.checkers.every_run.stats import Stats, active_spans
-from splitbrain.core.controller_pause import pause_note
-from splitbrain.core.crash import client_error_text
 from splitbrain.core.evidence import OWN_CLIENTS, Message, Trace
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.gaps import GapKind
 from splitbrain.core.journal import FaultEvent
 from splitbrain.core.roles import ROLES
+from splitbrain.plugins.tracebacks import client_error_text
 
 PHASES = {"setup": 0, "main": 10, "heal": 30, "final": 31, "done": 40}
 

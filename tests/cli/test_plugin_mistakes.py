@@ -14,9 +14,9 @@ from splitbrain import catalog
 from splitbrain.controller.control import Control
 from splitbrain.controller.start_up import StartUp
 from splitbrain.core.errors import DaemonStartError, UsageError
-from splitbrain.core.plugin_calls import with_timeout
-from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec
+from splitbrain.plugins.calls import with_timeout
+from splitbrain.util.polling import wait_until
 
 DEADLINE_S = 180
 OWN = """

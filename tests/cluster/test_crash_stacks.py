@@ -14,8 +14,8 @@ from splitbrain.cluster import clock_libraries
 from splitbrain.cluster.agent import crash_stacks
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.evidence import Evidence, Log
-from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec
+from splitbrain.util.polling import tries
 
 pytestmark = pytest.mark.skipif(clock_libraries.compiler() is None, reason="there is no C compiler")
 

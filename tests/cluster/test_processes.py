@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 from splitbrain.cluster.agent import processes
-from splitbrain.core.polling import tries
+from splitbrain.util.polling import tries
 
 OUTLIVES_ITS_MAIN_THREAD = """
 import ctypes, fcntl, sys, threading, time

@@ -8,8 +8,8 @@ import pytest
 from msgspec import structs
 from sickly_store import BOUND_S, sickly_plan
 
+from splitbrain.analysis.controller_pause import NS, overload_note
 from splitbrain.checkers.every_run.recovery import Recovery
-from splitbrain.core.controller_pause import NS, overload_note
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Status, found_anomalies

@@ -16,9 +16,9 @@ from splitbrain.controller.evidence.observer import Observer, hub_of
 from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.facets import FileCorruption, FileTrap
 from splitbrain.core.observed import FileOperation, Observed
-from splitbrain.core.polling import tries
 from splitbrain.core.run import Plan
 from splitbrain.core.system import DaemonSpec, System
+from splitbrain.util.polling import tries
 
 PLAN = Plan(system="own", workload="register", observes=True)
 SYSTEM = System()

@@ -7,9 +7,9 @@ import threading
 
 import pytest
 
+from splitbrain.analysis.controller_pause import pause_note
 from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.controller.evidence.stall_detector import detecting_pauses
-from splitbrain.core.controller_pause import pause_note
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.journal import Phase

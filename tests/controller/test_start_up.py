@@ -14,9 +14,9 @@ from splitbrain.controller.control import Control
 from splitbrain.controller.start_up import StartUp, start_order
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Topology
-from splitbrain.core.role_systems import WithRoleSystems
 from splitbrain.core.roles import assigned
 from splitbrain.core.system import System
+from splitbrain.plugins.role_systems import WithRoleSystems
 
 ADDRESSES = {"n1": "127.0.0.1", "n2": "127.0.0.2", "n3": "127.0.0.3"}
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.catalog.plugins import load_reference
-from splitbrain.core.crash import located_error, own_frames
 from splitbrain.core.value import require_value
+from splitbrain.plugins.tracebacks import located_error, own_frames
 
 CODE = """
 import json

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.core import polling
+from splitbrain.util import polling
 
 
 class Clock:

@@ -2,10 +2,10 @@
 
 from types import SimpleNamespace
 
+from splitbrain.analysis.suspect_pauses import suspect_pauses
 from splitbrain.core.effects import Effect
 from splitbrain.core.findings import NeededFault, Needs, Tally
 from splitbrain.core.places import Pause
-from splitbrain.core.suspect_pauses import suspect_pauses
 
 MS = 1_000_000
 

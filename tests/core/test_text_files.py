@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.core.text_files import parsed_toml, why_no_json
+from splitbrain.util.text_files import parsed_toml, why_no_json
 
 
 @pytest.mark.parametrize(

@@ -15,8 +15,8 @@ from splitbrain.controller.background import in_background
 from splitbrain.core import system
 from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.plugin import members_of
-from splitbrain.core.plugin_calls import LONG_S, USUAL_S, Supervision, guard, supervised
-from splitbrain.core.watchdog import OverdueError, Step, TimeLimits, watched
+from splitbrain.plugins.calls import LONG_S, USUAL_S, Supervision, guard, supervised
+from splitbrain.plugins.watchdog import OverdueError, Step, TimeLimits, watched
 
 MEMBERS = members_of(system.System)
 
@@ -121,7 +121,7 @@ def test_a_stop_ends_a_call_without_blaming_it(monkeypatch: pytest.MonkeyPatch) 
         def install(self) -> None:
             threading.Event().wait(DEADLINE_S)
 
-    monkeypatch.setattr("splitbrain.core.plugin_calls.STOP_GRACE_S", 0.1)
+    monkeypatch.setattr("splitbrain.plugins.calls.STOP_GRACE_S", 0.1)
     blamed: list[object] = []
     stopped = Supervision(is_stopped=lambda: True, report=blamed.append)
     with supervised(stopped), pytest.raises(InterruptedRunError, match=r"System\.install had not"):

@@ -6,7 +6,7 @@ import random
 
 import numpy as np
 
-from splitbrain.core.digits import digits_in, numbers_at, runs_of
+from splitbrain.util.digits import digits_in, numbers_at, runs_of
 
 
 def test_numbers_are_exact_or_refused():

@@ -13,11 +13,11 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from scaling import scaled
 
-from splitbrain.core import arrow, parquet
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.formats import read_history, write_history
+from splitbrain.store import arrow, parquet
 
 texts = st.text(max_size=4).filter(lambda text: not any("\ud800" <= c <= "\udfff" for c in text))
 scalars = st.one_of(

@@ -13,10 +13,10 @@ from small_histories import KEYS_ALIKE, REGISTER, small_histories
 from splitbrain import catalog
 from splitbrain.core.evidence import Need, from_history
 from splitbrain.core.history import History
-from splitbrain.core.parquet import write_parquet
 from splitbrain.core.verdict import Status
 from splitbrain.formats import read_history, write_history
 from splitbrain.formats.export import WRITERS
+from splitbrain.store.parquet import write_parquet
 from splitbrain.verdicts.check import CheckOptions, check_path, export_history
 from splitbrain.verdicts.judge import judge_all
 

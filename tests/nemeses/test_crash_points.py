@@ -14,8 +14,8 @@ from splitbrain.cluster.agent.files.open_files import MAPPED, POLLED
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.controller.evidence.observer import Observer
 from splitbrain.core.observed import Observed
-from splitbrain.core.polling import tries
 from splitbrain.core.run import Plan
+from splitbrain.util.polling import tries
 
 PRELUDE = """
 import ctypes, itertools, mmap, os, struct, sys, time, uuid

@@ -12,8 +12,8 @@ from splitbrain import catalog
 from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.errors import HarnessError, NotInjectedYetError, UsageError
 from splitbrain.core.fault import At, Fault, Injection, ResolvedFault
-from splitbrain.core.polling import tries
 from splitbrain.core.system import System
+from splitbrain.util.polling import tries
 
 GOFAIL = f"""
 import http.server

@@ -22,9 +22,9 @@ from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.facets import Skew, ThreadPause
 from splitbrain.core.fault import At, Fault
-from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec
 from splitbrain.symbols.program import read_program
+from splitbrain.util.polling import tries
 
 RACE, REPORT = (f"counter.c:{line_of(text)}" for text in ("the race", "the report"))
 PID = (
@@ -85,7 +85,7 @@ finally:
 ALWAYS_DUE = """
 import subprocess
 from splitbrain.cluster.agent.ptrace import tracer
-from splitbrain.core.polling import tries
+from splitbrain.util.polling import tries
 daemon = subprocess.Popen(["sleep", "60"])
 try:
     own = tracer.Tracer(lambda: {daemon.pid: "own"})

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.core.polling import wait_until
+from splitbrain.util.polling import wait_until
 
 MAKE = """#!/bin/sh
 echo "$1" >>calls

@@ -11,8 +11,8 @@ from splitbrain.catalog.system_adapter import SystemAdapter
 from splitbrain.cli.main import run_command
 from splitbrain.core.errors import ContractError
 from splitbrain.core.plugin import implemented
-from splitbrain.core.plugin_adapter import warnings_of
 from splitbrain.core.run import Plan
+from splitbrain.plugins.adapter import warnings_of
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate

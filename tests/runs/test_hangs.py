@@ -18,11 +18,11 @@ from splitbrain.controller import stuck_agents
 from splitbrain.controller.background import in_background
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.fault import After, At, Fault, Schedule
-from splitbrain.core.polling import tries
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.util.polling import tries
 
 DURABLE = f"{Path(__file__).parents[1]}/testdata/plugins/durable.py:Durable"
 DEADLINE_S = 120

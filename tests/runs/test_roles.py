@@ -6,9 +6,9 @@ import pytest
 
 from splitbrain import At, DaemonSpec, Fault, Role, Schedule
 from splitbrain.core.errors import UsageError
-from splitbrain.core.plugin_adapter import warnings_of
 from splitbrain.core.roles import assigned, recorded_roles, roles_from
 from splitbrain.hunt.plans import plan_in_turn, plans_of
+from splitbrain.plugins.adapter import warnings_of
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
 

@@ -11,8 +11,8 @@ from one_daemon import output
 
 from splitbrain.core.errors import NotInjectedYetError, StillInjectingError
 from splitbrain.core.facets import ThreadPause
-from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec
+from splitbrain.util.polling import tries
 
 _ARGV = ("/opt/counter", "/var/lib/counter")
 _LIMIT_S = 120.0

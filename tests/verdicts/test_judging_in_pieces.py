@@ -24,14 +24,12 @@ from splitbrain.checkers.replicas.convergence import Convergence
 from splitbrain.checkers.replicas.dump import Dumps
 from splitbrain.checkers.shared import key_batches
 from splitbrain.core import history as history_module
-from splitbrain.core import parquet
 from splitbrain.core.encoded_dumps import EncodedDumps
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.evidence import Evidence, from_history
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import History, history_parts
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.resource_limits import TIME_S, Limits
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Anomaly, Status
 from splitbrain.coverage import behaviour
@@ -45,11 +43,12 @@ from splitbrain.report.page.events import events
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate
-from splitbrain.store import dump_file, long_history, trace_file
+from splitbrain.store import dump_file, long_history, parquet, trace_file
 from splitbrain.store.history_cache import read_columns
 from splitbrain.store.run_directory import RunDirectory, load_run
 from splitbrain.system_under_test.reference.node.store import core as store_core
 from splitbrain.system_under_test.reference.store.system import StoreSystem
+from splitbrain.util.resource_limits import TIME_S, Limits
 from splitbrain.verdicts.judge import judge_all
 
 SIMULATED = Plan(system="raft", workload="register", cluster="sim", time_limit_s=2.0, seed=1)

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from timed_runs import fault, ns, op, timed_run
 
-from splitbrain.core.controller_pause import overload_note
+from splitbrain.analysis.controller_pause import overload_note
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Phase
 from splitbrain.core.verdict import Anomaly, invalid

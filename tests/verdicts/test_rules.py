@@ -12,9 +12,9 @@ import pytest
 from same_verdicts import is_untouched, require_same_verdicts
 from timed_runs import fault, op, timed_run
 
+from splitbrain.analysis.controller_pause import overload_note
 from splitbrain.cli.main import run_command
 from splitbrain.core.anomalies import ANOMALIES
-from splitbrain.core.controller_pause import overload_note
 from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, Need
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.guarantee import UNPROMISED

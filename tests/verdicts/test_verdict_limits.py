@@ -20,7 +20,6 @@ from splitbrain.core.evidence import (
 )
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.guarantee import UNPROMISED
-from splitbrain.core.resource_limits import Limits
 from splitbrain.core.verdict import (
     Anomaly,
     Failure,
@@ -31,6 +30,7 @@ from splitbrain.core.verdict import (
     valid,
 )
 from splitbrain.store.result_file import result_from_value
+from splitbrain.util.resource_limits import Limits
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.judge import judge_all, judge_run
 from splitbrain.verdicts.lost_evidence import (

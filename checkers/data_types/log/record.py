@@ -25,9 +25,9 @@ from splitbrain.core.columns import (
     missing,
     narrow,
 )
-from splitbrain.core.digits import digits_in, numbers_at, runs_of
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, canonical, from_canonical
+from splitbrain.util.digits import digits_in, numbers_at, runs_of
 
 _TEXTS_AT_ONCE = 1000
 

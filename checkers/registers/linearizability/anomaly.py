@@ -34,11 +34,11 @@ from splitbrain.checkers.shared.observations import (
     without_end,
 )
 from splitbrain.checkers.shared.phrases import Phrases, listed, shown
-from splitbrain.core.delta_debugging import reduced
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly
+from splitbrain.util.delta_debugging import reduced
 
 _CONFIGURATIONS = 150_000
 """Limit on the configurations that the search for few operations visits for one key (seconds)."""

@@ -17,10 +17,10 @@ from typing import Any
 
 from splitbrain.checkers.registers.models import Model, State
 from splitbrain.checkers.shared.observations import end_of
-from splitbrain.core.crash import located_error
 from splitbrain.core.errors import CheckerError
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value
+from splitbrain.plugins.tracebacks import located_error
 
 _CONFIGURATION_BYTES = 400
 """Approximate memory of a configuration."""

@@ -27,7 +27,7 @@ from splitbrain.cluster.programs import run_program, run_tool, try_tool
 from splitbrain.core.errors import DaemonStartError, SetupError, UsageError
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.roles import Roles, roles_from
-from splitbrain.core.text_files import read_settings
+from splitbrain.util.text_files import read_settings
 
 _PROGRAMS = (("docker", "compose"), ("docker-compose",), ("podman", "compose"))
 _LIMIT_S = 60.0

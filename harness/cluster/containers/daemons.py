@@ -19,9 +19,9 @@ from splitbrain.cluster.containers.own_data import outlives_run
 from splitbrain.cluster.containers.readiness import lack_of, ready_limit_s
 from splitbrain.cluster.daemons import AgentDaemons
 from splitbrain.core.errors import DaemonStartError, HarnessError
-from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
+from splitbrain.util.polling import wait_until
 
 logger = logging.getLogger(__name__)
 progress = logging.getLogger("splitbrain.progress")

@@ -27,8 +27,8 @@ import msgspec
 from splitbrain.cluster.agent.paths import read_json
 from splitbrain.cluster.agent.processes import Daemon, kill_all
 from splitbrain.core.errors import HarnessError, SetupError
-from splitbrain.core.polling import tries
 from splitbrain.core.value import Value
+from splitbrain.util.polling import tries
 
 _LIMIT_S = 60.0
 _UNIX = "unix://"

@@ -30,7 +30,7 @@ from splitbrain.cluster.local_agent import (
 )
 from splitbrain.core.errors import RemoteError, SetupError
 from splitbrain.core.host import SHARED, Completed
-from splitbrain.core.polling import tries
+from splitbrain.util.polling import tries
 
 OUTPUT = "/dev/stdout"
 """The path of what a container writes to its standard streams."""

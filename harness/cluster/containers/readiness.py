@@ -10,7 +10,7 @@ from splitbrain.cluster.agent.network.listener import is_listening
 from splitbrain.cluster.containers.engine import Container, Engine, EngineError
 from splitbrain.cluster.containers.services import Services, is_idle, is_job, is_kept_running
 from splitbrain.core.errors import DaemonStartError
-from splitbrain.core.polling import wait_until
+from splitbrain.util.polling import wait_until
 
 progress = logging.getLogger("splitbrain.progress")
 

@@ -23,9 +23,9 @@ from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
 from splitbrain.core.host import Topology
-from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
+from splitbrain.util.polling import wait_until
 
 logger = logging.getLogger(__name__)
 

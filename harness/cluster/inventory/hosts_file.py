@@ -28,7 +28,7 @@ from splitbrain.cluster.ssh.known_hosts import known_keys
 from splitbrain.cluster.ssh.login import Login, public_key
 from splitbrain.cluster.ssh.passwords import Sudo, secret
 from splitbrain.core.errors import UsageError
-from splitbrain.core.text_files import decoded, parsed_toml, read_settings
+from splitbrain.util.text_files import decoded, parsed_toml, read_settings
 
 NODE_LIMIT = 50
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")

@@ -35,9 +35,9 @@ from splitbrain.core.errors import (
     UsageError,
 )
 from splitbrain.core.host import Topology
-from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
+from splitbrain.util.polling import tries
 
 logger = logging.getLogger(__name__)
 progress = logging.getLogger("splitbrain.progress")

@@ -31,7 +31,7 @@ from splitbrain.cluster.ssh.transport import SharedTransport
 from splitbrain.cluster.vagrant.acceleration import EMULATED_PACE
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
 from splitbrain.core.errors import SetupError
-from splitbrain.core.polling import tries
+from splitbrain.util.polling import tries
 
 ROSTER = "roster.json"
 LOGIN_LIMIT_S = 300.0

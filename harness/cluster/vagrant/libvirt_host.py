@@ -21,8 +21,8 @@ from splitbrain.cluster.agent.tool import errors_as, start_detached, wait_until
 from splitbrain.cluster.embedded.network_namespace import closing, moved_to
 from splitbrain.cluster.programs import output_tail
 from splitbrain.core.errors import SetupError
-from splitbrain.core.polling import tries
 from splitbrain.linux import children_of
+from splitbrain.util.polling import tries
 
 READY_LIMIT_S = 60.0
 _DEATH_LIMIT_S = 15.0

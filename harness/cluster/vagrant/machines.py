@@ -15,7 +15,7 @@ from splitbrain.cluster.vagrant.kind import NODE_LIMIT
 from splitbrain.cluster.vagrant.libvirt_host import LibvirtHost
 from splitbrain.cluster.vagrant.settings import LIBVIRT_URI, VIRTUALBOX
 from splitbrain.core.errors import SetupError
-from splitbrain.core.polling import tries
+from splitbrain.util.polling import tries
 
 NETWORK = "splitbrain"
 BRIDGE = "splitbrain0"

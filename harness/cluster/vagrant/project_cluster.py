@@ -34,9 +34,9 @@ from splitbrain.cluster.vagrant.virtual_cluster import VirtualCluster
 from splitbrain.core.cluster_kind import Examined
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Topology
-from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
+from splitbrain.util.polling import tries
 
 _CONNECT_LIMIT_S = 5.0
 _POLL_S = 1.0

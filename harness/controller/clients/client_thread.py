@@ -14,10 +14,10 @@ from splitbrain.controller.clients.awaited_client import blocking
 from splitbrain.controller.clients.completion import completion, observation, raised
 from splitbrain.controller.clients.wake_up import WakeUp
 from splitbrain.core.client import Client, ClientFactory, Fail, Info, Ok, Reply, Sink, Streaming
-from splitbrain.core.crash import BAD_REPLY
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.journal import Complete, Note, Observe
 from splitbrain.core.value import Value
+from splitbrain.plugins.tracebacks import BAD_REPLY
 
 CLOSE_LIMIT_S = 5.0
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from splitbrain.core.client import Fail, Info, Ok
-from splitbrain.core.crash import BAD_REPLY, client_error_text
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Complete, Note, Observe, encode
 from splitbrain.core.value import Value, require_value
+from splitbrain.plugins.tracebacks import BAD_REPLY, client_error_text
 
 ERROR_LIMIT = 1000
 _INT64: Final = range(-(2**63), 2**63)

@@ -14,12 +14,12 @@ from typing import Any, Final, cast
 
 from splitbrain.controller.clients.completion import one_line, unknown
 from splitbrain.core.client import ABSENT, READS
-from splitbrain.core.crash import definition_location, located_error
 from splitbrain.core.errors import ESCAPES, ContractError, HarnessError, PluginError, UsageError
 from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
 from splitbrain.core.journal import LATE_REPLY, Complete, Invoke, Note, encode
 from splitbrain.core.operation import Outcome
 from splitbrain.core.value import Value, canonical, require_value
+from splitbrain.plugins.tracebacks import definition_location, located_error
 from splitbrain.store.journal_file import Journal
 
 FIRST_PAUSE_S = 0.001

@@ -22,7 +22,7 @@ from splitbrain.core.client import ClientFactory
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Complete, Note, Observe
-from splitbrain.core.watchdog import Step
+from splitbrain.plugins.watchdog import Step
 from splitbrain.store.journal_file import Journal
 
 ABANDONED_LIMIT = 1000

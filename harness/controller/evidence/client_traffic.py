@@ -8,8 +8,8 @@ from contextlib import ExitStack
 
 from splitbrain.controller.experiment import Experiment
 from splitbrain.core.observed import REACHED
-from splitbrain.core.role_systems import reports_leader
 from splitbrain.core.value import Value
+from splitbrain.plugins.role_systems import reports_leader
 
 logger = logging.getLogger(__name__)
 

@@ -19,12 +19,12 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, ExpectedLog, Log, Trace
 from splitbrain.core.fault import Schedule
 from splitbrain.core.gaps import Gap, GapKind
-from splitbrain.core.log_encodings import without_utf_16
 from splitbrain.core.plugin import implemented
 from splitbrain.core.system import DaemonSpec, System, compares_replicas
 from splitbrain.core.value import Value
 from splitbrain.store.log_file import TEXT_LIMIT_BYTES, log_of
 from splitbrain.store.run_directory import TRACE_LIMIT_BYTES
+from splitbrain.util.log_encodings import without_utf_16
 
 _NO_LOGIN = "splitbrain logs in to attached hosts only if their inventory allows `faults`"
 

@@ -21,9 +21,9 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.facets import Testbed
 from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.role_systems import reports_leader
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
+from splitbrain.plugins.role_systems import reports_leader
 
 Heard = Mapping[str, Mapping[str, Sequence[int]]]
 """receiver -> sender -> the packets and bytes of the last moments."""

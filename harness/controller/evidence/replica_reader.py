@@ -13,12 +13,12 @@ from functools import partial
 import msgspec
 
 from splitbrain.controller.clients.completion import one_line
-from splitbrain.core.crash import client_error_text
 from splitbrain.core.host import Topology
-from splitbrain.core.plugin_calls import call_plugin
 from splitbrain.core.replica import NodeReadings, Reading, Replica, by_part, conflicts, differ
 from splitbrain.core.system import System
 from splitbrain.core.value import Value, require_value
+from splitbrain.plugins.calls import call_plugin
+from splitbrain.plugins.tracebacks import client_error_text
 
 LAG_S = 2.0
 """How long to wait for a replica that lags or does not answer; then it is left out."""

@@ -11,8 +11,8 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from types import FrameType
 
+from splitbrain.analysis.controller_pause import NS, overload_note
 from splitbrain.controller.background import repeating
-from splitbrain.core.controller_pause import NS, overload_note
 from splitbrain.core.journal import Note
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.machine_load import Load, Sample, sample

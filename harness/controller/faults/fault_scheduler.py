@@ -38,7 +38,6 @@ from msgspec import structs
 from splitbrain.controller.clients.completion import one_line
 from splitbrain.controller.faults.conditions import Watch
 from splitbrain.controller.faults.effect_recorder import EffectRecorder
-from splitbrain.core.crash import located_error
 from splitbrain.core.effects import Effect, declared_effects
 from splitbrain.core.errors import (
     HarnessError,
@@ -68,9 +67,10 @@ from splitbrain.core.fault import (
 from splitbrain.core.journal import FaultEvent, FaultState, Note
 from splitbrain.core.nemesis import LAYERED, Nemesis, resolved_by
 from splitbrain.core.plugin import Rules
-from splitbrain.core.plugin_calls import as_plugin_error, is_users, supervision
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.plugins.calls import as_plugin_error, is_users, supervision
+from splitbrain.plugins.tracebacks import located_error
 from splitbrain.store.journal_file import Journal
 
 POLL_S = 0.05

@@ -11,9 +11,9 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import ESCAPES
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
-from splitbrain.core.polling import tries
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
+from splitbrain.util.polling import tries
 
 _VERSION_LIMIT_S = 10.0
 _POLL_S = 0.1

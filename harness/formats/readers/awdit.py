@@ -31,7 +31,6 @@ from splitbrain.core.columns import (
     order_by,
     taken,
 )
-from splitbrain.core.digits import Letters
 from splitbrain.core.history import FAIL_CODE, OK_CODE, History
 from splitbrain.core.value import quoted
 from splitbrain.formats.field_names import SeenFields
@@ -39,6 +38,7 @@ from splitbrain.formats.line_kinds import integers_in
 from splitbrain.formats.lines import blocks, refuse, text_of
 from splitbrain.formats.pairing import Paired
 from splitbrain.formats.transactions import TRANSACTION
+from splitbrain.util.digits import Letters
 
 MICRO_OPERATION = re.compile(r"\s*([rw])\s+(\d+)\s+(\d+)\s*")
 PLUME = re.compile(

@@ -25,7 +25,6 @@ from typing import Any, Literal
 import msgspec
 
 from splitbrain.core.errors import MalformedHistoryError
-from splitbrain.core.text_files import why_no_json
 from splitbrain.core.value import Value, quoted, quoted_value, require_value
 from splitbrain.formats.event import Event, event_of
 from splitbrain.formats.event_table import EventTable
@@ -40,6 +39,7 @@ from splitbrain.formats.header import START as HEADER
 from splitbrain.formats.lines import blocks, lines, refuse, require_shallow, text_of
 from splitbrain.formats.similar_lines import SimilarLines
 from splitbrain.formats.transactions import with_name
+from splitbrain.util.text_files import why_no_json
 
 _REASON_SHOWN = 120
 _FIELDS_COUNTED = 20

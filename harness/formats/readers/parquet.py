@@ -6,11 +6,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from splitbrain.core.columns import coded
-from splitbrain.core.parquet import read_parquet, unknown_columns, unknown_values
 from splitbrain.core.value import quoted_value
 from splitbrain.formats.field_names import SeenFields
 from splitbrain.formats.imported import HELD_AT_FIRST, Assumption, Imported, Topic
 from splitbrain.formats.lines import refuse
+from splitbrain.store.parquet import read_parquet, unknown_columns, unknown_values
 
 
 def parquet_history(path: Path, seen: SeenFields) -> Imported:

@@ -15,11 +15,11 @@ import dask.config
 from distributed import Client, Future, Security
 from distributed.scheduler import KilledWorker
 
-from splitbrain.core.crash import error_text
 from splitbrain.core.errors import UsageError
 from splitbrain.parallel.calls.dask_worker import execute_on_worker
 from splitbrain.parallel.calls.job import Executor, ExecutorLostError, Job, WorkerDiedError, failed
 from splitbrain.parallel.calls.origin import Installed, difference, installed, origin_of
+from splitbrain.plugins.tracebacks import error_text
 
 CONNECT_S = 30.0
 WORKERS_S = 60.0

@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, ParamSpec, TypeVar
 
-from splitbrain.core.crash import error_text
 from splitbrain.core.errors import HarnessError
+from splitbrain.plugins.tracebacks import error_text
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -21,13 +21,13 @@ from uuid import uuid4
 from distributed import Client, Worker, secede
 
 from splitbrain.controller.background import in_background
-from splitbrain.core.crash import error_text
 from splitbrain.core.errors import HarnessError
 from splitbrain.parallel.calls.dask_executor import COUNT_S, LEAVE_S, connected
 from splitbrain.parallel.calls.job import ExecutorLostError
 from splitbrain.parallel.calls.origin import difference, installed
 from splitbrain.parallel.clusters.machine import Machine, Report
 from splitbrain.parallel.clusters.received_files import receive
+from splitbrain.plugins.tracebacks import error_text
 
 POLL_S = 0.25
 LEASE_S = 60.0

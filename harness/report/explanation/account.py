@@ -15,13 +15,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from splitbrain.analysis.node_time import LogLine, NodeTime, log_lines
+from splitbrain.analysis.suspect_pauses import suspect_pauses
+from splitbrain.analysis.suspects import is_loss, likeliest
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife, by_beginning, fault_lives
-from splitbrain.core.node_time import LogLine, NodeTime, log_lines
 from splitbrain.core.operation import Operation
 from splitbrain.core.places import Pause, pauses_in
-from splitbrain.core.suspect_pauses import suspect_pauses
-from splitbrain.core.suspects import is_loss, likeliest
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.durations import moment_text
 from splitbrain.report.explanation.fault_effect import fault_name

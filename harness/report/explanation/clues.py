@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.analysis.file_damage import file_damage
+from splitbrain.analysis.suspects import likeliest, nodes_of, period_of, suspects_of
 from splitbrain.core.clues import Clue, Clues, OtherRuns, Window
 from splitbrain.core.evidence import OLD_DATA, Evidence
 from splitbrain.core.fault_history import FaultLife, fault_lives
-from splitbrain.core.file_damage import file_damage
-from splitbrain.core.suspects import likeliest, nodes_of, period_of, suspects_of
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.durations import moment_text
 from splitbrain.report.explanation.what_happened import HEADING

@@ -11,11 +11,11 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
+from splitbrain.analysis.node_time import NodeTime, dated_lines
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.fault_history import FaultLife, nodes_hit
 from splitbrain.core.leader_notes import named_leaders
-from splitbrain.core.node_time import NodeTime, dated_lines
 from splitbrain.core.value import Value
 
 LEADER_LINES = (

@@ -21,11 +21,11 @@ from enum import StrEnum
 from itertools import chain
 from math import inf
 
+from splitbrain.analysis.suspects import is_loss, nodes_of
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.operation import Operation
 from splitbrain.core.places import Pause, place_text
-from splitbrain.core.suspects import is_loss, nodes_of
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.durations import NS_PER_S, duration_text

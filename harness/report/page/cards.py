@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from splitbrain.analysis.suspects import SUSPECTS
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, LegalOrder
 from splitbrain.report.explanation.clues import clue_sections

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from splitbrain.analysis.node_time import NodeTime
+from splitbrain.analysis.trace_events import event_counts, event_of, records_with
 from splitbrain.core.evidence import Evidence, Trace
-from splitbrain.core.node_time import NodeTime
-from splitbrain.core.trace_events import event_counts, event_of, records_with
 from splitbrain.core.value import Value
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.fault_effect import healing_text, hit_text

@@ -10,11 +10,11 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
+from splitbrain.analysis.node_time import NodeTime
 from splitbrain.core.columns import Integers
 from splitbrain.core.evidence import Evidence, Message
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.history import OPEN, History
-from splitbrain.core.node_time import NodeTime
 from splitbrain.core.roles import recorded_roles
 from splitbrain.core.run import RunResult
 from splitbrain.core.value import Value

@@ -9,12 +9,12 @@ from pathlib import Path
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from splitbrain.analysis.suspects import SUSPECTS
 from splitbrain.core.clues import Clues
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.operation import Operation
 from splitbrain.core.run import MinimalHistory
-from splitbrain.core.suspects import SUSPECTS
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.commands import command_line, command_to_repeat
 from splitbrain.report.durations import NS_PER_MS, duration_text

@@ -37,13 +37,13 @@ from splitbrain.core.evidence import MACHINE
 from splitbrain.core.fault import Schedule
 from splitbrain.core.journal import Header, Phase
 from splitbrain.core.plugin import implemented
-from splitbrain.core.plugin_calls import is_users
 from splitbrain.core.run import Monitor, Plan, Progress
 from splitbrain.core.system import needed_packages
 from splitbrain.core.value import Value
 from splitbrain.nemeses.branch import Branch
 from splitbrain.nemeses.upgrade import Upgrade
 from splitbrain.parallel.calls.origin import plugin_files, require_relative, write_files
+from splitbrain.plugins.calls import is_users
 from splitbrain.runs.emulator.guest import (
     FILES,
     OUTCOME,

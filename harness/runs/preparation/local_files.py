@@ -11,12 +11,12 @@ from splitbrain import catalog
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.core.cluster import Cluster, can_mount, daemons_of
 from splitbrain.core.errors import ESCAPES, ContractError, PluginTimeoutError, UsageError
-from splitbrain.core.role_systems import parts_of
 from splitbrain.core.run import Plan
 from splitbrain.core.system import (
     ReleaseSource,
     System,
 )
+from splitbrain.plugins.role_systems import parts_of
 from splitbrain.releases.cache import fetch_release, has_release, release_path
 from splitbrain.runs.preparation.python_files import python_files
 

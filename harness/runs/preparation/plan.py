@@ -13,7 +13,6 @@ from splitbrain import catalog
 from splitbrain.core.errors import HarnessError, PluginTimeoutError, UsageError
 from splitbrain.core.fault import At, DrawContext, Fault, Schedule
 from splitbrain.core.plugin import implemented
-from splitbrain.core.plugin_calls import with_timeout
 from splitbrain.core.roles import node_count
 from splitbrain.core.run import FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.schedule_validation import require_startable
@@ -21,6 +20,7 @@ from splitbrain.core.value import Value
 from splitbrain.core.workload import MOST_CONTENDERS
 from splitbrain.nemeses.schedules.even_schedule import TURNS_FROM
 from splitbrain.nemeses.schedules.failover_schedule import draws_timetable, least_load_s
+from splitbrain.plugins.calls import with_timeout
 from splitbrain.runs.preparation.prepare import failover_of
 from splitbrain.store.run_directory import read_resolved, read_schedule
 

@@ -33,14 +33,10 @@ from splitbrain.core.guarantee import FACT, UNPROMISED
 from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implemented
-from splitbrain.core.plugin_adapter import warnings_of
-from splitbrain.core.plugin_calls import is_users, with_timeout
-from splitbrain.core.role_systems import leading_roles, parts_of
 from splitbrain.core.roles import ROLES, assigned, named, split_aim
 from splitbrain.core.run import ALL_DRAWINGS, CATCH_UP, DRAWINGS, FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.simulated import (
     SimulatedCluster,
-    client_cores,
     require_hosted,
     require_simulated,
 )
@@ -57,6 +53,10 @@ from splitbrain.nemeses.branch import Branch
 from splitbrain.nemeses.node_fault import NodeFault, clients_reason
 from splitbrain.nemeses.schedules.drawing import draw
 from splitbrain.nemeses.schedules.failover_schedule import FailoverEpisodes
+from splitbrain.plugins.adapter import warnings_of
+from splitbrain.plugins.calls import is_users, with_timeout
+from splitbrain.plugins.role_systems import leading_roles, parts_of
+from splitbrain.plugins.simulated_clients import client_cores
 from splitbrain.references import why_only_here
 from splitbrain.runs import client_process
 from splitbrain.runs.preparation.contention import contention_facts

@@ -20,13 +20,13 @@ from splitbrain.checkers.shared.numbering import holds
 from splitbrain.checkers.shared.phrases import listed
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, from_history
-from splitbrain.core.resource_limits import within
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict, found_anomalies, unknown
 from splitbrain.formats.imported import Imported
 from splitbrain.formats.operation_names import FINAL
 from splitbrain.formats.read import read_history, read_logs_of_clients
 from splitbrain.formats.source import STANDARD_INPUT
+from splitbrain.util.resource_limits import within
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.files.jepsen_store import described_test, difference
 from splitbrain.verdicts.files.misfit import misfit_results, unaffected, without_outcomes

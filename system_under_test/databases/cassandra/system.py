@@ -18,7 +18,6 @@ from cassandra.query import SimpleStatement
 from splitbrain.core.client import Ok
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Host, Topology
-from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
 from splitbrain.releases.conda import CondaPackage
@@ -40,6 +39,7 @@ from splitbrain.system_under_test.databases.shared.database import (
     Database,
     LevelsBySetting,
 )
+from splitbrain.util.polling import wait_until
 
 JAVA = "/usr/bin/java"
 REPLICAS = 3

@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, cast
 
 from splitbrain.core.client import Fail, Ok, Reply
-from splitbrain.core.crash import client_error_text
 from splitbrain.core.value import Value
+from splitbrain.plugins.tracebacks import client_error_text
 from splitbrain.system_under_test.databases.etcd.client import (
     FAILURES,
     RANGE,

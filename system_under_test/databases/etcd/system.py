@@ -11,7 +11,6 @@ from msgspec import Meta
 
 from splitbrain.core.errors import SetupError
 from splitbrain.core.host import Host, Topology
-from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
 from splitbrain.releases.go_module import GoModule
@@ -38,6 +37,7 @@ from splitbrain.system_under_test.databases.etcd.replicas import read_replica
 from splitbrain.system_under_test.databases.etcd.watches import Watches
 from splitbrain.system_under_test.databases.shared.database import Database, LevelsBySetting
 from splitbrain.system_under_test.databases.shared.stale_reads import STALE_READS
+from splitbrain.util.polling import wait_until
 
 _STATUS_LIMIT_S = 0.5
 _SETUP_LIMIT_S = 30.0

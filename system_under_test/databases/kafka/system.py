@@ -26,7 +26,6 @@ from splitbrain.core.client import Ok
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
-from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
 from splitbrain.releases.maven import MavenProject
@@ -50,6 +49,7 @@ from splitbrain.system_under_test.databases.shared.database import (
     Database,
     LevelsBySetting,
 )
+from splitbrain.util.polling import wait_until
 
 CONTROLLER_PORT = 9093
 CLUSTER_ID = "c3BsaXRicmFpbi1rYWZrYQ"

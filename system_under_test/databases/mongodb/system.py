@@ -14,7 +14,6 @@ from pymongo.errors import ConnectionFailure, OperationFailure
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import OPENING_BALANCES
-from splitbrain.core.polling import wait_until
 from splitbrain.core.replica import Replica
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
@@ -45,6 +44,7 @@ from splitbrain.system_under_test.databases.shared.database import (
     mentions,
 )
 from splitbrain.system_under_test.databases.shared.stale_reads import STALE_READS
+from splitbrain.util.polling import wait_until
 
 REPLICA_SET = "splitbrain"
 START_LIMIT_S = 60.0

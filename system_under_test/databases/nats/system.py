@@ -17,7 +17,6 @@ from nats.js.api import RetentionPolicy, StreamConfig
 
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Host, Topology
-from splitbrain.core.polling import wait_until
 from splitbrain.core.replica import Replica
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
@@ -37,6 +36,7 @@ from splitbrain.system_under_test.databases.shared.database import (
     LevelsBySetting,
 )
 from splitbrain.system_under_test.databases.shared.stale_reads import STALE_READS
+from splitbrain.util.polling import wait_until
 
 ROUTES, MONITORING = 6222, 8222
 MOST_REPLICAS = 5

@@ -18,7 +18,6 @@ from msgspec import Meta
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
-from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value, canonical
 from splitbrain.releases.conda import CondaPackage
@@ -33,6 +32,7 @@ from splitbrain.system_under_test.databases.rabbitmq.client import (
     major,
 )
 from splitbrain.system_under_test.databases.shared.database import Database
+from splitbrain.util.polling import wait_until
 
 MANAGEMENT = 15672
 START_LIMIT_S = 30.0

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from splitbrain.core.host import Host, Topology
-from splitbrain.core.polling import wait_until
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
 from splitbrain.releases.conda import CondaPackage
@@ -31,6 +30,7 @@ from splitbrain.system_under_test.databases.redis.client import (
 )
 from splitbrain.system_under_test.databases.redis.replicas import read_replica
 from splitbrain.system_under_test.databases.shared.database import Database, mentions
+from splitbrain.util.polling import wait_until
 
 _CRASH = r"=== \w+ BUG REPORT START|\bcrashed by signal: \d|\bGuru Meditation: "
 """How Redis and Valkey start their report of a crash, an assertion or a panic, in `debug.c`."""

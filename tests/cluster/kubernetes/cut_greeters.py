@@ -7,7 +7,7 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.core.cluster import daemons_of
-from splitbrain.core.polling import wait_until
+from splitbrain.util.polling import wait_until
 
 cluster = catalog.cluster(f"kubernetes:{Path(__file__).with_name('greeters.yaml')}", node_count=3)
 alone, *others = cluster.topology.nodes

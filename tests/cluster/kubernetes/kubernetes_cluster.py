@@ -21,9 +21,9 @@ from pathlib import Path
 
 import platformdirs
 
-from splitbrain.core.polling import tries
 from splitbrain.releases.cache import fetch_release, has_release, release_path
 from splitbrain.releases.conda import CondaPackage
+from splitbrain.util.polling import tries
 
 HERE = Path(__file__).parent
 RELEASES = (

@@ -13,7 +13,7 @@ import pytest
 from kubernetes_cluster import HERE, KubernetesCluster
 from short_hunt import assert_found, short_hunt
 
-from splitbrain.core.polling import wait_until
+from splitbrain.util.polling import wait_until
 
 pytestmark = [pytest.mark.kubernetes, pytest.mark.timeout(900)]
 

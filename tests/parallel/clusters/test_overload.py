@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.analysis.controller_pause import NS, overload_note, pause_note
 from splitbrain.controller.evidence.stall_detector import detecting_overload
-from splitbrain.core.controller_pause import NS, overload_note, pause_note
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Phase

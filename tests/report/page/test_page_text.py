@@ -15,11 +15,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from page_runs import busy, result
 
+from splitbrain.analysis.node_time import NodeTime
 from splitbrain.core.columns import build
 from splitbrain.core.evidence import Evidence, Log, Trace, from_history
 from splitbrain.core.history import History
 from splitbrain.core.journal import ClockSample, Note
-from splitbrain.core.node_time import NodeTime
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Anomaly, Status, invalid, unknown
 from splitbrain.report.explanation.account import Account

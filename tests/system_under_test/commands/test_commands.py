@@ -25,12 +25,12 @@ from splitbrain.core.exit_code import BAD_USAGE, INVALID, VALID
 from splitbrain.core.generator import Context, Event, Invocation
 from splitbrain.core.host import Topology
 from splitbrain.core.operation import Outcome
-from splitbrain.core.polling import tries
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.workload import Load
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.system_under_test.commands.assertions import DaemonOutput
+from splitbrain.util.polling import tries
 
 LOAD = Load(seed=1, nodes=("n1",), concurrency=4, time_limit_s=10, rate_hz=1e6)
 WITH_SDK = f"""#!{sys.executable}

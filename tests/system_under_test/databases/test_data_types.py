@@ -13,8 +13,8 @@ from splitbrain.core import operation
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import ADD, READ, REMOVE, Vocabulary
 from splitbrain.core.plugin import implemented
-from splitbrain.core.polling import wait_until
 from splitbrain.core.replica import Replica
+from splitbrain.util.polling import wait_until
 
 pytestmark = pytest.mark.embedded
 

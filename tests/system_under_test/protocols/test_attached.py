@@ -13,8 +13,8 @@ from command_line import run_cli
 
 from splitbrain import EtcdProtocol, RedisProtocol
 from splitbrain.core.host import Topology
-from splitbrain.core.polling import wait_until
 from splitbrain.system_under_test.databases.etcd.client import Gateway
+from splitbrain.util.polling import wait_until
 
 pytestmark = pytest.mark.thorough
 

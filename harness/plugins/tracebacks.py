@@ -10,11 +10,9 @@ import traceback
 from collections.abc import Sequence
 from pathlib import Path
 from types import FrameType
-from typing import TYPE_CHECKING
 
-from splitbrain.core.former_names import former_names
+from splitbrain.core.plugin import is_harness_module
 
-_HARNESS = __name__.partition(".")[0]
 _LIBRARIES = tuple(
     f"{folder}/"
     for name in ("stdlib", "purelib", "platlib")
@@ -98,7 +96,9 @@ def own_frames(error: BaseException) -> Sequence[traceback.FrameSummary]:
     foreign = [
         index
         for index, (module, file) in enumerate(zip(modules, files, strict=True))
-        if module.partition(".")[0] not in (_HARNESS, "importlib") and not file.startswith("<")
+        if not is_harness_module(module)
+        and module.partition(".")[0] != "importlib"
+        and not file.startswith("<")
     ]
     own = [index for index in foreign if not files[index].startswith(_LIBRARIES)]
     called = [index for index in foreign if files[index] == files[foreign[0]]]
@@ -106,11 +106,6 @@ def own_frames(error: BaseException) -> Sequence[traceback.FrameSummary]:
     if not foreign:
         return [] if files[-1:] and files[-1].startswith("<") else summaries[-1:]
     return summaries[(own or foreign)[0] : (own or called)[-1] + 1]
-
-
-def is_harness_module(name: str) -> bool:
-    """Return whether a module is a part of splitbrain."""
-    return name.partition(".")[0] == _HARNESS
 
 
 def user_frames(stack: Sequence[FrameType]) -> Sequence[FrameType]:
@@ -122,7 +117,7 @@ def user_frames(stack: Sequence[FrameType]) -> Sequence[FrameType]:
 
     def is_foreign(frame: FrameType) -> bool:
         package = str(frame.f_globals.get("__name__", "")).partition(".")[0]
-        is_known = package == _HARNESS or package in sys.stdlib_module_names
+        is_known = is_harness_module(package) or package in sys.stdlib_module_names
         return not is_known and not frame.f_code.co_filename.startswith("<")
 
     foreign = [*filter(is_foreign, stack)]
@@ -151,7 +146,3 @@ def definition_location(function: object) -> str | None:
 
 def _location(file: str, line: int | None) -> str:
     return f"{Path(file).name}, line {line}"
-
-
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

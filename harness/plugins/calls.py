@@ -23,12 +23,6 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar, cast, get_origin
 
-from splitbrain.core.crash import (
-    definition_location,
-    error_location,
-    is_harness_module,
-    located_error,
-)
 from splitbrain.core.errors import (
     RUN_IS_STOPPING,
     HarnessError,
@@ -37,9 +31,10 @@ from splitbrain.core.errors import (
     PluginTimeoutError,
     RemoteError,
 )
-from splitbrain.core.plugin import Duration, Member, Rules
-from splitbrain.core.plugin_types import ANYTHING, expected, is_list
-from splitbrain.core.watchdog import Abandoned, OverdueError, Step, TimeLimits, watched
+from splitbrain.core.plugin import Duration, Member, Rules, is_harness_module
+from splitbrain.plugins.tracebacks import definition_location, error_location, located_error
+from splitbrain.plugins.type_checks import ANYTHING, expected, is_list
+from splitbrain.plugins.watchdog import Abandoned, OverdueError, Step, TimeLimits, watched
 from splitbrain.signals import is_interruption
 
 T = TypeVar("T")

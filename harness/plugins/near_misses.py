@@ -12,9 +12,8 @@ from difflib import get_close_matches
 from functools import lru_cache
 from types import CodeType
 
-from splitbrain.core.crash import is_harness_module
-from splitbrain.core.plugin import Member
-from splitbrain.core.plugin_types import misfit
+from splitbrain.core.plugin import Member, is_harness_module
+from splitbrain.plugins.type_checks import misfit
 
 SIMILARITY = 0.85
 """From this ratio of `difflib` on, a name is taken for a misspelling: `guarantees`, `unsetled`."""

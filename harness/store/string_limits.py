@@ -14,8 +14,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from splitbrain.core.arrow import numbers
 from splitbrain.core.errors import MalformedHistoryError
+from splitbrain.store.arrow import numbers
 
 TEXT_LIMIT_BYTES = 16 * 1024**2
 TEXTS_LIMIT_BYTES = 2 * 1024**3

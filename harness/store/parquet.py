@@ -17,8 +17,8 @@ import numpy as np
 
 from splitbrain.core.errors import MalformedHistoryError, StoreError, UsageError
 from splitbrain.core.history import History
-from splitbrain.core.resource_limits import LimitError, memory_left
 from splitbrain.core.value import Value, from_canonical, quoted, require_value
+from splitbrain.util.resource_limits import LimitError, memory_left
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -61,7 +61,7 @@ def write_parquet_parts(history: History, path: Path, facts: Mapping[str, Value]
 def _write(parts: Iterable[History], path: Path, facts: Mapping[str, Value]) -> None:
     import pyarrow.parquet as pq  # noqa: PLC0415 - heavy, and only columns on disk need it
 
-    from splitbrain.core.arrow import to_arrow  # noqa: PLC0415
+    from splitbrain.store.arrow import to_arrow  # noqa: PLC0415
 
     tables = map(to_arrow, parts)
     first = next(tables)
@@ -94,7 +94,7 @@ def unknown_columns(path: Path) -> list[str]:
 
 def unknown_values(path: Path) -> list[dict[str, Value]]:
     """Return the cells of these columns for each operation; as text if JSON lacks their type."""
-    from splitbrain.core.string_limits import require_unfoldable  # noqa: PLC0415
+    from splitbrain.store.string_limits import require_unfoldable  # noqa: PLC0415
 
     file, _ = _open(path)
     with _read_errors(path):
@@ -141,8 +141,8 @@ def _read(file: Any, path: Path, parts: Iterable[range]) -> Iterator[History]:  
     """Yield a history for each range of row groups."""
     import pyarrow as pa  # noqa: PLC0415
 
-    from splitbrain.core.arrow import from_arrow  # noqa: PLC0415
-    from splitbrain.core.string_limits import require_unfoldable  # noqa: PLC0415
+    from splitbrain.store.arrow import from_arrow  # noqa: PLC0415
+    from splitbrain.store.string_limits import require_unfoldable  # noqa: PLC0415
 
     text_bytes = 0
     for groups in parts:

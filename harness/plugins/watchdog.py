@@ -29,8 +29,9 @@ from dataclasses import dataclass, field
 from types import FrameType
 from typing import Any, TypeVar
 
-from splitbrain.core.crash import is_harness_module, stack_location, user_frames
+from splitbrain.core.plugin import is_harness_module
 from splitbrain.heartbeat import HEARTBEAT
+from splitbrain.plugins.tracebacks import stack_location, user_frames
 
 T = TypeVar("T")
 

@@ -11,13 +11,20 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Self, cast
 
-from splitbrain.core.crash import is_harness_module, located_error
 from splitbrain.core.errors import ContractError, HarnessError
-from splitbrain.core.near_misses import misspelt_facts, misspelt_members
-from splitbrain.core.plugin import Member, as_facts, base_of, implemented, members_of
-from splitbrain.core.plugin_calls import guard
-from splitbrain.core.plugin_types import misfit
+from splitbrain.core.plugin import (
+    Member,
+    as_facts,
+    base_of,
+    implemented,
+    is_harness_module,
+    members_of,
+)
 from splitbrain.core.value import Value
+from splitbrain.plugins.calls import guard
+from splitbrain.plugins.near_misses import misspelt_facts, misspelt_members
+from splitbrain.plugins.tracebacks import located_error
+from splitbrain.plugins.type_checks import misfit
 
 
 class Adapter:

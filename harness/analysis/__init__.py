@@ -1,0 +1,1 @@
+"""What checkers and reports both derive from the evidence of a run."""
