@@ -1,7 +1,7 @@
 """Judges the daemons that did not run at the end, although every fault was healed.
 
-If a fault gave a daemon a reason to exit (`controller/evidence/exit_reasons.py`), the run starts it once more
-before it counts as down.
+If a fault gave a daemon a reason to exit (`controller/evidence/exit_reasons.py`), the run starts it
+once more before it counts as down.
 """
 
 from __future__ import annotations

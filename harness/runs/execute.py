@@ -71,6 +71,25 @@ def execute(
 ) -> RunResult:
     """Execute a plan and return its result; call it from the main thread, so that Ctrl-C works.
 
+    This is a whole run. `controller/lifecycle.py` performs steps 2 to 8 in a thread of its own.
+
+    1. Prepare. The plan holds only names, numbers and a seed. `preparation/prepare.py` turns them
+       into a cluster, a system, a workload, nemeses and checkers, and refuses what cannot work.
+    2. Up. The cluster starts its hosts, and puts an agent on each (`cluster/`).
+    3. Install and set up. The system is installed, its daemons start in their order, and the
+       workload performs its first operations.
+    4. Main. Clients perform what the workload's generator yields (`controller/clients`). Meanwhile
+       nemeses inject, prove and heal the faults of the schedule (`controller/faults`). Every
+       operation and fault is written to the journal before it begins, and when it ends.
+    5. Heal. All remaining faults are undone, also after an error or Ctrl-C.
+    6. Settle and final. The system gets its recovery bound, and clients make the final reads.
+    7. Collect. Logs, traces and replicas are fetched (`controller/evidence`). With the journal,
+       they are the evidence.
+    8. Down. The hosts are removed, unless they are kept for another run (`hosts/`).
+    9. Judge. The evidence is stored. Each checker gives a verdict on it, and the table of rules
+       may excuse an anomaly or make a verdict unknown (`verdicts/judge.py`).
+    10. Store. The result and its page go into the run directory.
+
     The first Ctrl-C stops the load, heals, and checks the history so far; a second one tears down.
     stop_on_violation: stop the load in the same way once the journal proves a violation.
     hosts: by default those of `keeping_hosts`, or new ones, which are gone before it is judged.
