@@ -12,7 +12,8 @@ class CheckerAdapter(Adapter, Checker):
     """A user's checker. A plain class needs no evidence unless it says so."""
 
     def _completed(self, own: dict[str, Any]) -> dict[str, Any]:
-        return own if self._inherits else {"needs": frozenset(), **own}
+        default = Checker.needs if self._inherits else ()
+        return {**own, "needs": frozenset(own.get("needs", default))}
 
 
 def adapted(checker: object) -> Checker:

@@ -1,6 +1,6 @@
-"""The required attributes and methods of each role, checked before anything is started.
+"""Checks of clusters and systems before anything is started.
 
-A plug-in that lacks a method, has the wrong parameters or has no name is refused in one line,
+A cluster that lacks a method, has the wrong parameters or has no name is refused in one line,
 instead of failing in the middle of a run.
 """
 

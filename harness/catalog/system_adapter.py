@@ -61,5 +61,5 @@ class SystemAdapter(AdapterWithFacts, System):
             own["checkers"] = tuple(declared_name(one, f"checker-{at}") for at, one in numbered)
         if "roles" in own:
             own["roles"] = with_named_systems(own["roles"])
-        lend = getattr(getattr(self.__wrapped__, "client", None), "lend_members", None)
+        lend = getattr(getattr(self.__wrapped__, "client", None), "complete_abilities", None)
         return lend(own, self.facts) if lend else own

@@ -155,7 +155,9 @@ class KnownProtocol(Database):
             return Guarantee(self.levels[workload])
         return super().guarantee(workload, topology)
 
-    def lend_members(self, own: Mapping[str, Any], facts: Mapping[str, Any]) -> dict[str, Any]:
+    def complete_abilities(
+        self, own: Mapping[str, Any], facts: Mapping[str, Any]
+    ) -> dict[str, Any]:
         """Return the members of a system with this `client`; its own ones take precedence."""
 
         def after_start(topology: Topology) -> None:

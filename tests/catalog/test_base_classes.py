@@ -18,6 +18,7 @@ from splitbrain import (
     Evidence,
     Fault,
     History,
+    Need,
     Nemesis,
     Ok,
     Schedule,
@@ -134,6 +135,7 @@ def test_a_method_that_the_class_calls_is_no_near_miss():
 
 def test_a_checker_needs_a_history_by_default():
     assert judge(Evidence(), NotEmpty()).reasons == ("there is no evidence of the kind 'history'",)
+    assert adapted(type("Own", (NotEmpty,), {"needs": [Need.LOGS]})()).needs == {Need.LOGS}
     copy = pickle.loads(pickle.dumps(adapted(NotEmpty())))
     assert copy.check(Evidence(history=History.of([]))).status is Status.INVALID
 

@@ -52,6 +52,7 @@ NO_LOG = MissingEvidence("a log is missing", Need.LOGS)
 class Fixed:
     verdict: Verdict
     name: str = "mine"
+    needs = frozenset()
 
     def check(self, evidence):
         return self.verdict
