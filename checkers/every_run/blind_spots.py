@@ -13,8 +13,8 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.history import History
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Verdict
-from splitbrain.verdicts.rules import Rule
 
 
 def with_blind_spots(

@@ -11,8 +11,8 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.gaps import GapKind
 from splitbrain.core.history import FAIL_CODE, OK_CODE, History
+from splitbrain.core.rules import Rule
 from splitbrain.core.system import recovery_bound_s
-from splitbrain.verdicts.rules import Rule
 
 CONDITIONAL = frozenset({"cas", "acquire", "release", "dequeue", "transfer"})
 """A healthy system refuses these whenever their condition does not hold."""

@@ -10,9 +10,9 @@ from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.fault import BRANCH
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.journal import FaultState
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status, Verdict
-from splitbrain.verdicts.rules import Rule
 
 NS = 1_000_000_000
 REPORTED_SHARE = 0.25

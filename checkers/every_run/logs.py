@@ -42,9 +42,9 @@ from splitbrain.core.fault_history import FaultLife, fault_lives, nodes_hit
 from splitbrain.core.findings import FORMER_SIGNATURE
 from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import FAIL_CODE, OK_CODE
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict, unknown
-from splitbrain.verdicts.rules import Rule
 
 MESSAGE_LINES = 5
 """Number of lines after an alarming one that may show that it is ordinary."""

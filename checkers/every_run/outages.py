@@ -21,11 +21,11 @@ from splitbrain.checkers.every_run.refusals import (
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
 from splitbrain.core.gaps import GapKind, recorded_gaps
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 from splitbrain.service.failover import has_handed_over, others_serve
 from splitbrain.service.kinds import LEAST_FAILURES
 from splitbrain.service.model import NEVER, NS, Outage, Service
-from splitbrain.verdicts.rules import Rule
 
 NO_RECOVERY = "no-recovery"
 CHANCE, UNLIKELY = Rule.UNPROVED_OUTAGE["chance"], Rule.UNPROVED_OUTAGE["unlikely"]

@@ -20,10 +20,10 @@ from splitbrain.checkers.shared.phrases import shown
 from splitbrain.core.columns import Booleans, Column, Integers, TransactionColumn
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import OK_CODE, OPEN, History
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Verdict
 from splitbrain.service.kinds import MICRO_READS
-from splitbrain.verdicts.rules import Rule
 
 _WRITES = frozenset({"write", "cas", "append", "delete", "add", "remove", "increment", "decrement"})
 _MICRO_WRITES = ("w", "write", "append")

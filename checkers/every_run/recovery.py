@@ -34,12 +34,12 @@ from splitbrain.core.evidence import OWN_CLIENTS, Evidence, Need
 from splitbrain.core.fault_history import FaultLife, by_beginning
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultState
+from splitbrain.core.rules import Rule
 from splitbrain.core.system import has_default_recovery_bound, recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict, figures, invalid, valid, worst
 from splitbrain.service.kinds import ATTEMPTS
 from splitbrain.service.model import NS, Service, client_errors
-from splitbrain.verdicts.rules import Rule
 
 SHOWN = 3
 DEFAULT_NOTE = " (the default: the system has no recovery_bound_s)"

@@ -14,8 +14,8 @@ from splitbrain.checkers.every_run.stats import ERROR_SHOWN, most_frequent_error
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
+from splitbrain.core.rules import Rule
 from splitbrain.service.model import NEVER, NS, Service
-from splitbrain.verdicts.rules import Rule
 
 _TIMEOUT = re.compile(r"timed?[ _-]?out|deadline|no reply", re.IGNORECASE)
 """A short timeout is prompt too, but it is no answer."""

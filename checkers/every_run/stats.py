@@ -27,12 +27,12 @@ from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
 from splitbrain.core.journal import FaultEvent, Phase
 from splitbrain.core.roles import recorded_roles
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Status, Verdict, unknown
 from splitbrain.core.workload import CONTENTION, CONTENTION_EXPECTED, CONTENTION_REQUIRED
 from splitbrain.service.blocking import blocks_service, needed_groups
 from splitbrain.service.model import client_errors
-from splitbrain.verdicts.rules import Rule
 
 NS = 1_000_000_000
 _QUANTILES = {"p50": 50.0, "p95": 95.0, "p99": 99.0, "max": 100.0}

@@ -27,12 +27,12 @@ from splitbrain.core.evidence import OWN_READ
 from splitbrain.core.fault_history import nodes_hit
 from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import FAIL_CODE
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 from splitbrain.service.keys import FailedRead, failed_reads, keys_of
 from splitbrain.service.kinds import READS
 from splitbrain.service.model import NS, Service
-from splitbrain.verdicts.rules import Rule
 
 UNAVAILABLE_KEY = "unavailable-key"
 SHOWN = 3

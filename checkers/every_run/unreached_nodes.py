@@ -15,8 +15,8 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.observed import REACHED
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import from_canonical
-from splitbrain.verdicts.rules import Rule
 
 
 def unreached_nodes(history: History, evidence: Evidence, load: Booleans) -> Iterator[str]:

@@ -11,6 +11,7 @@ from splitbrain.checkers.shared.plain_values import plain_text, plain_value, pla
 from splitbrain.core.errors import CheckerError, PluginError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Verdict, unknown, valid
 from splitbrain.plugins.calls import (
@@ -23,7 +24,6 @@ from splitbrain.plugins.calls import (
 from splitbrain.plugins.tracebacks import definition_location, located_error, own_frames
 from splitbrain.signals import is_interruption
 from splitbrain.util.resource_limits import Limits, within
-from splitbrain.verdicts.rules import Rule
 
 
 def judging(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from page_generators.markers import filled
 from splitbrain.core.anomalies import ANOMALIES
-from splitbrain.verdicts.rules import Rule, Stage
+from splitbrain.core.rules import Rule, Stage
 
 
 def page() -> str:

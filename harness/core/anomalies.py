@@ -25,7 +25,7 @@ class AnomalyKind(NamedTuple):
 
     severity: Severity
     excused_by: str | None = None
-    """The rule of `verdicts/rules.py` that may withdraw it, besides those that may withdraw any."""
+    """The rule of `core/rules.py` that may withdraw it, besides those that may withdraw any."""
     is_outage: bool = False
     """Whether it says that something stopped working, not that an answer was wrong."""
     from_retries: bool = False

@@ -15,7 +15,7 @@ from splitbrain.core.journal import Note
 
 
 class GapKind(StrEnum):
-    """The kinds of gap; each is also a row of `verdicts/rules.py`, which defines it."""
+    """The kinds of gap; each is also a row of `core/rules.py`, which defines it."""
 
     MISSING_EVIDENCE = "missing-evidence"
     LOST_OBSERVATION = "lost-observation"

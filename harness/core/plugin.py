@@ -2,7 +2,7 @@
 
 A member is an annotated attribute or a public method of such a class. Its type, default and
 docstring are written only there. `members_of` reads them for the checks of users' classes
-(`plugin_adapter.py`) and for the tables of the manual. What a type cannot say, such as a time
+(`plugins/adapter.py`) and for the tables of the manual. What a type cannot say, such as a time
 limit, is added with `Annotated` or with the decorator `method`.
 """
 
@@ -37,7 +37,7 @@ else:
 
 
 class Duration(Enum):
-    """How long a method may take; `plugin_calls.Supervision` has the numbers."""
+    """How long a method may take; `plugins/calls.py` has the numbers."""
 
     USUAL = auto()
     WHILE_COMPUTING = auto()
@@ -73,7 +73,7 @@ class Rules:
     undoes_faults: bool = False
     """Whether it gets its time even when the run is stopped."""
     is_guarded: bool = True
-    """Whether each call goes through `plugin_calls.py`; if not, its caller must be guarded."""
+    """Whether each call goes through `plugins/calls.py`; if not, its caller must be guarded."""
 
     def __call__(self, function: F) -> F:
         _DEFAULTS[function] = self

@@ -11,10 +11,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from splitbrain.core.findings import OUTAGES
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.report.terminal.headline import count_text
-from splitbrain.verdicts.rules import Rule
 from splitbrain.verdicts.undecided import UndecidedOutage
 
 SHOWN = 3

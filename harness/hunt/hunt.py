@@ -22,6 +22,7 @@ from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
 from splitbrain.core.code_coverage import CodeCoverage
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
+from splitbrain.core.rules import Rule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.coverage.code_summary import lcov_lines, summary_of
@@ -50,7 +51,6 @@ from splitbrain.store.run_copy import keep_summary
 from splitbrain.store.run_directory import RunDirectory
 from splitbrain.store.summary_file import NO_FAULTS, HuntSummary, Rechecked, lcov_of
 from splitbrain.verdicts.check import show_path
-from splitbrain.verdicts.rules import Rule
 
 LATE_SHARE = 1.04
 """After this share of a hunt's time, a run on real nodes is stopped; healing takes a while too."""

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from splitbrain.checkers.every_run.log_messages import normalised
+from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
 from splitbrain.store.summary_file import RARE_ERROR, WarningGroup
-from splitbrain.verdicts.rules import Rule
 
 _RULES = (
     *(Rule.REPORTED_DAMAGE, Rule.RESTARTED_DAEMON, Rule.ENDED_DAEMON, Rule.SURVIVED_TRACE),

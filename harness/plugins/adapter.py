@@ -2,7 +2,7 @@
 
 A user's class may inherit from the base class, or be a plain class with some of its members. Either
 may have members of the wrong type, and methods that hang. The adapter reads each member once,
-checks it against its declaration (`plugin.py`), and guards each method (`plugin_calls.py`). What is
+checks it against its declaration (`core/plugin.py`), and guards each method (`calls.py`). What is
 missing comes from the base class. So the rest of the harness uses every member without asking.
 """
 

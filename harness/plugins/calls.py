@@ -2,7 +2,7 @@
 
 `guard` returns a method of a system, nemesis, workload or checker. If the object is built in,
 that is the method itself. If it is a user's, each call has a time limit (`watchdog.py`) and its
-result is checked (`plugin_types.py`). A call that hangs, exits, raises or returns the wrong type
+result is checked (`type_checks.py`). A call that hangs, exits, raises or returns the wrong type
 becomes a `PluginError`, which names the file and line.
 
 Many callers go on after an error, as the fault scheduler must. So each `PluginError` is also

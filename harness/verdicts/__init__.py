@@ -1,1 +1,1 @@
-"""From evidence to a verdict: runs the checkers, and then applies the table in `rules`."""
+"""From evidence to a verdict: runs the checkers, then applies the table in `core/rules.py`."""

@@ -17,6 +17,7 @@ from splitbrain.core.evidence import Evidence, MissingEvidence, from_history
 from splitbrain.core.history import History
 from splitbrain.core.journal import INTERRUPTED
 from splitbrain.core.names import did_you_mean
+from splitbrain.core.rules import Rule
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Verdict, valid
@@ -53,7 +54,6 @@ from splitbrain.verdicts.options import (
     facts_for,
     with_facts,
 )
-from splitbrain.verdicts.rules import Rule
 
 CHECKERS = "checkers.json"
 

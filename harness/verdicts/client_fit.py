@@ -21,9 +21,9 @@ from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.plugin import unwrapped
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Verdict
 from splitbrain.service.model import client_errors
-from splitbrain.verdicts.rules import Rule
 
 LEAST_OPERATIONS = Rule.UNFIT_CLIENT["operations"]
 """One or two odd answers do not show what a client always does."""

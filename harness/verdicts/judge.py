@@ -1,7 +1,7 @@
 """The one way from evidence to a result, for `run`, `check`, `show`, replays and hunts.
 
 1. Each checker judges the evidence. `show` takes the stored verdicts instead.
-2. The rules of `rules.py` apply in the order of their rows: first those for each checker's verdict,
+2. The rules of `core/rules.py` apply in their order: first those for each checker's verdict,
    then those for the whole run.
 3. The status is that of the worst verdict, and the result lists every rule that applied.
 """
@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from splitbrain.checkers.shared.compose import judging
 from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
+from splitbrain.core.rules import Action, Rule, Stage
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import AppliedRule, Checker, Status, Verdict, valid, worst
 from splitbrain.findings.crash_signatures import with_logged_signatures
@@ -24,7 +25,6 @@ from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.failed_plugins import first_mistake
 from splitbrain.verdicts.lost_evidence import stored_verdicts
 from splitbrain.verdicts.rule_steps import RUN_STEPS, VERDICT_STEPS, Checked
-from splitbrain.verdicts.rules import Action, Rule, Stage
 
 STREAMED = "linearizable"
 """The checker whose violations can be proved during a run."""

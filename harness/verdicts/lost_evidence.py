@@ -8,8 +8,8 @@ from splitbrain import catalog
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import ExpectedEvidence, MissingEvidence, Need
 from splitbrain.core.gaps import Gap
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Status, Verdict, valid
-from splitbrain.verdicts.rules import Rule
 
 EVIDENCE = "evidence"
 """The name under which missing evidence is reported among the checkers."""

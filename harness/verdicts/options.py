@@ -13,12 +13,12 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.guarantee import FACT, UNPROMISED, CheckedLevel, Source
 from splitbrain.core.names import did_you_mean
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value, require_value
 from splitbrain.core.verdict import Checker, Verdict, valid
 from splitbrain.store.reading import named
 from splitbrain.util.resource_limits import PARAMETERS, USUAL, Limits
 from splitbrain.verdicts.chosen_model import is_own, model_of
-from splitbrain.verdicts.rules import Rule
 
 WITH_CONSISTENCY = ("list-append", "rw-register")
 """The checkers that have a parameter `consistency`."""

@@ -10,9 +10,9 @@ from splitbrain.core.anomalies import anomaly_kind
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.gaps import GapKind, recorded_gaps
+from splitbrain.core.rules import Rule
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import Status, Verdict
-from splitbrain.verdicts.rules import Rule
 
 RULES = (Rule.OVERLOAD, Rule.OVERLOAD_IN_RECOVERY, Rule.OVERLOAD_IN_SETTLING)
 

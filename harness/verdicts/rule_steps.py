@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, MissingEvidence
 from splitbrain.core.guarantee import UNPROMISED
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Verdict, valid
 from splitbrain.verdicts import overload
 from splitbrain.verdicts.case import Case
@@ -19,7 +20,6 @@ from splitbrain.verdicts.lost_evidence import (
     with_earlier_findings,
     with_missing_evidence,
 )
-from splitbrain.verdicts.rules import Rule
 
 Verdicts = Mapping[str, Verdict]
 

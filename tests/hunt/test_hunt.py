@@ -17,6 +17,7 @@ from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.findings import Symptom, Tally
 from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.rules import Rule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status, figures
 from splitbrain.coverage.coverage import Coverage
@@ -34,7 +35,6 @@ from splitbrain.report.terminal.many_runs import show_many_runs
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.shrinking.recheck import Presence, Recheck
 from splitbrain.store.summary_file import SummaryFile
-from splitbrain.verdicts.rules import Rule
 from splitbrain.web.summary_page import campaign_page
 
 PLAN = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=3.0)

@@ -18,6 +18,7 @@ from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, Need
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.guarantee import UNPROMISED
+from splitbrain.core.rules import Action, Rule, Stage
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Anomaly, figures, invalid, unknown, valid
 from splitbrain.hunt.branches import Branches
@@ -33,7 +34,6 @@ from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 from splitbrain.verdicts.judge import judge_all, judge_run
 from splitbrain.verdicts.rule_steps import RUN_STEPS, VERDICT_STEPS
-from splitbrain.verdicts.rules import Action, Rule, Stage
 
 BY_NAME = {str(rule): rule for rule in Rule}
 

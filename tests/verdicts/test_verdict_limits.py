@@ -20,6 +20,7 @@ from splitbrain.core.evidence import (
 )
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.guarantee import UNPROMISED
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import (
     Anomaly,
     Failure,
@@ -42,7 +43,6 @@ from splitbrain.verdicts.lost_evidence import (
     with_earlier_findings,
     with_missing_evidence,
 )
-from splitbrain.verdicts.rules import Rule
 
 STALE, LOST = (Anomaly(name=name, explanation=f"a {name}") for name in ("stale-read", "lost-write"))
 NO_LOG = MissingEvidence("a log is missing", Need.LOGS)

@@ -14,7 +14,7 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.facets import TellsStarting
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.gaps import Gap, GapKind
-from splitbrain.verdicts.rules import Rule
+from splitbrain.core.rules import Rule
 
 GRACE_S = Rule.RESTARTED_DAEMON["start_s"]
 """So long a daemon must be down, or up, for that to count: a restart takes a second."""

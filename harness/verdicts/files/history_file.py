@@ -20,6 +20,7 @@ from splitbrain.checkers.shared.numbering import holds
 from splitbrain.checkers.shared.phrases import listed
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, from_history
+from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict, found_anomalies, unknown
 from splitbrain.formats.imported import Imported
@@ -41,7 +42,6 @@ from splitbrain.verdicts.files.weaker_levels import OPERATION_LIMIT, weaker_chec
 from splitbrain.verdicts.judge import judge_all, judge_run, overall
 from splitbrain.verdicts.nothing_changed import why_nothing_changed
 from splitbrain.verdicts.options import INITIAL, CheckOptions, checkers_for, facts_for, with_facts
-from splitbrain.verdicts.rules import Rule
 
 _BY_TIME = {
     "strict-serializable": "strong-session-serializable",

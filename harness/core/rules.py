@@ -5,8 +5,8 @@ from being valid, is a row of `Rule`, with its reason and its thresholds. A rule
 recorded in the verdict, so result.json and the reports name it. The manual's table is generated
 from the rows. `core/anomalies.py` says which anomalies the narrower rules may excuse.
 
-The rows are in the order in which they apply. This module imports only `core`, so that checkers can
-use their rows: `Rule.NAME.apply(verdict, text)`, and `Rule.NAME["threshold"]`. A `Gap` is a record
+The rows are in the order in which they apply. `verdicts/judge.py` goes through them, and checkers
+use their own: `Rule.NAME.apply(verdict, text)`, and `Rule.NAME["threshold"]`. A `Gap` is a record
 of the rule that has the name of its kind.
 """
 
