@@ -222,6 +222,41 @@ class Books(Checker):
     def check(self, evidence: Evidence) -> Verdict:
         evidence.history.frames()  # wrong
         return Verdict.of([], operations=len(evidence.history))
+
+import asyncio
+import numpy as np
+from splitbrain import ConnectedClient, Ok, Role, Workload, judge
+from splitbrain.pytest_plugin import Runner
+
+class Connected(ConnectedClient[asyncio.StreamWriter]):
+    async def connect(self, timeout_s: float) -> asyncio.StreamWriter:
+        return (await asyncio.open_connection(self.address, 1))[1]
+    async def disconnect(self, connection: asyncio.StreamWriter) -> None: ...
+
+class Mistaken(ConnectedClient[int]):
+    async def connect(self, timeout_s: float) -> str: return ""  # wrong
+
+class Plain:
+    async def open(self, node: str, session: int) -> None: ...
+    async def invoke(self, f: str, key: object, argument: object, timeout_s: float) -> Ok:
+        return Ok()
+    def close(self) -> None: ...
+
+class App(System):
+    client_class, default_workload, checkers = Connected, Workload, [Books(), "stats"]
+    roles = {"db": Role(1, system=Db)}
+
+class Other(System):
+    client_class = Plain
+    default_workload = 3  # wrong
+
+def test(splitbrain: Runner) -> None:
+    run = splitbrain.run(system=App, nemesis=["kill", Cut], checker=Books(), options={"size": 1})
+    splitbrain.hunt(duration="1m", system=App(), nemesis={Cut: "db"})
+    judge(run.history, Books)
+    Verdict.of([], total=np.int64(1))
+    splitbrain.run(sytem=3)  # wrong
+    splitbrain.run(system=3)  # wrong
 """
 
 
