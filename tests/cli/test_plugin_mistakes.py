@@ -149,3 +149,20 @@ def test_a_file_that_only_this_machine_has_is_to_be_mounted(
     with pytest.raises(DaemonStartError) as raised:
         start.perform(Mock(), {"n1": [DaemonSpec(name="kv", argv=("/bin/kv",))]})
     assert str(raised.value).endswith(f"add --mount {file}") == is_advised
+
+
+def test_the_target_of_a_mounted_link_is_to_be_mounted(tmp_path: Path) -> None:
+    link, target, cluster, hosts = (
+        tmp_path / "kv",
+        tmp_path / "kv-1",
+        Mock(is_attached=False),
+        Mock(),
+    )
+    target.touch()
+    link.symlink_to(target)
+    cluster.topology.nodes = ("n1",)
+    cluster.host.return_value.run = lambda argv, **_: Mock(exit_status=int("-e" in argv))
+    hosts.start.side_effect = DaemonStartError(f"n1: the daemon kv ended: cannot open '{link}'")
+    start = StartUp(cluster, hosts, Control(), 1.0, lambda _: None)
+    with pytest.raises(DaemonStartError, match=f"add --mount {target}$"):
+        start.perform(Mock(), {"n1": [DaemonSpec(name="kv", argv=(str(link),))]})
