@@ -58,6 +58,7 @@ class AgentThreads(HostFacet[_Job]):
         super().__init__(host, addresses)
         self.counts: Counter[str] = Counter()
         self.failure: str | None = None
+        self.packages: Sequence[str] = ()
         self._ended: list[Pause] = []
         self._programs: dict[str, Future[Program]] = {}
         self._names: dict[str, Mapping[int, str]] = {}
@@ -88,7 +89,11 @@ class AgentThreads(HostFacet[_Job]):
             coverage_of(self._programs[digest].result(), first_ns, calm_ns)
             for digest, first_ns in self._first_ns.items()
         ]
-        return reduce(CodeCoverage.merged, parts) if parts else None
+        return (
+            reduce(CodeCoverage.merged, parts, CodeCoverage(named=(*self.packages,)))
+            if parts
+            else None
+        )
 
     def apply_again(self, node: str) -> None:
         """Go on pausing on a node that has booted. A single pause has ended with its thread."""
@@ -186,16 +191,20 @@ class AgentThreads(HostFacet[_Job]):
 
     def _read(self, files: Mapping[str, Mapping[str, Any]]) -> Mapping[str, Program]:
         """Return the programs of some nodes by digest. Raises: StillInjectingError meanwhile."""
-        from splitbrain.symbols.program import cached_program  # noqa: PLC0415 - slow
+        from splitbrain.symbols.program import RemoteFile, cached_program  # noqa: PLC0415 - slow
+
+        def remote(node: str, about: Mapping[str, Any]) -> RemoteFile:
+            size, digest = about["bytes"], about["digest"]
+            return RemoteFile(digest, size, partial(self._fetch, node, about["path"], size, digest))
 
         wanted = {}
         for node, daemons in files.items():
             for digest, about in (item for its in daemons.values() for item in (its or {}).items()):
                 if digest not in self._programs:
-                    fetch = partial(self._fetch, node, about["path"], about["bytes"], digest)
+                    debug = about["debug"] and remote(node, about["debug"])
                     reader = ThreadPoolExecutor(1, "program reader")
                     self._programs[digest] = reader.submit(
-                        cached_program, about["name"], digest, about["bytes"], fetch
+                        cached_program, about["name"], remote(node, about), self.packages, debug
                     )
                     reader.shutdown(wait=False)
                 wanted[digest] = self._programs[digest]
@@ -243,6 +252,8 @@ def _no_place(pattern: str, programs: Sequence[Program]) -> str:
     lacks = [f"{program.name} {program.lack}" for program in programs if program.lack]
     names = ", ".join(program.name for program in programs)
     advice = "; ".join(lacks) or "if its source has changed, write the line that it has now"
+    if any(program.left_out for program in programs):
+        advice += "; if it is in a dependency, add that to the system's `code_packages`"
     return f"this build of {names} has no place {pattern!r}: {advice}"
 
 

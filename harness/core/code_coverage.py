@@ -1,4 +1,4 @@
-"""Which of the system's own lines have run, as the breakpoints of `thread-pause` have seen it.
+"""Which of the system's lines have run, as the breakpoints of `thread-pause` have seen it.
 
 A line counts as "only under faults" if no run has reached it before its first other fault.
 """
@@ -10,7 +10,7 @@ from functools import cached_property
 
 import msgspec
 
-from splitbrain.core.places import Program
+from splitbrain.core.places import OWN, Program
 
 
 class CoveredFunction(msgspec.Struct, frozen=True, array_like=True):
@@ -23,6 +23,7 @@ class CoveredFunction(msgspec.Struct, frozen=True, array_like=True):
     ran: frozenset[int] = frozenset()
     calm: frozenset[int] = frozenset()
     """Those that ran before any other fault."""
+    package: str = OWN
 
     def units(self, lines: Iterable[int]) -> Iterator[tuple[str, int]]:
         """Yield what identifies some of its lines, also where they were inlined elsewhere."""
@@ -35,13 +36,25 @@ class CodeCoverage(msgspec.Struct, frozen=True, dict=True):
     functions: tuple[CoveredFunction, ...] = ()
     lacks: tuple[str, ...] = ()
     """For each program without source lines, why."""
+    left_out: tuple[str, ...] = ()
+    """The dependencies that were not measured."""
+    modules: tuple[str, ...] = ()
+    """The main modules of the programs in Go."""
+    named: tuple[str, ...] = ()
+    """The system's `code_packages`."""
 
     def merged(self, other: CodeCoverage) -> CodeCoverage:
         by_name: dict[tuple[str, str], CoveredFunction] = {}
         for new in (*self.functions, *other.functions):
             old = by_name.get((new.name, new.file))
             by_name[new.name, new.file] = new if old is None else _union(old, new)
-        return CodeCoverage((*by_name.values(),), (*dict.fromkeys(self.lacks + other.lacks),))
+        return CodeCoverage(
+            (*by_name.values(),),
+            (*dict.fromkeys(self.lacks + other.lacks),),
+            (*dict.fromkeys(self.left_out + other.left_out),),
+            (*dict.fromkeys(self.modules + other.modules),),
+            (*dict.fromkeys(self.named + other.named),),
+        )
 
     @cached_property
     def total(self) -> frozenset[tuple[str, int]]:
@@ -82,15 +95,15 @@ def coverage_of(program: Program, first_ns: Mapping[int, int], calm_ns: int | No
         reached = [(line, first_ns[offset]) for line, offset in places if offset in first_ns]
         calm = (line for line, time_ns in reached if calm_ns is None or time_ns < calm_ns)
         lines, ran = frozenset(function.lines), frozenset(line for line, _ in reached)
-        functions.append(
-            CoveredFunction(
-                function.name, function.file, function.bytes, lines, ran, frozenset(calm)
-            )
-        )
+        about = (function.name, function.file, function.bytes)
+        functions.append(CoveredFunction(*about, lines, ran, frozenset(calm), function.package))
     lacks = (f"{program.name} {program.lack}",) if program.lack else ()
-    return CodeCoverage().merged(CodeCoverage((*functions,), lacks))
+    modules = (program.module,) if program.module else ()
+    return CodeCoverage().merged(CodeCoverage((*functions,), lacks, program.left_out, modules))
 
 
 def _union(old: CoveredFunction, new: CoveredFunction) -> CoveredFunction:
     lines, ran, calm = old.lines | new.lines, old.ran | new.ran, old.calm | new.calm
-    return CoveredFunction(old.name, old.file, max(old.bytes, new.bytes), lines, ran, calm)
+    return CoveredFunction(
+        old.name, old.file, max(old.bytes, new.bytes), lines, ran, calm, old.package
+    )

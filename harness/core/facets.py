@@ -322,6 +322,8 @@ class Threads(_Layered, Protocol):
     """The pauses that each place has had. Those with the fewest get the next."""
     failure: str | None
     """How pausing went wrong, so that the daemons may have been harmed."""
+    packages: Sequence[str]
+    """The system's `code_packages`, to be set before the first pause."""
 
     def cannot_pause(self) -> str | None:
         """Return why threads cannot be paused here, or None if they can."""

@@ -17,6 +17,8 @@ import msgspec
 from splitbrain.core.value import Value
 
 EVERYWHERE = "*"
+OWN = ""
+"""In place of the name of a dependency: the system's own code."""
 PAUSES = "thread_pauses"
 """The name of the fact that lists the pauses of a run."""
 _OF_CALLS = ("before ", "after ")
@@ -34,6 +36,8 @@ class Function(msgspec.Struct, frozen=True, array_like=True):
     """The line of each place; 0 if it is unknown. A line may have several places."""
     offsets: tuple[int, ...]
     """Where the instruction of each place is in the program's file."""
+    package: str = OWN
+    """The dependency that has its file."""
 
     def place(self, line: int) -> str:
         """Return the name of the place at one of its lines."""
@@ -60,12 +64,16 @@ class Function(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Program(msgspec.Struct, frozen=True):
-    """The system's own code in a program or a library."""
+    """The code with places in a program or a library: its own, and that of some dependencies."""
 
     name: str
     functions: tuple[Function, ...] = ()
     lack: str | None = None
     """Why it has no source lines."""
+    left_out: tuple[str, ...] = ()
+    """The dependencies without places, the largest first."""
+    module: str = ""
+    """The main module of a Go program. With `-trimpath`, its files are named after it."""
 
     def places(self) -> Iterator[tuple[int, str]]:
         """Yield the offset and the name of each place."""
@@ -73,7 +81,16 @@ class Program(msgspec.Struct, frozen=True):
             yield from zip(function.offsets, map(function.place, function.lines), strict=True)
 
     def offsets_at(self, pattern: str) -> list[int]:
-        return [offset for function in self.functions for offset in function.offsets_at(pattern)]
+        """Return the offsets that match. A name that the own code has means only that code."""
+        found = [(it.package, offset) for it in self.functions for offset in it.offsets_at(pattern)]
+        own = [offset for package, offset in found if package == OWN]
+        return own if own and pattern != EVERYWHERE else [offset for _, offset in found]
+
+
+def is_package_named(package: str, names: Sequence[str]) -> bool:
+    """Return whether one of the names is a dependency's path, some folders of it, or a pattern."""
+    path = f"/{package}/".replace("-", "_")  # Cargo allows both spellings
+    return any(fnmatchcase(path, f"*/{name}/*".replace("-", "_")) for name in names)
 
 
 def is_call(pattern: str) -> bool:

@@ -150,6 +150,10 @@ def _are_packages(names: object) -> bool:
     )
 
 
+def _are_names(names: object) -> bool:
+    return isinstance(names, tuple | list) and all(isinstance(it, str) and it for it in names)
+
+
 def _are_thresholds(found: object) -> bool:
     return isinstance(found, Mapping) and all(
         isinstance(name, str) and type(least) is int and least >= 0 for name, least in found.items()
@@ -157,6 +161,7 @@ def _are_thresholds(found: object) -> bool:
 
 
 _PACKAGES = Rules(strict=True, check=("a list of names of Debian packages", _are_packages))
+_NAMES = Rules(check=("a list of names", _are_names))
 _THRESHOLDS = Rules(strict=True, check=("a mapping of options to least values", _are_thresholds))
 _SHARE = replace(
     PROMISE, check=("a share from 0 to 1", lambda it: type(it) in (int, float) and 0 <= it <= 1)
@@ -225,6 +230,9 @@ class System(Plugin):
     """Where `--release` fetches from, such as `CondaPackage("postgresql")`. Needs `home` too."""
     default_release: str | None = None
     """The version to fetch without `--release` and `--home`, if Debian does not package it."""
+    code_packages: Annotated[Sequence[str], _NAMES] = ()
+    """Go modules, Rust crates or bundled libraries that get thread pauses and code coverage, beside
+    those that splitbrain chooses: `["github.com/google/btree"]`."""
     driver_may_crash: bool = False
     """Whether its client library may abort the process, as one that is written in C can. Hunts then
     run the clients in separate processes."""

@@ -1,13 +1,17 @@
-"""What a hunt reports about the system's own code: a summary, and a file in the format of LCOV."""
+"""What a hunt reports about the system's code: a summary, and a file in the format of LCOV."""
 
 from __future__ import annotations
 
+import os
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import msgspec
 
 from splitbrain.core.code_coverage import CodeCoverage, CoveredFunction
+from splitbrain.core.places import OWN, is_package_named
 
 FUNCTIONS_KEPT = 20
 
@@ -18,6 +22,14 @@ class ListedFunction(msgspec.Struct, frozen=True):
     name: str
     where: str
     lines: int
+
+
+class ListedPackage(msgspec.Struct, frozen=True):
+    """A dependency in a report, with its part of the counts."""
+
+    name: str
+    total: int
+    ran: int
 
 
 class CodeSummary(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,6 +44,12 @@ class CodeSummary(msgspec.Struct, frozen=True, kw_only=True):
     ran_only_under_faults: Sequence[ListedFunction] = ()
     lacks: Sequence[str] = ()
     """For each program without source lines, why."""
+    dependencies: Sequence[ListedPackage] = ()
+    """Those with pauses and coverage, the largest first."""
+    left_out: Sequence[str] = ()
+    """The other dependencies."""
+    not_found: Sequence[str] = ()
+    """The names in the system's `code_packages` that match no dependency."""
 
 
 def summary_of(coverage: CodeCoverage) -> CodeSummary | None:
@@ -39,6 +57,9 @@ def summary_of(coverage: CodeCoverage) -> CodeSummary | None:
     if not (coverage.functions or coverage.lacks):
         return None
     units = {"lines" if function.file else "functions" for function in coverage.functions}
+    dependencies = _dependencies(coverage)
+    measured = {package.name for package in dependencies}
+    known = measured.union(coverage.left_out)
     return CodeSummary(
         total=len(coverage.total),
         ran=len(coverage.ran),
@@ -47,7 +68,21 @@ def summary_of(coverage: CodeCoverage) -> CodeSummary | None:
         never_ran=[*map(_listed, coverage.never_ran()[:FUNCTIONS_KEPT])],
         ran_only_under_faults=[*map(_listed, coverage.ran_only_under_faults()[:FUNCTIONS_KEPT])],
         lacks=coverage.lacks,
+        dependencies=dependencies,
+        left_out=[name for name in coverage.left_out if name not in measured],
+        not_found=[
+            name for name in coverage.named if not any(is_package_named(it, [name]) for it in known)
+        ],
     )
+
+
+def _dependencies(coverage: CodeCoverage) -> Sequence[ListedPackage]:
+    units: defaultdict[str, set[tuple[str, int]]] = defaultdict(set)
+    for function in coverage.functions:
+        if function.package != OWN:
+            units[function.package].update(function.units(function.lines))
+    listed = (ListedPackage(name, len(its), len(its & coverage.ran)) for name, its in units.items())
+    return sorted(listed, key=lambda package: (-package.total, package.name))
 
 
 def _listed(function: CoveredFunction) -> ListedFunction:
@@ -64,15 +99,34 @@ def lcov_lines(coverage: CodeCoverage) -> Iterator[str]:
         if function.file and function.file.isprintable():
             by_file[function.file].append(function)
     for file, functions in sorted(by_file.items()):
+        if (path := _source_path(functions[0], coverage.modules)) is None:
+            continue
         lines = sorted({line for function in functions for line in function.lines})
         ran = {line for line in lines if (file, line) in coverage.ran}
         whole = [function for function in functions if function.bytes]
         whole = [function for function in whole if function.name.isprintable()]
         entered = [not ran.isdisjoint(function.lines) for function in whole]
         names = [function.name.replace(",", ";") for function in whole]
-        yield f"SF:{file}"
+        yield f"SF:{path}"
         yield from (f"FN:{min(it.lines)},{name}" for it, name in zip(whole, names, strict=True))
         yield from (f"FNDA:{has:d},{name}" for has, name in zip(entered, names, strict=True))
         yield from (f"FNF:{len(whole)}", f"FNH:{sum(entered)}")
         yield from (f"DA:{line},{line in ran:d}" for line in lines)
         yield from (f"LF:{len(lines)}", f"LH:{len(ran)}", "end_of_record")
+
+
+def _source_path(function: CoveredFunction, modules: Sequence[str]) -> str | None:
+    """Return where `genhtml` finds a file; None for that of a dependency that is not here.
+
+    Go's `-trimpath` names files by their module. Those of the main module become relative to its
+    folder. The others have a version, and are in the cache of modules.
+    """
+    file = function.file
+    if match := re.fullmatch(r"([^/][^@]*@v[^/]+)/(.+\.go)", file):
+        home = os.environ.get("GOPATH", "").partition(os.pathsep)[0] or Path.home() / "go"
+        cache = os.environ.get("GOMODCACHE") or f"{home}/pkg/mod"
+        folder = re.sub(r"[A-Z]", lambda letter: f"!{letter[0].lower()}", match[1])
+        file = f"{cache}/{folder}/{match[2]}"
+    elif function.package == OWN:
+        return min((file.removeprefix(f"{module}/") for module in modules), key=len, default=file)
+    return file if os.access(file, os.R_OK) else None

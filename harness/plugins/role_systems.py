@@ -31,6 +31,7 @@ class WithRoleSystems:
         self.packages_with_home = (*own.packages_with_home, *needed)
         everyone = (own, *self.parts.values())
         self.mounts = [path for part in everyone for path in part.mounts]
+        self.code_packages = [name for part in everyone for name in part.code_packages]
         self.refuses_root = any(part.refuses_root for part in everyone)
         lines = [part.log_lines or LogLines() for part in everyone]
         self.log_lines = LogLines(

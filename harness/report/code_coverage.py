@@ -1,10 +1,12 @@
-"""Says which of the system's own code a hunt has brought to run."""
+"""Says which of the system's code a hunt has brought to run."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
 from splitbrain.coverage.code_summary import CodeSummary, ListedFunction
+
+_NAMES_IN_LINE = 3
 
 
 def code_text(code: CodeSummary) -> str:
@@ -14,16 +16,35 @@ def code_text(code: CodeSummary) -> str:
     share = 100 * code.ran // code.total
     ran = f"{code.ran:,} of {code.total:,} {code.unit} ran ({share} %)"
     text = f"{ran}, {code.only_under_faults:,} of them only under faults"
-    return "; ".join((text, *code.lacks))
+    names = {
+        "not found of `code_packages`:": code.not_found,
+        "includes": [package.name for package in code.dependencies],
+        "leaves out": code.left_out,
+    }
+    lists = (f"{words} {_first_of(its)}" for words, its in names.items() if its)
+    return "; ".join((text, *code.lacks, *lists))
+
+
+def _first_of(names: Sequence[str]) -> str:
+    more = len(names) - _NAMES_IN_LINE
+    return ", ".join(names[:_NAMES_IN_LINE]) + (f" and {more} more" if more > 0 else "")
 
 
 def code_tables(code: CodeSummary) -> Mapping[str, Sequence[Sequence[str]]]:
-    """Return the tables of functions by their headings; one without a row is left out."""
-    tables = {
-        "the largest functions that never ran": code.never_ran,
-        "the largest functions that ran only under faults": code.ran_only_under_faults,
+    """Return the tables by their headings; one without a row is left out."""
+    tables: dict[str, Sequence[Sequence[str]]] = {
+        "the largest functions that never ran": [*map(_row, code.never_ran)],
+        "the largest functions that ran only under faults": [
+            *map(_row, code.ran_only_under_faults)
+        ],
+        "dependencies with pauses and coverage": [
+            [it.name, f"{it.ran:,} of {it.total:,} {code.unit} ran"] for it in code.dependencies
+        ],
+        "dependencies left out (the system's code_packages adds them)": [
+            [name] for name in code.left_out
+        ],
     }
-    return {heading: [*map(_row, functions)] for heading, functions in tables.items() if functions}
+    return {heading: rows for heading, rows in tables.items() if rows}
 
 
 def _row(function: ListedFunction) -> Sequence[str]:

@@ -1,35 +1,30 @@
-"""Reads source lines from DWARF, and only for the system's own files: all would take minutes."""
+"""Reads source lines from DWARF, and only for the chosen packages: all would take minutes."""
 
 from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
-from functools import cache
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.symbols.image import Image, NoLinesError
+from elftools.elf.elffile import ELFFile
+
+from splitbrain.core.places import OWN
+from splitbrain.symbols.image import NoLinesError
+from splitbrain.symbols.source_files import SourceFiles
 
 LINES_LIMIT_BYTES = 4 * 1024 * 1024
-"""Of the line tables of own code. Reading takes a few seconds for each MiB."""
+"""Of the line tables that are read. Reading takes a few seconds for each MiB."""
 NAMES_LIMIT_BYTES = 4 * 1024 * 1024
 """With larger descriptions of functions and types, inlined code is named after its caller."""
+NO_LINES = "has no source lines: build it with -g, or in Rust with debug = 1"
 
-_FOREIGN_FILE = re.compile(
-    r"^/(?:usr/(?:include|lib|local/include)|rustc|rust/deps)/|/\.?cargo/(?:registry|git)/"
-    r"|/(?:rustlib|sysroot|include/c\+\+|_?deps|vendor|third[_-]?party|external)/|\.pb\.(?:cc|h)$"
-    r"|\.(?:[sS]|asm)$"  # a line of assembly may begin after a prefix, inside an instruction
-)
+_FOLDER = re.compile(rb"/[ -~]{8,}(?=\0)")
 _SCOPES = ("DW_TAG_namespace", "DW_TAG_class_type", "DW_TAG_structure_type")
 
 Row = tuple[int, str, int]
 """An address, and its file and line."""
-
-
-@cache
-def is_own_file(path: str) -> bool:
-    """Return whether a source file is not of a compiler, a package manager or a bundled library."""
-    return not _FOREIGN_FILE.search(path)
 
 
 class Unit:
@@ -57,26 +52,61 @@ class Unit:
                 yield state.address, file, state.line
 
 
-def own_units(image: Image) -> Sequence[Unit]:
-    """Return the compilation units of own files. Raises: NoLinesError if they are too large."""
-    if not image.elf.has_dwarf_info(strict=True):
-        return ()
-    dwarf: Any = image.elf.get_dwarf_info(relocate_dwarf_sections=False, follow_links=False)
-    units = []
-    for unit in dwarf.iter_CUs():
-        top = unit.get_top_DIE()
-        folder, name = (_text(_value(top, key) or b"") for key in ("DW_AT_comp_dir", "DW_AT_name"))
-        if is_own_file(_joined(folder, name)) and (table := dwarf.line_program_for_CU(unit)):
-            units.append(Unit(unit, table, folder))
-    if sum(unit.table["unit_length"] for unit in units) > LINES_LIMIT_BYTES:
-        raise NoLinesError(f"has more than {LINES_LIMIT_BYTES >> 20} MiB of line tables")
-    return units
+class Dwarf:
+    """The compilation units of a program, by package. Raises: NoLinesError if it has none."""
+
+    def __init__(self, elf: ELFFile) -> None:
+        if not elf.has_dwarf_info(strict=True):
+            raise NoLinesError(NO_LINES)
+        self._dwarf: Any = elf.get_dwarf_info(relocate_dwarf_sections=False, follow_links=False)
+        units = [
+            (unit, _joined(_about(unit, "DW_AT_comp_dir"), _about(unit, "DW_AT_name")))
+            for unit in self._dwarf.iter_CUs()
+        ]
+        self.package_of = SourceFiles(path for _, path in units).package_of
+        self._units: defaultdict[str | None, list[Any]] = defaultdict(list)
+        for unit, path in units:
+            self._units[self.package_of(path)].append(unit)
+
+    def compiled_dependencies(self) -> Sequence[str]:
+        return [package for package in self._units if package]
+
+    def dependencies(self) -> set[str]:
+        """Return them all. One with only generic code has no unit, but others name its folder."""
+        sections = filter(None, (self._dwarf.debug_line_sec, self._dwarf.debug_line_str_sec))
+        folders = {name for it in sections for name in _FOLDER.findall(it.stream.getvalue())}
+        packages = (self.package_of(f"{_text(folder)}/") for folder in folders)
+        return {*self.compiled_dependencies(), *filter(None, packages)}
+
+    def units_of(self, packages: Sequence[str]) -> Mapping[str, Sequence[Unit]]:
+        """Return the units of the own code, and of those of the packages that fit the limit.
+
+        Raises: NoLinesError if the own ones are too large.
+        """
+        found, room = {}, LINES_LIMIT_BYTES
+        for package in (OWN, *packages):
+            units = [
+                Unit(unit, table, _about(unit, "DW_AT_comp_dir"))
+                for unit in self._units.get(package, ())
+                if (table := self._dwarf.line_program_for_CU(unit))
+            ]
+            if (size := sum(unit.table["unit_length"] for unit in units)) <= room:
+                found[package], room = units, room - size
+            elif package == OWN:
+                raise NoLinesError(f"has more than {LINES_LIMIT_BYTES >> 20} MiB of line tables")
+        return found
 
 
-def inlined_functions(units: Sequence[Unit]) -> Iterator[tuple[str, int, str]]:
-    """Yield file, first line and name of the functions that were inlined somewhere."""
-    if sum(unit.described["unit_length"] for unit in units) > NAMES_LIMIT_BYTES:
-        return
+def inlined_functions(packages: Iterable[Sequence[Unit]]) -> Iterator[tuple[str, int, str]]:
+    """Yield file, first line and name of the functions that were inlined in the packages' units."""
+    room = NAMES_LIMIT_BYTES
+    for units in packages:
+        if (size := sum(unit.described["unit_length"] for unit in units)) <= room:
+            room -= size
+            yield from _inlined_in(units)
+
+
+def _inlined_in(units: Sequence[Unit]) -> Iterator[tuple[str, int, str]]:
     for unit in units:
         entries = [*unit.described.get_top_DIE().iter_children()]
         while entries:
@@ -88,6 +118,10 @@ def inlined_functions(units: Sequence[Unit]) -> Iterator[tuple[str, int, str]]:
                 file = unit.files.get(_value(entry, "DW_AT_decl_file"))
                 if name and line and file and not name.startswith((b"{", b"operator()")):
                     yield file, line, _text(name).partition("<")[0]
+
+
+def _about(unit: Any, attribute: str) -> str:  # noqa: ANN401
+    return _text(_value(unit.get_top_DIE(), attribute) or b"")
 
 
 def _value(entry: Any, attribute: str) -> Any:  # noqa: ANN401

@@ -1,48 +1,86 @@
-"""Finds the system's own functions in a Go program, and a place for each of their lines.
+"""Finds the functions that matter in a Go program, and a place for each of their lines.
 
 Own are the package `main`, and the packages with the same owner as the main module: for
 go.etcd.io/etcd/server/v3 all of go.etcd.io, for github.com/minio/minio all of github.com/minio.
 
 A main module with hardly any code only starts a server from another module, as the builds of
 `--release` and of xcaddy do. Then the owners of the packages that it calls count too.
+
+Of the other modules, `dependencies.py` chooses some.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
+from functools import cache
+from urllib.parse import unquote
 
-from splitbrain.core.places import Function
+from splitbrain.core.places import OWN, Program
+from splitbrain.symbols.dependencies import choose, packages_in
 from splitbrain.symbols.go_table import GoFunction, GoTable
-from splitbrain.symbols.image import Image
+from splitbrain.symbols.image import Image, Symbol
 
 _BUILD = re.compile(rb"\xe6path\t([^\n]+)\n(?:mod\t([^\t\n]+))?")
 """Of the text that `go version -m` prints, with the last byte of the mark before it."""
+_DEPENDENCY = re.compile(rb"\ndep\t([!-~]+)\t")
+_HOST = re.compile(r"[\w-]+(?:\.[\w-]+)+")
 _SHARED_HOSTS = ("github.com", "gitlab.com", "bitbucket.org", "codeberg.org", "golang.org")
-_GENERATED = re.compile(r"(?:\.pb(?:\.gw)?|_gen|_generated|_easyjson)\.go$|/(?:zz_|_cgo_|vendor/)")
+_GENERATED = re.compile(r"(?:\.pb(?:\.gw)?|_gen|_generated|_easyjson)\.go$|/(?:zz_|_cgo_)")
 _INITIALISER = re.compile(r"\.init(?:\.\d+)?$")
-_CALL = re.compile(rb"(?=\xe8(.{4}))", re.DOTALL)
-"""The instruction `call`, with the distance from its end. Other instructions may have these bytes,
-but hardly a distance that leads to the start of a function."""
-_CALL_BYTES = 5
+_CLOSURE = re.compile(r"(?:\.func|wrap|-range)\d")
 _MOST_FUNCTIONS_OF_WRAPPER = 8
 
 
-def go_functions(image: Image) -> tuple[Function, ...]:
-    """Return the own functions. Raises: NoLinesError."""
+def go_program(name: str, image: Image, named: Sequence[str]) -> Program:
+    """Return its places. named: dependencies that get some in any case. Raises: NoLinesError."""
     table = GoTable(image)
-    named = _of_own_packages(image, [*table.functions()])
-    file_by_function = {function: table.file_of(function) for function in named}
-    files = {*file_by_function.values()}
-    files = {file for file in files if file.endswith(".go") and not _GENERATED.search(file)}
-    return tuple(
+    functions = [*table.functions()]
+    module_of = _modules(image, functions)
+    modules = packages_in(
+        image, (Symbol(it.address, it.size, it.name) for it in functions), module_of
+    )
+    chosen = {OWN, *choose(modules, named)}
+    file_by_function = {it: table.file_of(it) for it in functions if module_of(it.name) in chosen}
+    # A closure is named after the function into which its author was inlined, so it may have the
+    # file of another package.
+    files = {
+        file: module_of(function.name)
+        for function, file in sorted(file_by_function.items(), key=lambda it: _is_plain(it[0]))
+        if file.endswith(".go") and not _GENERATED.search(file)
+        if _is_plain(function) or module_of(function.name) == OWN
+    }
+    with_places = tuple(
         found
         for function, file in file_by_function.items()
         if file in files and not _INITIALISER.search(function.name)
         for found in image.functions(
-            _short(function.name), function.size, _first_of_lines(table, function, files)
+            _short(function.name), function.size, _first_of_lines(table, function, files), files.get
         )
     )
+    left_out = tuple(module for module in modules if module not in chosen)
+    return Program(name, with_places, left_out=left_out, module=_main_module(image.content) or "")
+
+
+def _is_plain(function: GoFunction) -> bool:
+    return not _CLOSURE.search(function.name)
+
+
+def _modules(image: Image, functions: Sequence[GoFunction]) -> Callable[[str], str | None]:
+    """Return what tells the module of a function: a path, `OWN`, or None for Go's own library."""
+    own = {function.name for function in _of_own_packages(image, functions)}
+    listed = {path.decode() for path in _DEPENDENCY.findall(image.content)}
+
+    @cache
+    def of_package(package: str) -> str | None:
+        parts = unquote(package).split("/")
+        for count in range(len(parts), 0, -1):
+            if (path := "/".join(parts[:count])) in listed:
+                return path
+        # A build without modules lists none, as in Debian. Most are named like their repository.
+        return "/".join(parts[: _owner(package).count("/") + 2]) if _is_of_module(package) else None
+
+    return lambda function: OWN if function in own else of_package(_package(function))
 
 
 def _of_own_packages(image: Image, functions: Sequence[GoFunction]) -> Sequence[GoFunction]:
@@ -53,7 +91,7 @@ def _of_own_packages(image: Image, functions: Sequence[GoFunction]) -> Sequence[
     own = _of_owners(functions, owners)
     if len(own) > _MOST_FUNCTIONS_OF_WRAPPER:
         return own
-    called = {address for function in own for address in _calls(image, function)}
+    called = {address for it in own for address in image.calls(it.address, it.size)}
     owners |= {
         _owner(_package(it.name))
         for it in functions
@@ -83,7 +121,7 @@ def _of_owners(functions: Sequence[GoFunction], owners: set[str]) -> Sequence[Go
 def _is_of_module(function: str) -> bool:
     """Return whether the path of a function begins with a host, unlike the standard library's."""
     host, slash, _ = function.partition("[")[0].partition("/")
-    return bool(slash) and "." in host and ":" not in host
+    return bool(slash) and bool(_HOST.fullmatch(host))
 
 
 def _package(function: str) -> str:
@@ -92,16 +130,8 @@ def _package(function: str) -> str:
     return folder + slash + last.partition(".")[0]
 
 
-def _calls(image: Image, function: GoFunction) -> Iterator[int]:
-    """Yield the addresses that a function seems to call."""
-    if (offset := image.offset_of(function.address, is_code=True)) is not None:
-        for match in _CALL.finditer(image.content[offset : offset + function.size]):
-            distance = int.from_bytes(match[1], "little", signed=True)
-            yield function.address + match.start() + _CALL_BYTES + distance
-
-
 def _first_of_lines(
-    table: GoTable, function: GoFunction, files: set[str]
+    table: GoTable, function: GoFunction, files: Container[str]
 ) -> Iterator[tuple[int, str, int]]:
     seen = set()
     for address, file, line in table.lines_of(function):

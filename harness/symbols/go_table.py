@@ -22,8 +22,7 @@ _HEADER = struct.Struct("<8x8Q")
 _ENTRY = struct.Struct("<II")
 _FUNCTION = struct.Struct("<4xi12xII4xI")
 """Its name, its tables of files and of lines, and its compilation unit."""
-_WORD, _RELOCATION = struct.Struct("<Q"), struct.Struct("<QQQ")
-_RELATIVE = 8
+_WORD = struct.Struct("<Q")
 _NAMES_AT, _FIRST_ADDRESS_AT, _TEXT_AT = 8, 160, 176
 """Offsets in `moduledata`."""
 _PADDING = 0xCC
@@ -46,7 +45,7 @@ class GoTable:
 
     def __init__(self, image: Image) -> None:
         self._image, self._content = image, image.content
-        self._relocated = _relocations(image)
+        self._relocated = image.relocated
         self._file_name = cache(self._read_file_name)
         for match in _MAGIC.finditer(image.content):
             if (text := self._start_of_code(match.start())) is not None:
@@ -146,13 +145,3 @@ class GoTable:
 
     def _string(self, at: int) -> str:
         return self._content[at : self._content.index(b"\0", at)].decode(errors="replace")
-
-
-def _relocations(image: Image) -> dict[int, int]:
-    """Return the pointers of a position-independent program, which its file may have as 0."""
-    return {
-        at: value
-        for section in image.elf.iter_sections("SHT_RELA")
-        for at, kind, value in _RELOCATION.iter_unpack(section.data())
-        if kind == _RELATIVE
-    }

@@ -2,17 +2,62 @@
 
 from __future__ import annotations
 
+import io
+import re
+import struct
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cached_property
+from typing import Any, NamedTuple
 
 from elftools.elf.constants import P_FLAGS
 from elftools.elf.elffile import ELFFile
+from elftools.elf.sections import Section
 
-from splitbrain.core.places import Function
+from splitbrain.core.places import OWN, Function
+
+_CALL = re.compile(rb"[\xe8\xe9]|\xff[\x15\x25]|\x8b[\x05\x0d\x15\x1d\x2d\x35\x3d]")
+"""The instructions `call` and `jmp`, and the load of a pointer for them. A distance follows. Other
+instructions may have these bytes, but hardly a distance that leads to the start of a function."""
+_DISTANCE = struct.Struct("<i")
+_RELOCATION, _RELATIVE = struct.Struct("<QQQ"), 8
+_COMPRESSION, _ZSTD = struct.Struct("<I20x"), 2
 
 
 class NoLinesError(Exception):
     """A program has no source lines that can be used. The message follows its name."""
+
+
+class Symbol(NamedTuple):
+    """A function in the machine code."""
+
+    address: int
+    size: int
+    name: str
+
+
+class Elf(ELFFile):
+    """An ELF file whose sections may also be compressed with zstd, which pyelftools refuses."""
+
+    def __init__(self, content: bytes) -> None:
+        super().__init__(io.BytesIO(content))
+
+    def get_section_by_name(self, name: str) -> Any:  # noqa: ANN401
+        section = super().get_section_by_name(name)
+        if section is None or not section.compressed:
+            return section
+        return _CompressedSection(section.header, name, self)
+
+
+class _CompressedSection(Section):
+    def data(self) -> bytes:
+        self.stream.seek(self["sh_offset"])
+        if _COMPRESSION.unpack(self.stream.read(_COMPRESSION.size)) != (_ZSTD,):
+            return super().data()
+        import pyarrow as pa  # noqa: PLC0415 - slow
+
+        packed = self.stream.read(self["sh_size"] - _COMPRESSION.size)
+        return bytes(pa.decompress(packed, self.data_size, codec="zstd"))
 
 
 class Image:
@@ -38,8 +83,30 @@ class Image:
                 return int(address + offset - first)
         return None
 
+    @cached_property
+    def relocated(self) -> Mapping[int, int]:
+        """The pointers of a position-independent program, which its file may have as 0."""
+        return {
+            at: value
+            for section in self.elf.iter_sections("SHT_RELA")
+            for at, kind, value in _RELOCATION.iter_unpack(section.data())
+            if kind == _RELATIVE
+        }
+
+    def calls(self, address: int, size: int) -> Iterator[int]:
+        """Yield the addresses that a function seems to call, also through such a pointer."""
+        if (offset := self.offset_of(address, is_code=True)) is not None:
+            for match in _CALL.finditer(self.content, offset, offset + size - _DISTANCE.size):
+                (distance,) = _DISTANCE.unpack_from(self.content, match.end())
+                target = address + match.end() - offset + _DISTANCE.size + distance
+                yield self.relocated.get(target, target)
+
     def functions(
-        self, name: str, size: int, places: Iterable[tuple[int, str, int]]
+        self,
+        name: str,
+        size: int,
+        places: Iterable[tuple[int, str, int]],
+        package_of: Callable[[str], str | None],
     ) -> Iterator[Function]:
         """Yield a function, once for each file. places: address, file and line, its own first."""
         by_file: defaultdict[str, dict[int, int]] = defaultdict(dict)
@@ -47,4 +114,5 @@ class Image:
             if (offset := self.offset_of(address, is_code=True)) is not None:
                 by_file[file][offset] = line
         for index, (file, lines) in enumerate(by_file.items()):
-            yield Function(name, file, 0 if index else size, (*lines.values(),), (*lines,))
+            package = package_of(file) or OWN
+            yield Function(name, file, 0 if index else size, (*lines.values(),), (*lines,), package)

@@ -1,4 +1,4 @@
-"""Finds the system's own functions in a program in C, C++ or Rust, by its symbols and DWARF.
+"""Finds the functions that matter in a program in C, C++ or Rust, by its symbols and DWARF.
 
 Symbols give the entry of each function, and DWARF the first instruction of each source line. An
 optimised build may have no instruction of its own between an unlock and the next lock, since both
@@ -11,37 +11,36 @@ from __future__ import annotations
 import bisect
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
 import pycxxfilt
+from elftools.elf.elffile import ELFFile
 
-from splitbrain.core.places import Function
-from splitbrain.symbols.dwarf import Row, Unit, inlined_functions, is_own_file, own_units
-from splitbrain.symbols.image import Image, NoLinesError
+from splitbrain.core.places import OWN, Function, Program
+from splitbrain.symbols.dependencies import Package, choose, packages_in
+from splitbrain.symbols.dwarf import NO_LINES, Dwarf, Row, Unit, inlined_functions
+from splitbrain.symbols.image import Image, NoLinesError, Symbol
 
 _FOREIGN_NAME = re.compile(
     r"(?:std|boost|absl|google|fmt)::|_|(?:de)?register_tm_clones|frame_dummy|(?:je|tc|mi)_"
 )
 _LIBRARY_NAME = re.compile(r"<?(?:std|core|alloc)::")
 _RUST_MAIN = re.compile(r"([^\W_]+)\w*::main")
+_CRATE = re.compile(r"(?:<|&|mut |dyn )*(\w+)::")
+_STANDARD_CRATES = re.compile(
+    r"std(?:_detect)?|core|alloc|panic_\w+|_*rustc\w*|compiler_builtins|hashbrown|gimli|addr2line"
+    r"|object|memchr|miniz_oxide|adler2?"
+)
 _ATOMIC_FILE = re.compile(r"/(?:atomic\.rs|atomic_base\.h)$")
 _RUST_HASH = re.compile(r"::h[0-9a-f]{16}.*")
 _RUST_ESCAPES = {"LT": "<", "GT": ">", "RF": "&", "BP": "*", "LP": "(", "RP": ")", "C": ","}
 
 
-class Symbol(NamedTuple):
-    """A function of the symbol table."""
-
-    address: int
-    size: int
-    name: str
-
-
-def symbols_of(image: Image) -> Sequence[Symbol]:
+def symbols_of(elf: ELFFile) -> Sequence[Symbol]:
     """Return the functions by address. Of a stripped program, these are the exported ones."""
-    tables: list[Any] = [*image.elf.iter_sections("SHT_SYMTAB")]
-    tables = tables or [*image.elf.iter_sections("SHT_DYNSYM")]
+    tables: list[Any] = [*elf.iter_sections("SHT_SYMTAB")]
+    tables = tables or [*elf.iter_sections("SHT_DYNSYM")]
     by_address = {}
     for table in tables:
         for symbol in table.iter_symbols():
@@ -91,21 +90,63 @@ def _unescaped(match: re.Match[str]) -> str:
     return chr(int(match[1], 16)) if match[1] else _RUST_ESCAPES.get(match[2], match[0])
 
 
-def without_lines(image: Image, symbols: Sequence[Symbol]) -> tuple[Function, ...]:
-    """Return the own functions, each with its entry as the only place."""
-    return tuple(
-        function
-        for symbol in _own_by_name(symbols)
-        for function in image.functions(symbol.name, symbol.size, [(symbol.address, "", 0)])
+def _crate(function: str) -> str | None:
+    """Return the crate of a function in Rust; None for those of the standard library."""
+    match = _CRATE.match(function)
+    return match[1] if match and not _STANDARD_CRATES.fullmatch(match[1]) else None
+
+
+def _is_rust(symbols: Sequence[Symbol]) -> bool:
+    return any(symbol.name.startswith("core::panicking::") for symbol in symbols)
+
+
+def without_lines(
+    name: str, image: Image, symbols: Sequence[Symbol], named: Sequence[str], lack: str
+) -> Program:
+    """Return a program in which the entry of a function is its only place."""
+    crates = {it.name: _crate(it.name) for it in symbols} if _is_rust(symbols) else {}
+    package_of = crates | {symbol.name: OWN for symbol in _own_by_name(symbols)}
+    packages = packages_in(image, symbols, package_of.get) if crates else {}
+    chosen = {OWN, *choose(packages, named)}
+    functions = tuple(
+        Function(symbol.name, "", symbol.size, (0,), (offset,), package)
+        for symbol in symbols
+        if (package := package_of.get(symbol.name)) is not None and package in chosen
+        if (offset := image.offset_of(symbol.address, is_code=True)) is not None
     )
+    return Program(name, functions, lack, tuple(it for it in packages if it not in chosen))
 
 
-def functions_with_lines(image: Image, symbols: Sequence[Symbol]) -> tuple[Function, ...]:
-    """Return the functions that have lines in own files. Raises: NoLinesError if none has.
+def with_lines(
+    name: str, image: Image, symbols: Sequence[Symbol], named: Sequence[str], dwarf: Dwarf
+) -> Program:
+    """Return a program in which source lines are the places. Raises: NoLinesError."""
+    packages: dict[str, Package] = {}
+    if _is_rust(symbols):
+        foreign = dwarf.dependencies()
+        crates = ((symbol.name, _crate(symbol.name)) for symbol in symbols)
+        crate_of = {function: it if it in foreign else OWN for function, it in crates if it}
+        packages |= packages_in(image, symbols, crate_of.get)
+    for package in dwarf.compiled_dependencies():
+        packages.setdefault(package, Package())
+    units = dwarf.units_of(choose(packages, named))
+    functions = _functions(image, symbols, units, dwarf.package_of)
+    return Program(name, functions, left_out=tuple(it for it in packages if it not in units))
 
-    Own lines may also be inlined into a library's generic function, as a thread's closure is.
+
+def _functions(
+    image: Image,
+    symbols: Sequence[Symbol],
+    by_package: Mapping[str, Sequence[Unit]],
+    package_of: Callable[[str], str | None],
+) -> tuple[Function, ...]:
+    """Return the functions that have lines in these packages. Raises: NoLinesError if none has.
+
+    Such lines may also be inlined into a library's generic function, as a thread's closure is.
     """
-    addresses, units = [symbol.address for symbol in symbols], own_units(image)
+    addresses = [symbol.address for symbol in symbols]
+    units = [unit for its in by_package.values() for unit in its]
+    units.sort(key=lambda unit: unit.described.cu_offset)
     rows_by_symbol: defaultdict[Symbol, list[Row]] = defaultdict(list)
     # Several units may describe an inline function, with different instructions. The linker keeps
     # the first copy, and points the lines of the others to it as well.
@@ -116,24 +157,26 @@ def functions_with_lines(image: Image, symbols: Sequence[Symbol]) -> tuple[Funct
             is_inside = 0 <= row[0] - symbol.address < symbol.size
             if is_inside and first_unit.setdefault(symbol, unit) is unit:
                 rows_by_symbol[symbol].append(row)
-    source = _SourceFunctions(units, rows_by_symbol)
+    source = _SourceFunctions(by_package.values(), rows_by_symbol)
     functions: list[Function] = []
     for symbol, rows in rows_by_symbol.items():
         places_by_name: defaultdict[str, list[Row]] = defaultdict(list)
-        for place in _places(rows):
+        for place in _places(rows, lambda file: package_of(file) in by_package):
             places_by_name[source.name_at(*place[1:], within=symbol.name)].append(place)
         for name, places in places_by_name.items():
             size = symbol.size if name == symbol.name else len(places)  # at least a byte for each
-            functions += image.functions(name, size, places)
+            functions += image.functions(name, size, places, package_of)
     if not functions:
-        raise NoLinesError("has no source lines: build it with -g, or in Rust with debug = 1")
+        raise NoLinesError(NO_LINES)
     return (*functions,)
 
 
 class _SourceFunctions:
     """Tells to which function a line belongs. Compilers inline most that have only one caller."""
 
-    def __init__(self, units: Sequence[Unit], rows: Mapping[Symbol, Sequence[Row]]) -> None:
+    def __init__(
+        self, units: Iterable[Sequence[Unit]], rows: Mapping[Symbol, Sequence[Row]]
+    ) -> None:
         # By file and first line, the name of a function and whether it was inlined.
         starts: defaultdict[str, dict[int, tuple[str, bool]]] = defaultdict(dict)
         for symbol, ((_, file, line), *_) in rows.items():
@@ -153,13 +196,13 @@ class _SourceFunctions:
         return name if is_inlined and name != within.rpartition("::")[2] else within
 
 
-def _places(rows: Sequence[Row]) -> Iterator[Row]:
+def _places(rows: Sequence[Row], is_chosen: Callable[[str], bool]) -> Iterator[Row]:
     seen: set[tuple[str, int]] = set()
     last: tuple[str, int] | None = None
     was_atomic = False
     for address, file, line in rows:
         is_atomic = bool(_ATOMIC_FILE.search(file))
-        if is_own_file(file):
+        if is_chosen(file):
             last = (file, line)
             if last not in seen:
                 seen.add(last)

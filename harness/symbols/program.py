@@ -4,63 +4,99 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import io
+import hashlib
 import logging
-from collections.abc import Callable
+import zlib
+from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 import platformdirs
-from elftools.elf.elffile import ELFFile
 
 from splitbrain.core.places import Program
-from splitbrain.symbols.go_functions import go_functions
-from splitbrain.symbols.image import Image, NoLinesError
-from splitbrain.symbols.native_functions import functions_with_lines, symbols_of, without_lines
+from splitbrain.symbols.dwarf import Dwarf
+from splitbrain.symbols.go_functions import go_program
+from splitbrain.symbols.image import Elf, Image, NoLinesError
+from splitbrain.symbols.native_functions import symbols_of, with_lines, without_lines
 
 logger = logging.getLogger(__name__)
 
 LIMIT_BYTES = 512 * 1024 * 1024
-_EDITION = 3
+_EDITION = 4
 """Rises whenever other places are read from the same file."""
 _KEPT_PROGRAMS = 50
 
 
-def read_program(name: str, content: bytes) -> Program:
-    """Return the own code of an ELF file. What cannot be read has no places, and says why."""
+class RemoteFile(NamedTuple):
+    """A file on a node."""
+
+    digest: str
+    size: int
+    fetch: Callable[[], bytes]
+
+
+def read_program(
+    name: str, content: bytes, packages: Sequence[str] = (), debug: bytes | None = None
+) -> Program:
+    """Return the places of an ELF file. What cannot be read has none, and says why.
+
+    packages: dependencies that get places in any case. debug: its separate debug information.
+    """
     try:
-        return _read(name, Image(ELFFile(io.BytesIO(content)), content))
-    except NoLinesError as error:
-        return Program(name, lack=str(error))
-    except Exception as error:
-        logger.info("%s cannot be read", name, exc_info=True)
-        return Program(name, lack=f"cannot be read ({type(error).__name__}: {error})")
+        return _read(name, Image(Elf(content), content), packages, debug)
+    except Exception as error:  # noqa: BLE001 - the reason is reported
+        return Program(name, lack=_lack(name, "cannot be read", error))
 
 
-def _read(name: str, image: Image) -> Program:
-    if image.elf["e_machine"] != "EM_X86_64" or image.elf.elfclass != 64:
+def _read(name: str, image: Image, packages: Sequence[str], debug: bytes | None) -> Program:
+    elf = image.elf
+    if elf["e_machine"] != "EM_X86_64" or elf.elfclass != 64:
         raise NoLinesError("is no program for x86-64")
-    if image.elf.get_section_by_name(".go.buildinfo") is not None:
-        return Program(name, go_functions(image))
-    symbols = symbols_of(image)
+    if elf.get_section_by_name(".go.buildinfo") is not None:
+        return go_program(name, image, packages)
+    if (link := elf.get_dwarf_link()) and not elf.has_dwarf_info(strict=True):
+        # The addresses of another build would put breakpoints inside instructions.
+        if debug is None or zlib.crc32(debug) != link["checksum"]:
+            why = "is missing or too large" if debug is None else "is of another build"
+            lack = f"has no source lines: its file of debug information {why}"
+            return without_lines(name, image, symbols_of(elf), packages, lack)
+        elf = Elf(debug)
+    symbols = symbols_of(elf)
     if not symbols:
         raise NoLinesError("is stripped: build it with symbols, or better with -g")
     try:
-        return Program(name, functions_with_lines(image, symbols))
-    except NoLinesError as error:
-        return Program(name, without_lines(image, symbols), lack=str(error))
+        return with_lines(name, image, symbols, packages, Dwarf(elf))
+    except Exception as error:  # noqa: BLE001 - the symbols are still of use
+        lack = _lack(name, "has source lines that cannot be read", error)
+        return without_lines(name, image, symbols, packages, lack)
 
 
-def cached_program(name: str, digest: str, size: int, fetch: Callable[[], bytes]) -> Program:
-    """Return a program by the digest of its file, which is fetched and read only once."""
-    if size > LIMIT_BYTES:
+def _lack(name: str, what: str, error: Exception) -> str:
+    if isinstance(error, NoLinesError):
+        return str(error)
+    logger.info("%s %s", name, what, exc_info=error)
+    return f"{what} ({type(error).__name__}: {error})"
+
+
+def cached_program(
+    name: str, code: RemoteFile, packages: Sequence[str] = (), debug: RemoteFile | None = None
+) -> Program:
+    """Return what `read_program` does. The same files are fetched and read only once."""
+    if code.size > LIMIT_BYTES:
         return Program(name, lack=f"is larger than {LIMIT_BYTES >> 20} MiB")
+
+    def read() -> Program:
+        described = debug.fetch() if debug and debug.size <= LIMIT_BYTES else None
+        return read_program(name, code.fetch(), packages, described)
+
+    key = msgspec.json.encode([_EDITION, code.digest, debug and debug.digest, sorted(packages)])
     folder = platformdirs.user_cache_path("splitbrain") / "places"
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        file = (folder / f"{int(digest, 16):x}-{_EDITION}.json").open("a+b")
+        file = (folder / f"{hashlib.sha256(key).hexdigest()[:24]}.json").open("a+b")
     except OSError:
-        return read_program(name, fetch())
+        return read()
     with file:
         fcntl.flock(file, fcntl.LOCK_EX)  # the workers of a hunt all come at once
         file.seek(0)
@@ -68,7 +104,7 @@ def cached_program(name: str, digest: str, size: int, fetch: Callable[[], bytes]
             return msgspec.structs.replace(
                 msgspec.json.decode(file.read(), type=Program), name=name
             )
-        program = read_program(name, fetch())
+        program = read()
         with contextlib.suppress(OSError):
             file.truncate(0)
             file.write(msgspec.json.encode(program))

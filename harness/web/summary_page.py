@@ -134,7 +134,7 @@ def _tested_tables(tested: Tested, code: CodeSummary | None) -> list[tuple[str, 
         "Crash points": points_grid(tested),
     }
     if code is not None:
-        tables["Code"] = [("own code", code_text(code))]
+        tables["Code"] = [("coverage", code_text(code))]
         tables |= {heading.capitalize(): rows for heading, rows in code_tables(code).items()}
     return [
         (name, [[UNICODE.text(cell, TEXT_LIMIT) for cell in row] for row in rows])

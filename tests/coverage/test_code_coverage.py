@@ -1,5 +1,7 @@
 """Which code counts as run, and what hunts write about it."""
 
+import msgspec
+
 from splitbrain.core.code_coverage import CodeCoverage, coverage_of
 from splitbrain.core.places import Function, Program
 from splitbrain.coverage.code_summary import lcov_lines, summary_of
@@ -53,3 +55,43 @@ def test_a_program_without_lines_is_counted_by_functions_and_has_no_lcov():
     stripped = coverage_of(Program("db", lack="is stripped"), {}, None)
     assert code_text(summary_of(stripped)) == "not measured, since db is stripped"
     assert summary_of(CodeCoverage()) is None
+
+
+TRIMMED = Program(
+    "db",
+    (
+        Function("serve", "example.com/db/api/a.go", 9, (1,), (10,)),
+        Function("Put", "example.org/Tree@v1.0.0/b.go", 9, (1, 2), (20, 30), "example.org/Tree"),
+        Function("Sync", "example.org/wal@v1.0.0/c.go", 9, (1,), (40,), "example.org/wal"),
+    ),
+    left_out=("grpc", "zap", "yaml", "uuid"),
+    module="example.com/db",
+)
+
+
+def test_a_summary_names_the_dependencies_that_it_counts_and_those_left_out():
+    code = summary_of(
+        CodeCoverage(named=("wal", "wall")).merged(coverage_of(TRIMMED, {20: 0}, None))
+    )
+    assert code_text(code).split("; ")[1:] == [
+        "not found of `code_packages`: wall",
+        "includes example.org/Tree, example.org/wal",
+        "leaves out grpc, zap, yaml and 1 more",
+    ]
+    *_, counted, left_out = code_tables(code).values()
+    assert (counted[0], left_out[-1]) == (["example.org/Tree", "1 of 2 lines ran"], ["uuid"])
+
+
+def test_lcov_has_real_paths_for_a_build_with_trimpath(tmp_path, monkeypatch):
+    monkeypatch.setenv("GOMODCACHE", str(tmp_path))
+    cached = tmp_path / "example.org/!tree@v1.0.0/b.go"
+    cached.parent.mkdir(parents=True)
+    cached.touch()
+    lines = lcov_lines(coverage_of(TRIMMED, {}, None))
+    assert [line for line in lines if line.startswith("SF:")] == ["SF:api/a.go", f"SF:{cached}"]
+
+
+def test_coverage_that_was_stored_without_dependencies_opens():
+    stored = b'{"functions": [["get", "/a.go", 9, [1, 2], [1], [1]]], "lacks": []}'
+    code = summary_of(msgspec.json.decode(stored, type=CodeCoverage))
+    assert code_text(code) == "1 of 2 lines ran (50 %), 0 of them only under faults"

@@ -10,11 +10,12 @@ import time
 from unittest import mock
 
 import pytest
-from compiled_programs import COUNTER, compiled, line_of
+from compiled_programs import COUNTER, compiled, line_of, split_off_debug
 from one_daemon import output, running, under
 
 from splitbrain import catalog
 from splitbrain.cluster.agent.faults.paused_threads import Pauses
+from splitbrain.cluster.agent.ptrace import code_files
 from splitbrain.cluster.agent.ptrace.call_names import CallNames
 from splitbrain.cluster.agent.ptrace.tracer import CALL, Stop
 from splitbrain.cluster.agent_client import ask
@@ -355,3 +356,37 @@ def test_wrong_parameters_are_refused(params, message):
     fault = Fault(id="it", kind="thread-pause", start=At(0), params=params)
     with pytest.raises(UsageError, match=message):
         catalog.nemesis("thread-pause").read_parameters(fault)
+
+
+@pytest.mark.embedded
+def test_lines_are_read_from_a_separate_file_on_the_node(tmp_path):
+    program = compiled(tmp_path, "-g")
+    debug = split_off_debug(program)
+    with started({"/opt/counter": program, f"/opt/{debug.name}": debug}) as cluster:
+        with under(cluster, "thread-pause", at=RACE):
+            await_true(lambda: pauses_of(cluster))
+        assert {*cluster.threads.counts} == {f"{RACE} in add"}
+
+
+@pytest.mark.parametrize(("text", "files"), [("a server", ["node"]), ("NODE_OPTIONS", [])])
+def test_a_program_named_node_is_an_interpreter_only_by_its_content(tmp_path, text, files):
+    source = tmp_path / "node.c"
+    body = f'puts("{text}"); fflush(stdout); getchar();'
+    source.write_text(f"#include <stdio.h>\nint main(void) {{ {body} }}\n")
+    program = compiled(tmp_path, source=source)
+    with subprocess.Popen([program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        assert [file.name for file in code_files.of_process(process.pid)] == files
+
+
+@pytest.mark.parametrize(
+    ("pattern", "name", "is_place"),
+    [("*", "db-1.2.jar", False), ("*", "wal-1", True), ("before read of db*", "db-1.2.jar", True)],
+)
+def test_the_read_of_a_jar_is_a_place_only_by_name(tmp_path, pattern, name, is_place):
+    request = {"calls": {"own": [pattern]}, "sites": {}, "daemons": ["own"], "counts": []}
+    job = Pauses({**request, "seed": 1, "once": True, "rare_s": 0}, mock.Mock())
+    with (tmp_path / name).open("w") as file:
+        stop = Stop(CALL, os.getpid(), os.getpid(), "own", 0, [file.fileno(), 0, 0, 0, 0, 0])
+        job.stopped(stop, time.monotonic())
+    assert bool(job.report(time.monotonic())["reached"]) == is_place

@@ -9,14 +9,14 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from compiled_programs import compiled, line_of
+from compiled_programs import compiled, line_of, split_off_debug
 from elftools.elf.elffile import ELFFile
 
 from splitbrain.core.places import Function, Program, place_text
 from splitbrain.releases.build_tool import go_folders
 from splitbrain.symbols.image import Image
 from splitbrain.symbols.native_functions import plain_name
-from splitbrain.symbols.program import LIMIT_BYTES, cached_program, read_program
+from splitbrain.symbols.program import LIMIT_BYTES, RemoteFile, cached_program, read_program
 
 
 def read(file: Path) -> Program:
@@ -99,6 +99,30 @@ def test_without_lines_functions_are_the_places_and_the_program_says_what_it_lac
     assert (stripped.functions, "is stripped" in stripped.lack) == ((), True)
 
 
+def test_sections_compressed_with_zstd_have_the_same_places(tmp_path):
+    whole = compiled(tmp_path, "-g")
+    subprocess.run(["objcopy", "--compress-debug-sections=zstd", whole, tmp_path / "z"], check=True)
+    assert read(tmp_path / "z") == read(whole)
+
+
+def test_damaged_debug_information_leaves_the_symbols(tmp_path):
+    file = compiled(tmp_path, "-g")
+    (tmp_path / "junk").write_bytes(b"junk" * 9)
+    subprocess.run(["objcopy", f"--update-section=.debug_info={tmp_path}/junk", file], check=True)
+    assert read(file).offsets_at("work")
+    assert "source lines that cannot be read" in read(file).lack
+
+
+def test_separate_debug_information_is_used_only_if_it_is_of_this_build(tmp_path):
+    file = compiled(tmp_path, "-g")
+    whole = read(file)
+    debug = split_off_debug(file).read_bytes()
+    assert read_program("own", file.read_bytes(), debug=debug) == whole
+    assert "is missing" in read(file).lack
+    other = read_program("own", file.read_bytes(), debug=debug + b"x")
+    assert (other.functions, "another build" in other.lack) == ((), True)
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("mode", ["exe", pytest.param("pie", marks=pytest.mark.slow)])
 def test_a_stripped_go_program_has_the_lines_of_its_own_code(tmp_path, repository, mode):
@@ -164,10 +188,14 @@ def test_a_file_that_cannot_be_read_has_no_places(content):
 def test_a_program_is_fetched_once_and_a_huge_one_never(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     content = compiled(tmp_path, "-g").read_bytes()
-    first = cached_program("own", "ab12", len(content), lambda: content)
+    first = cached_program("own", RemoteFile("ab12", len(content), lambda: content))
     assert first.functions
-    assert cached_program("own", "ab12", len(content), pytest.fail) == first
-    assert "larger than" in cached_program("own", "cd34", LIMIT_BYTES + 1, pytest.fail).lack
+    assert cached_program("own", RemoteFile("ab12", len(content), pytest.fail)) == first
+    assert (
+        "larger than"
+        in cached_program("own", RemoteFile("cd34", LIMIT_BYTES + 1, pytest.fail)).lack
+    )
+    assert cached_program("own", RemoteFile("ab12", 0, bytes), ["lua"]) != first
 
 
 @pytest.mark.parametrize(

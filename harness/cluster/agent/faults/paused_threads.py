@@ -17,7 +17,8 @@ from typing import Any, NamedTuple, Union
 
 from .. import daemon_records, paths
 from ..ptrace import breakpoints, code_files, tracing
-from ..ptrace.call_names import CallNames
+from ..ptrace.call_names import CallNames, loads_code
+from ..ptrace.debug_files import debug_file
 from ..ptrace.tracer import CALL, RETURN, Stop, Tracer
 from ..ptrace.turns import OneTurn, Turns
 from ..tool import RefusedError
@@ -47,10 +48,16 @@ def programs(request: dict[str, Any]) -> dict[str, Any]:
         for pid in pids:
             for file in code_files.of_process(pid):
                 with contextlib.suppress(OSError):  # it has just ended
-                    size = Path(file.path).stat().st_size
-                    about = {"name": file.name, "path": file.path, "bytes": size}
-                    files.setdefault(code_files.digest_of(file.path), about)
+                    about = _about(file.path)
+                    if about["digest"] not in files:
+                        debug = debug_file(pid, file.path, file.folder)
+                        about |= {"name": file.name, "debug": debug and _about(debug)}
+                        files[about["digest"]] = about
     return found
+
+
+def _about(path: str) -> dict[str, Any]:
+    return {"path": path, "bytes": Path(path).stat().st_size, "digest": code_files.digest_of(path)}
 
 
 def read_program(request: dict[str, Any]) -> dict[str, Any]:
@@ -271,5 +278,7 @@ class _WatchedCalls:
             return None
         place = f"{'before' if stop.kind == CALL else 'after'} {name}"
         patterns = self._patterns[stop.daemon]
+        if patterns == ["*"] and loads_code(name):
+            return None
         is_wanted = place in patterns or any(fnmatch.fnmatchcase(place, it) for it in patterns)
         return place if is_wanted else None

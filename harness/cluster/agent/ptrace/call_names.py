@@ -37,6 +37,11 @@ class CallNames:
         return _OTHERS.get(number)
 
 
+def loads_code(call: str) -> bool:
+    """Return whether a call reads classes. A JVM has many jars, and each would get its turn."""
+    return call.startswith("read of ") and call.endswith((".jar", ".class", ".jmod", " modules"))
+
+
 def _target(thread: int, descriptor: int) -> str:
     with contextlib.suppress(OSError):
         return os.readlink(f"/proc/{thread}/fd/{descriptor}")  # noqa: PTH115 - for each call

@@ -7,6 +7,7 @@ the program or lie beside it. The controller decides which of their functions ar
 from __future__ import annotations
 
 import json
+import mmap
 import os
 import re
 from pathlib import Path
@@ -18,6 +19,15 @@ _INTERPRETERS = re.compile(
     r"(?:python|pypy|ruby|perl|php|lua|node)(?:js|jit|-fpm)?[\d.]*|java|beam(?:\.smp)?|dotnet|mono"
     r"|deno|bun|(?:ba|da|z|a)?sh|busybox|tini|dumb-init|sudo|su|runuser|env|sleep|tee|cat"
 )
+_MARKS = {
+    "node": (b"libnode.so", b"NODE_OPTIONS"),
+    "beam": (b"erts_",),
+    "mono": (b"MONO_PATH",),
+    "deno": (b"DENO_DIR",),
+    "bun": (b"BUN_INSTALL",),
+}
+"""A compiled server may have one of these names too. The interpreter contains one of the texts."""
+_has_mark: dict[tuple[str, int, int], bool] = {}
 _SHORTEST_NAME = 4
 _DELETED = " (deleted)"
 _DIGESTS = paths.VOLATILE / "code-digests.json"
@@ -35,15 +45,17 @@ class CodeFile(NamedTuple):
     """Where the pages begin in the file."""
     inode: int
     is_library: bool
+    folder: str
+    """Where the process has the file."""
 
 
 def of_process(pid: int) -> list[CodeFile]:
     """Return the files of a process; none if it has ended."""
     try:
         program = os.readlink(f"/proc/{pid}/exe")  # noqa: PTH115 - as the maps spell it
+        if _is_interpreter(_name_of(program), Path(f"/proc/{pid}/exe")):
+            return []
     except OSError:
-        return []
-    if _INTERPRETERS.fullmatch(_name_of(program)):
         return []
     found = []
     for line in paths.read_text(f"/proc/{pid}/maps").splitlines():
@@ -57,7 +69,8 @@ def of_process(pid: int) -> list[CodeFile]:
             else:
                 path = f"/proc/{pid}/root{file}"
             where = (first, end - first, int(offset, 16), int(inode))
-            found.append(CodeFile(_name_of(file), path, *where, is_library=file != program))
+            is_library, folder = file != program, file.rpartition("/")[0]
+            found.append(CodeFile(_name_of(file), path, *where, is_library, folder))
     return found
 
 
@@ -84,6 +97,19 @@ def digest_of(path: str) -> str:
             known[key] = digest.hexdigest()[:24]
             paths.write_whole(_DIGESTS, json.dumps(known))
     return known[key]
+
+
+def _is_interpreter(name: str, path: Path) -> bool:
+    """Raises: OSError."""
+    if not _INTERPRETERS.fullmatch(name):
+        return False
+    if (marks := _MARKS.get(name.rstrip("0123456789."))) is None:
+        return True
+    about = path.stat()
+    if (key := (name, about.st_ino, about.st_ctime_ns)) not in _has_mark:
+        with path.open("rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
+            _has_mark[key] = any(content.find(mark) >= 0 for mark in marks)
+    return _has_mark[key]
 
 
 def _name_of(file: str) -> str:

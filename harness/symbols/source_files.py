@@ -1,0 +1,44 @@
+"""Tells from the path of a file in C, C++ or Rust whose code it is."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from functools import cache
+
+from splitbrain.core.places import OWN
+
+_WITHOUT_PLACES = re.compile(
+    r"^/(?:usr/(?:include|lib|local/include)|rustc|rust/deps)/"
+    r"|/(?:rustlib|sysroot|include/c\+\+)/|\.pb\.(?:cc|h)$"
+    r"|\.(?:[sS]|asm)$"  # a line of assembly may begin after a prefix, inside an instruction
+)
+_OF_CARGO = re.compile(
+    r"/\.?cargo/(?:registry/(?:src/[^/]+/)?([^/]+)"
+    r"|git/checkouts/[^/]+/[^/]+/(?:[^/]+/)*?([^/]+)/src/"  # a member of a workspace
+    r"|git/checkouts/([^/]+)-[0-9a-f]+/)"
+)
+_BUNDLED = re.compile(r"/(?:_?deps|vendor|third[_-]?party|external)(?=/([^/]+))")
+_VERSION = re.compile(r"-\d+\.\d+.*")
+
+
+class SourceFiles:
+    """The files of one program. compiled: the main file of each compilation unit.
+
+    A folder such as `vendor` holds bundled libraries, unless the whole project lies below it.
+    """
+
+    def __init__(self, compiled: Iterable[str]) -> None:
+        local = (it for it in compiled if not (_WITHOUT_PLACES.search(it) or _OF_CARGO.search(it)))
+        self._above_project = min((len(_BUNDLED.findall(path)) for path in local), default=0)
+        self.package_of = cache(self._package_of)
+
+    def _package_of(self, path: str) -> str | None:
+        """Return a crate, a bundled library or `OWN`; None for a file that never has places."""
+        if _WITHOUT_PLACES.search(path):
+            return None
+        if match := _OF_CARGO.search(path):
+            folders = [*filter(None, match.groups())]
+        else:
+            folders = _BUNDLED.findall(path)[self._above_project :]
+        return _VERSION.sub("", folders[0]).replace("-", "_") if folders else OWN
