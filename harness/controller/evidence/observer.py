@@ -119,9 +119,11 @@ class Observer:
             Observed(file_operations=operations, guesses=self._guesses, declared=self._declared)
         )
 
-    def aiming(self, testbed: Testbed, system: System = None) -> Testbed:
+    def aiming(self, testbed: Testbed, system: System | None = None) -> Testbed:
         """Return a testbed that guesses the leaders which the system does not report."""
-        is_reported = testbed.primaries is not None if system is None else reports_leader(system)
+        is_reported = (
+            testbed.primaries is not None if system is None else reports_leader(system or System())
+        )
         if is_reported or not self._plan.observes:
             return testbed
         of_role_systems = testbed.primaries or tuple
