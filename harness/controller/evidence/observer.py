@@ -121,9 +121,7 @@ class Observer:
 
     def aiming(self, testbed: Testbed, system: System | None = None) -> Testbed:
         """Return a testbed that guesses the leaders which the system does not report."""
-        is_reported = (
-            testbed.primaries is not None if system is None else reports_leader(system or System())
-        )
+        is_reported = testbed.primaries is not None if system is None else reports_leader(system)
         if is_reported or not self._plan.observes:
             return testbed
         of_role_systems = testbed.primaries or tuple
