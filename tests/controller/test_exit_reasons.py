@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
+from splitbrain.controller.evidence.daemon_watch import DaemonWatch
 from splitbrain.controller.evidence.exit_reasons import reason_to_exit
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.journal import FaultState
@@ -32,6 +35,7 @@ def life(kind, nodes, from_s, until_s):
         (ALONE, ("dns", "n1", 9, 12), True),
         (PAIR, ("kill", "n1", 12, 13), False),
         (PAIR, ("kill", "n2", 12, 13), True),
+        (PAIR, ("kill", "n2", 8, 9), True),
         (PAIR, ("kill", "n2", 20, 21), False),
         (PAIR, ("kill", "n1 n2", 1, 2), False),
         (PAIR, ("kill", "n1 n2", 20, 21), True),
@@ -43,3 +47,32 @@ def life(kind, nodes, from_s, until_s):
 def test_the_reason_must_apply_to_the_daemon(daemons, other, has_reason):
     reason = reason_to_exit("n1", [life(*other), life("file-crash", "n1", 10, 11)], daemons, 3.0)
     assert (reason or "").partition(" ")[0] == (other[0] if has_reason else "")
+
+
+@pytest.mark.parametrize(
+    ("lives", "expected"),
+    [
+        ([life("disk", "n2", 1, 2), life("kill", "n1", 10, 11)], ["n2", "n1"]),
+        ([life("disk", "n2", 1, 2)], ["n2"]),
+        ([life("kill", "n2", 1, 2), life("kill", "n1", 10, 11)], []),
+    ],
+)
+def test_a_daemon_that_had_to_start_without_its_peer_is_started_after_it(lives, expected):
+    running, started = {"daemon": True}, []
+    daemons = SimpleNamespace(
+        running=lambda _: running,
+        kill=lambda layer, nodes, name: started.extend(nodes),
+        heal=lambda layer: None,
+    )
+    watch = DaemonWatch(
+        cluster=SimpleNamespace(daemons=daemons, topology=SimpleNamespace(pace=1.0)),
+        specs={node: [SimpleNamespace(name="daemon", restarts=False)] for node in PAIR},
+        bound_s=10.0,
+        now_s=lambda: 20.0,
+        wait=lambda _: None,
+        stopped=lambda: False,
+        record=lambda _: None,
+    )
+    running["daemon"] = False
+    assert watch.after_healing(lives) == bool(expected)
+    assert started == expected

@@ -50,10 +50,18 @@ class DaemonWatch:
         self._look()
         if not self._seen_down or self.stopped():
             return False
+        started: list[Daemon] = []
+        while not self.stopped() and (more := self._start_again(lives, started)):
+            started += more  # others may have failed to start for lack of these
+        return bool(started)
+
+    def _start_again(self, lives: Sequence[FaultLife], earlier: Sequence[Daemon]) -> list[Daemon]:
+        """Start the other daemons that had a reason to exit, wait for them, and return them."""
         daemons, started = self.cluster.daemons, []
+        exited = {node for node, _ in earlier}
         counts = {node: len(specs) for node, specs in self.specs.items()}
-        for node, name in [*self._seen_down]:
-            reason = reason_to_exit(node, lives, counts, self._grace_s)
+        for node, name in [daemon for daemon in self._seen_down if daemon not in earlier]:
+            reason = reason_to_exit(node, lives, counts, self._grace_s, exited)
             if reason is not None and not self._restarts(node, name):
                 what = f"had exited under faults, and was started again, since {reason}"
                 text = self._text(node, name, what)
@@ -62,13 +70,13 @@ class DaemonWatch:
                     daemons.kill(_LAYER, [node], name)
                 with contextlib.suppress(HarnessError):
                     daemons.heal(_LAYER)
-                started.append(node)
+                started.append((node, name))
                 self._seen_down[node, name] = (self.now_s(), self.now_s())
-        while isinstance(daemons, TellsStarting) and daemons.starting(started):
+        while isinstance(daemons, TellsStarting) and daemons.starting([it for it, _ in started]):
             if self.stopped():
                 break
             self.wait(_POLL_S)
-        return bool(started)
+        return started
 
     def down(self) -> Sequence[Daemon]:
         """Return the daemons that are known to stay down; it can be called often."""

@@ -8,7 +8,7 @@ needs: its disk, clock, memory or membership, or, while it started, its time or 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import FaultLife
@@ -22,11 +22,16 @@ _OF_PEERS = tuple(effect for effect in Effect if effect is not Effect.PAUSES_THR
 
 
 def reason_to_exit(
-    node: str, lives: Sequence[FaultLife], daemons: Mapping[str, int], start_s: float
+    node: str,
+    lives: Sequence[FaultLife],
+    daemons: Mapping[str, int],
+    start_s: float,
+    exited: Collection[str] = (),
 ) -> str | None:
     """Return which fault may have made a daemon of this node exit, and how; None if none.
 
     daemons: how many each node has. start_s: how long a start takes.
+    exited: the nodes on which other daemons have exited with a reason, and stayed down.
     """
     ends = [life for life in lives if node in life.hit(Effect.ENDS_PROCESS)]
     peers = {other for other, count in daemons.items() if count > (other == node)}
@@ -43,6 +48,12 @@ def reason_to_exit(
                 return f"{life.id} hit its node while it started"
             if peers & life.hit(*_OF_PEERS) or (peers and node in life.hit(*_BETWEEN_PEERS)):
                 return f"{life.id} may have kept it from its peers"
+        if peers & life.hit(Effect.ENDS_PROCESS) and any(
+            _meets_start(end, life, start_s) for end in ends
+        ):
+            return f"{life.id} had ended its peers, which may still have been starting"
+    if ends and (absent := peers.intersection(exited)):
+        return f"its peer on {min(absent)} had exited too"
     return None
 
 
