@@ -2,7 +2,7 @@
 
 The checker affects the result only if there is too little to judge: an operation that hardly ever
 succeeded, fewer successes than the workload's minimum, or no operations that overlap. While every
-node of the system or of one role is down, paused or without a disk, no minimum applies.
+node of the system or of one role is down, paused, cut off or without a disk, no minimum applies.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Status, Verdict, unknown
 from splitbrain.core.workload import CONTENTION, CONTENTION_EXPECTED, CONTENTION_REQUIRED
-from splitbrain.service.blocking import blocks_service, needed_groups
+from splitbrain.service.blocking import blocked_groups, needed_groups
 from splitbrain.service.model import client_errors
 
 NS = 1_000_000_000
@@ -142,7 +142,7 @@ def _blocked(history: History, evidence: Evidence, main: Span | None) -> Sequenc
     """Return the spans of the journal in which one fault left the system unable to answer."""
     nodes = [str(from_canonical(name)) for name in history.node.dictionary]
     groups, events = needed_groups(nodes, recorded_roles(evidence.facts)), evidence.faults or ()
-    total = {life.id for life in fault_lives(events) if blocks_service(life, groups)}
+    total = {life.id for life in fault_lives(events) if blocked_groups(life, groups)}
     return active_spans([item for item in events if item[1].fault in total], main)
 
 

@@ -506,9 +506,8 @@ class Lifecycle:
         """Return the pacer with its player; None if the faults and the load have fixed times."""
         overtime = self._experiment.overtime
         groups = needed_groups(self._cluster.topology.client_nodes, self._experiment.roles)
-        sole_nodes = [group for group in groups if len(group) == 1]
         pacer = Pacer(
-            service=ServiceWatch(self._run.follow_journal(), sole_nodes=sole_nodes),
+            service=ServiceWatch(self._run.follow_journal(), groups=groups),
             time_limit_s=load.time_limit_s,
             pace=self._cluster.topology.pace,
             recovery_bound_s=self._recovery_bound_s(),

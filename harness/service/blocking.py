@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
+from itertools import product
 
 from splitbrain.core.effects import STOPPING, Effect
 from splitbrain.core.fault_history import FaultLife
@@ -18,6 +19,29 @@ def needed_groups(client_nodes: Collection[str], roles: Roles) -> Sequence[froze
     return [frozenset(group) for group in groups if group]
 
 
-def blocks_service(fault: FaultLife, groups: Iterable[frozenset[str]]) -> bool:
-    """Return whether a fault took out a whole group, such as an application's only database."""
-    return any(group <= fault.hit(*BLOCKING) for group in groups)
+def blocked_groups(fault: FaultLife, groups: Sequence[frozenset[str]]) -> Sequence[frozenset[str]]:
+    """Return the groups that a fault took out, or cut off from another group altogether.
+
+    An example is an application's only database. One direction of a link is enough: a request
+    needs both.
+    """
+    stopped, cut = fault.hit(*BLOCKING), _cut_links(fault)
+
+    def is_cut_off(group: frozenset[str]) -> bool:
+        return any(cut.issuperset(map(frozenset, product(group, other))) for other in groups)
+
+    return [group for group in groups if group <= stopped or is_cut_off(group)]
+
+
+def _cut_links(fault: FaultLife) -> set[frozenset[str]]:
+    """Return the pairs of nodes between which a partition drops packets."""
+    detail = fault.resolved.get("detail") if isinstance(fault.resolved, dict) else None
+    grudge = detail.get("grudge") if isinstance(detail, dict) else None
+    if not isinstance(grudge, dict) or Effect.CUTS_MESSAGES not in fault.effects:
+        return set()
+    return {
+        frozenset((node, str(peer)))
+        for node, peers in grudge.items()
+        if isinstance(peers, list)
+        for peer in peers
+    }

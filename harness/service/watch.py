@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource
-from splitbrain.service.blocking import blocks_service
+from splitbrain.service.blocking import blocked_groups
 from splitbrain.service.kinds import LEAST_FAILURES, READS, is_awaited, kind_of, outage_outcomes
 
 _UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
@@ -76,8 +76,8 @@ class ServiceWatch:
     source: JournalSource
     restarts_at_faults: bool = False
     """Whether each step of a fault acts like `restart`."""
-    sole_nodes: Sequence[frozenset[str]] = ()
-    """The needed groups of nodes that have only one member."""
+    groups: Sequence[frozenset[str]] = ()
+    """The groups of nodes that the system needs."""
     fault_steps: int = 0
     """How often a fault has begun, taken hold or been healed."""
     replies: int = 0
@@ -135,8 +135,8 @@ class ServiceWatch:
 
     @property
     def could_serve_under_fault(self) -> bool:
-        """False while every fault so far has taken out one of `sole_nodes`."""
-        return self._has_spared_sole_nodes or not self.sole_nodes
+        """False while every fault so far has taken out the sole node of one of `groups`."""
+        return self._has_spared_sole_nodes or all(len(group) > 1 for group in self.groups)
 
     def serves_all_kinds(self) -> bool:
         """Return whether each kind of operation that once worked has worked since `restart`."""
@@ -246,6 +246,7 @@ class ServiceWatch:
             self._active_since = self._active_since if self._active else self._index
             self._active.add(event.fault)
             (life,) = fault_lives(events)
-            self._has_spared_sole_nodes |= not blocks_service(life, self.sole_nodes)
+            blocked = blocked_groups(life, self.groups)
+            self._has_spared_sole_nodes |= all(len(group) > 1 for group in blocked)
         else:
             self._active.discard(event.fault)

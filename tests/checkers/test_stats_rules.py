@@ -275,3 +275,19 @@ def test_no_minimum_applies_while_a_whole_role_is_out(kind, nodes, is_excused):
     verdict = Stats().check(run)
     assert verdict.valid == is_excused
     assert [record.rule for record in verdict.rules] == ["nothing-could-serve"] * is_excused
+
+
+@pytest.mark.parametrize(
+    ("grudge", "is_excused"),
+    [
+        ({"n1": ["n2", "n3"]}, True),
+        ({"n2": ["n1"], "n3": ["n1"]}, True),
+        ({"n1": ["n2"], "n2": ["n1", "n3"], "n3": ["n2"]}, False),
+    ],
+)
+def test_no_minimum_applies_while_two_roles_are_cut_off_from_each_other(grudge, is_excused):
+    roles = {"db": {"nodes": ["n1"]}, "api": {"nodes": ["n2", "n3"]}}
+    operations = [op(11, node="n2"), op(20, "fail", node="n2"), op(32, node="n3")]
+    cut = fault("partition", 15, 25, resolved={"nodes": [*grudge], "detail": {"grudge": grudge}})
+    run = timed_run(operations, [cut], PHASES, facts={ROLES: roles})
+    assert Stats().check(run).valid == is_excused

@@ -87,7 +87,9 @@ def test_a_kind_is_untested_until_it_succeeds_or_has_failed_often_on_a_working_s
 
 
 def test_nothing_is_expected_under_faults_that_take_out_the_only_database():
-    journal = Journal(sole_nodes=[frozenset({"n1"})])
+    journal = Journal(groups=[frozenset({"n1"}), frozenset({"n2", "n3"})])
+    cut = {"nodes": ["n1"], "detail": {"grudge": {"n1": ["n2", "n3"]}}}
+    journal.records += fault("partition", 0, 9, resolved=cut)
     for kind, node, could in (("kill", "n1", False), ("disk", "n1", False), ("kill", "n2", True)):
         journal.records += fault(kind, len(journal.records), 9, [node])
         journal.service.look()

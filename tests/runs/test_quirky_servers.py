@@ -26,6 +26,7 @@ PLAN = Plan(
     overtime=True,
 )
 KILL = Fault(id="kill", kind="kill", start=At(1.0), duration_s=0.5, target=["n1"])
+CUT = Fault(id="cut", kind="partition", start=At(1.0), duration_s=0.5, target=["n1"])
 LAST_KILL = Fault(id="kill", kind="kill", start=At(1.3), target=["n1"])
 
 
@@ -68,7 +69,8 @@ def test_a_server_that_stops_at_a_disk_error(run):
 
 
 @pytest.mark.slow
-def test_an_application_whose_only_database_is_killed(run):
-    result = run(KILL, system=f"{FILE}:Application", node_count=2)
+@pytest.mark.parametrize("fault", [KILL, CUT], ids=["killed", "cut off"])
+def test_an_application_whose_only_database_is_out(run, fault):
+    result = run(fault, system=f"{FILE}:Application", node_count=2)
     assert result.valid, result.verdicts
     assert "nothing-could-serve" in {record.rule for record in result.verdicts["stats"].rules}
