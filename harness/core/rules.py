@@ -71,7 +71,7 @@ class Rule(Enum):
         Stage.CHECKER,
         Action.EXCUSE,
         "Too few operations succeeded during faults, but each fault stopped all nodes of the "
-        "system or of a role, or made their disks fail.",
+        "system or of a role, made their disks fail, or cut them off from another role.",
     )
     UNCONTENDED_LOAD = Row(
         Stage.CHECKER,
@@ -166,7 +166,8 @@ class Rule(Enum):
         Action.WARN,
         "A daemon had exited, and was started again. After the load that needs a reason: a fault "
         "hit its disk, clock, resources or membership, or held it up or kept it from its peers "
-        "within {start_s} s of its start.",
+        "within {start_s} s of its start; or it had to start while a peer was down for such a "
+        "reason.",
         start_s=3,
     )
     ENDED_DAEMON = Row(Stage.CHECKER, Action.WARN, "A daemon had exited, and is not judged for it.")
@@ -186,10 +187,13 @@ class Rule(Enum):
     UNPROVED_OUTAGE = Row(
         Stage.CHECKER,
         Action.DOUBT,
-        "Operations failed, but they were too few, did not reach every node, left a gap of over "
+        "Operations failed, but fewer than {attempts} (of a kind, fewer than {failures} in a row). "
+        "Or they did not reach every node, left a gap of over "
         "{gap_share:.0%} of the recovery bound, or only timed out on a key. Failures of a kind or "
         "a node must also be less likely than {chance:g} by chance; at a node they are ignored "
         "above {unlikely:g}.",
+        attempts=3,
+        failures=10,
         gap_share=1 / 3,
         chance=1e-9,  # a hunt looks at millions of series
         unlikely=1e-3,
@@ -405,7 +409,9 @@ class Rule(Enum):
         Action.DOUBT,
         "A run saw an outage that it could not count, and up to {repetitions} repetitions did not "
         "settle it. The system must recover in one of them; in {recoveries} if it never did in "
-        "the run itself.",
+        "the run itself. Failures for {share:.0%} of the recovery bound at the end of a run are "
+        "such an outage.",
+        share=1 / 3,
         repetitions=3,
         recoveries=2,
     )

@@ -12,15 +12,16 @@ not enough: a node that is cut off, or whose disk has failed, may go on answerin
 from __future__ import annotations
 
 from splitbrain.core.operation import TXN
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 
 READ_ONLY_TXN, WRITING_TXN = "read-only txn", "writing txn"
 MICRO_READS = ("r", "read")
 READS = frozenset({"read", "poll", READ_ONLY_TXN, "watch", "receive", "leased"})
 
-ATTEMPTS = 3
+ATTEMPTS = int(Rule.UNPROVED_OUTAGE["attempts"])
 """What was tried less often has not been seen to fail."""
-LEAST_FAILURES = 10
+LEAST_FAILURES = int(Rule.UNPROVED_OUTAGE["failures"])
 """Fewer failures in a row say nothing about a kind of operation."""
 
 _UNCONDITIONAL = frozenset(

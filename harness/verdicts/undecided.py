@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from splitbrain.core.evidence import OWN_CLIENTS
+from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.service.model import Service
 from splitbrain.verdicts.client_fit import unfit_reason
 from splitbrain.verdicts.overload import withdrawn_outage
 
-SUSPICIOUS_SHARE = 1 / 3
+SUSPICIOUS_SHARE = Rule.OPEN_OUTAGE["share"]
 """Failures for this share of the recovery bound, at the end of a run, are no usual failover."""
 
 
