@@ -65,12 +65,21 @@ class Recovery(HistoryChecker):
             return judge_daemons(history, evidence)
         by_default = self.bound_s is None and has_default_recovery_bound(evidence.facts)
         whole = _judge_system(service, by_default=by_default)
-        parts = _until_invalid(chain([whole], judge_keys(service), judge_kinds(service)))
+        # If all reads fail, so do those of each key. But a system's own report says the most.
+        first, second = (
+            (judge_keys, judge_kinds) if _reports_keys(service) else (judge_kinds, judge_keys)
+        )
+        parts = _until_invalid(chain([whole], first(service), second(service)))
         serves = _together(parts).stats.get("recovery_s", 0) is not None
         parts.insert(0, judge_daemons(history, evidence, others_serve=serves))
         if not any(part.anomalies for part in parts):
             parts += _until_invalid(judge_nodes(service))
         return _together(parts)
+
+
+def _reports_keys(service: Service) -> bool:
+    """Return whether the system reports a problem, although some final operations succeed."""
+    return bool(service.unsettled and service.ok[service.started >= service.final_ns].any())
 
 
 def _until_invalid(parts: Iterator[Verdict]) -> list[Verdict]:
@@ -91,6 +100,8 @@ def _together(parts: Sequence[Verdict]) -> Verdict:
     if times_s:
         known_s = [time_s for time_s in times_s if isinstance(time_s, float)]
         stats["recovery_s"] = None if None in times_s else max(known_s)
+    if refusals := sum(anomaly.prompt_refusals for part in parts for anomaly in part.anomalies):
+        stats["prompt_refusals"] = refusals
     # An outage that one part has proved is no longer in doubt.
     shown = [it for it in parts if status is Status.UNKNOWN or it.status is not Status.UNKNOWN]
     return Verdict(

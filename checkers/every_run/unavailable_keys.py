@@ -1,4 +1,4 @@
-"""Judges the keys that the final reads could not read, while the rest of the system works.
+"""Judges the keys that the final reads could not read, in a system that served after healing.
 
 A key is unavailable if every working node has answered its reads with an error, and that went on
 beyond the recovery bound. Only errors that the system answered count, since a slow machine causes
@@ -40,7 +40,11 @@ _FINAL_READS = READS | {"drain", "subscribers", "view"}
 """The built-in final operations that a healthy system never refuses."""
 _KEEPING = READS | {"write", "cas", "add", "append", "increment"}
 """After these a key certainly still exists."""
-_NOT_FOUND = re.compile(r"not[ _-]?(?:found|exist)|no ?such ?key|nonode|\b404\b", re.IGNORECASE)
+_NOT_FOUND = re.compile(
+    r"n[o']t[ _-]?(?:found|exist)|no[ _-]?such(?![ _-]?file)|unknown[ _-]?key|no[ _-]?rows?\b"
+    r"|deleted|nonode|\b404\b",
+    re.IGNORECASE,
+)
 _ADVICE = {
     Rule.DAMAGED_KEYS: "; a fault had damaged or erased files, or a daemon is down",
     Rule.ERROR_AS_ANSWER: "; that may be how the client says that there is nothing to read",
@@ -57,10 +61,10 @@ _ADVICE = {
 
 def judge_keys(service: Service) -> Iterator[Verdict]:
     """Yield what the final reads that only failed amount to."""
-    judge, reads = _Judge(service), failed_reads(service)
+    judge = _Judge(service)
     by_rule: dict[Rule, list[FailedRead]] = {}
     proved: list[FailedRead] = []
-    for read in reads:
+    for read in judge.reads():
         if rule := judge.excuse(read) or judge.doubt(read):
             by_rule.setdefault(rule, []).append(read)
         else:
@@ -71,13 +75,14 @@ def judge_keys(service: Service) -> Iterator[Verdict]:
         advice = _ADVICE.get(rule) or restart_hint(failed_disks(service))
         yield rule.apply(figures(), _description(service, own) + advice, excused=UNAVAILABLE_KEY)
     if proved:
-        yield invalid([_anomaly(service, proved)], found={UNAVAILABLE_KEY: len(keys_of(proved))})
+        count = max(1, len(keys_of(proved)))
+        yield invalid([_anomaly(service, proved)], found={UNAVAILABLE_KEY: count})
 
 
 def unexcused_reads(service: Service) -> Sequence[FailedRead]:
     """Return the final reads that only failed, and must succeed in time."""
     judge = _Judge(service)
-    return [read for read in failed_reads(service) if judge.excuse(read) is None]
+    return [read for read in judge.reads() if judge.excuse(read) is None]
 
 
 class _Judge:
@@ -85,6 +90,11 @@ class _Judge:
 
     def __init__(self, service: Service) -> None:
         self._service = service
+
+    def reads(self) -> Sequence[FailedRead]:
+        """Return the failed reads. A system that answers nothing at all is judged as a whole."""
+        reads = failed_reads(self._service)
+        return [read for read in reads if read.others_worked or self._answered[read.rows].any()]
 
     def excuse(self, read: FailedRead) -> Rule | None:
         """Return why the read need not ever succeed."""
@@ -96,7 +106,7 @@ class _Judge:
 
     def doubt(self, read: FailedRead) -> Rule | None:
         """Return why its failures prove nothing."""
-        service, key = self._service, read.keys[0]
+        service, key = self._service, next(iter(read.keys), None)
         if not read.outlasts_bound:
             return Rule.OUTAGE_AT_END
         is_named = isinstance(key, str) and canonical(key) in (service.unsettled or "")
@@ -185,9 +195,10 @@ def _description(service: Service, reads: Sequence[FailedRead]) -> str:
     names = ", ".join([*map(canonical, keys[:SHOWN]), *["..."] * (len(keys) > SHOWN)])
     what = f"the key {names}" if len(keys) == 1 else f"{len(keys):,} keys ({names})"
     length_s = max(int(service.started[read.rows[-1]]) - read.from_ns for read in reads) / NS
+    others = "while other keys worked" if reads[0].others_worked else "nor could anything else"
     return (
-        f"{what} could not be read for {length_s:.1f} s without faults, while other keys worked; "
-        f"the recovery bound is {service.bound_s:g} s{error_text(service, rows)}"
+        f"{what if keys else 'the data'} could not be read for {length_s:.1f} s without faults, "
+        f"{others}; the recovery bound is {service.bound_s:g} s{error_text(service, rows)}"
     )
 
 

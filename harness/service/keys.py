@@ -1,4 +1,4 @@
-"""Finds the keys that the final reads could not read, while they could read others.
+"""Finds the keys that the final reads could not read, in a system that served after healing.
 
 Checkers of consistency pass over a read that failed, so a store that answers only errors for its
 old data would satisfy them all. The final operations are known by their phase and not by their
@@ -22,7 +22,7 @@ import numpy as np
 from splitbrain.core.client import ABSENT
 from splitbrain.core.columns import Integers
 from splitbrain.core.value import Value, canonical
-from splitbrain.service.kinds import CONDITIONAL, READ_ONLY_TXN
+from splitbrain.service.kinds import CONDITIONAL, READ_ONLY_TXN, READS
 from splitbrain.service.model import Service
 
 IS_ABSENT = re.compile(f"^{re.escape(ABSENT)}")
@@ -35,40 +35,51 @@ class FailedRead:
 
     kind: str
     keys: tuple[Value, ...]
-    """Its key, or those of a transaction."""
+    """Its key, or those of a transaction; none for a read of all data."""
     rows: Integers
     """Its attempts."""
     from_ns: int
     """When its recovery bound began."""
     outlasts_bound: bool
+    others_worked: bool
+    """Whether any final operation succeeded."""
 
 
 def failed_reads(service: Service) -> Sequence[FailedRead]:
-    """Return the final operations that only failed, although others of their kind succeeded.
+    """Return the final operations that only failed, although something succeeded after healing.
 
-    Their key must have worked once: a client may fail for a key that was never written. A system
-    that reports a problem itself need only have served something.
+    Their kind and their key must have worked once: a client may fail for a key that was never
+    written. A system that reports a problem itself need only have served some final operation.
     """
     is_final = service.started >= service.final_ns
     failed = is_final & service.completed & ~service.ok
-    if not failed.any():
+    if not failed.any() or not service.has_served_again:
         return ()
     served = service.ok & is_final
-    if not service.unsettled:
-        failed &= ~service.has_error(IS_ABSENT) & np.isin(service.keys, service.keys[service.ok])
+    others_worked = bool(served.any())
+    is_reported = others_worked and bool(service.unsettled)
+    if not is_reported:
+        existing = service.keys[service.history.took_effect]
+        failed &= ~service.has_error(IS_ABSENT) & np.isin(service.keys, existing)
     found = []
     for kind, own in service.kinds.items():
-        if not (served if service.unsettled else served & own).any():
+        if not (is_reported or service.ok[own].any()):
             continue
         suspects = failed & own
-        if kind in CONDITIONAL and not service.unsettled:
+        if kind in CONDITIONAL and not is_reported:
             suspects &= service.unserved
         read = np.flatnonzero(own & served)
         for keys, rows in _never_read(service, kind, np.flatnonzero(suspects), read):
-            from_ns = service.healed_ns if service.unsettled else int(service.started[rows[0]])
-            is_long = service.outlasts_bound(rows, from_ns)
+            from_ns = service.healed_ns if is_reported else int(service.started[rows[0]])
             found.append(
-                FailedRead(kind=kind, keys=keys, rows=rows, from_ns=from_ns, outlasts_bound=is_long)
+                FailedRead(
+                    kind=kind,
+                    keys=keys,
+                    rows=rows,
+                    from_ns=from_ns,
+                    outlasts_bound=service.outlasts_bound(rows, from_ns),
+                    others_worked=others_worked,
+                )
             )
     return found
 
@@ -97,5 +108,5 @@ def _never_read(
     for row in read.tolist() if groups else ():
         groups.pop(canonical(keys_at(row)), None)
     for rows in groups.values():
-        if keys := keys_at(rows[0]):
+        if (keys := keys_at(rows[0])) or kind in READS:
             yield tuple(keys), np.array(rows)

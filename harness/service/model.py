@@ -92,6 +92,7 @@ class Service:
         self.ok: Booleans = history.outcome == OK_CODE
         self.faults = fault_lives(evidence.faults)
         self.final_ns = evidence.phase_start_ns("final") or NEVER
+        self._matches: dict[re.Pattern[str], Booleans] = {}
 
     # When.
 
@@ -193,6 +194,11 @@ class Service:
         slow = np.array([invoke for _, invoke in self.late_successes])
         return failed & self.completed & ~np.isin(self.history.invoke_index, slow)
 
+    @property
+    def has_served_again(self) -> bool:
+        """Whether an operation began after the last healing, and succeeded."""
+        return bool(self.ok[self.started >= self.healed_ns].any())
+
     def marks_refusals(self, kind: str) -> bool:
         """Return whether the client has returned `Ok(applied=False)` for a kind."""
         return bool((self.kinds[kind] & self.ok & ~self.history.applied).any())
@@ -200,8 +206,10 @@ class Service:
     def has_error(self, pattern: re.Pattern[str]) -> Booleans:
         """Return the operations whose error matches."""
         errors = self.history.error
-        found = [pattern.search(str(from_canonical(it))) is not None for it in errors.dictionary]
-        return np.array([*found, False])[errors.items]
+        if pattern not in self._matches:  # each failure may have a text of its own
+            found = (bool(pattern.search(str(from_canonical(it)))) for it in errors.dictionary)
+            self._matches[pattern] = np.array([*found, False])
+        return self._matches[pattern][errors.items]
 
     def outlasts_bound(self, rows: Integers, from_ns: int) -> bool:
         """Return whether enough of these failures began after the bound to say that it passed."""
@@ -265,6 +273,15 @@ class Service:
                 served_ns=int(answers_ns[answers]) if answers < len(answers_ns) else None,
                 chance=min(past.chance(len(rows), worked_ns) for past in (always, quietly)),
             )
+
+    def has_lasting_outage(self) -> bool:
+        """Return whether a kind, a node, or a kind at a node stopped working and never resumed."""
+        return any(
+            outage.served_ns is None and len(outage.rows) >= ATTEMPTS
+            for kind in (None, *self.kinds)
+            for node in (None, *self.nodes)
+            for outage in self.outages(kind=kind, node=node)
+        )
 
     def _series(
         self, failed: Booleans, answers_ns: Integers

@@ -50,7 +50,7 @@ def unread_keys(evidence: Evidence, bound_s: float) -> UnreadKeys | None:
     if not reads:
         return None
     return UnreadKeys(
-        keys=() if any(read.kind == READ_ONLY_TXN for read in reads) else keys_of(reads),
+        keys=() if any(it.kind == READ_ONLY_TXN or not it.keys for it in reads) else keys_of(reads),
         deadline_s=max(read.from_ns for read in reads) / NS + bound_s,
         is_decided=any(read.outlasts_bound for read in reads),
     )

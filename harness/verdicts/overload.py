@@ -34,6 +34,8 @@ def unless_overloaded(
             )
             verdict = replace(verdict, reasons=(first.explanation, *verdict.reasons))
             verdict = rule.withdraw(verdict, reason, excused)
+            if not verdict.anomalies:
+                verdict = replace(verdict, stats={**verdict.stats, "withdrawn": first.name})
     return verdict
 
 
@@ -66,6 +68,9 @@ def _explained(rule: Rule, verdict: Verdict, evidence: Evidence, began_ns: int) 
     proofs = [anomaly.operations for anomaly in verdict.anomalies if anomaly.name == "no-recovery"]
     if any(was_starved(proof[0].start_ns, proof[-1].start_ns) for proof in proofs if proof):
         excused.add("no-recovery")  # it may precede the last fault
+    reads = [one.operations for one in verdict.anomalies if one.name == "unavailable-key"]
+    if any(was_starved(last[-1].start_ns - round(bound_s * NS)) for last in reads if last):
+        excused.add("unavailable-key")  # its bound may begin long after the last fault
     if any(recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON)):
         excused.discard("no-recovery")  # a daemon that has exited is not just late
     if any(one.prompt_refusals for one in verdict.anomalies):

@@ -139,7 +139,7 @@ def test_failures_of_the_final_reads_do_not_prolong_the_outage_of_a_kind(final_s
 def test_only_an_outage_that_did_not_end_by_itself_has_its_refusals_counted():
     assert judged(writes_fail(19, 30, 31), SHORT).anomalies[0].prompt_refusals == 0
     cured = judged(writes_fail(19, 30.5, 31), (*SHORT, fault("kill", 30, 30.5)))
-    assert cured.anomalies[0].prompt_refusals == 100
+    assert cured.anomalies[0].prompt_refusals == cured.stats["prompt_refusals"] == 100
     assert judged(writes_fail(19, 99, 31), SHORT).anomalies[0].prompt_refusals == 110
 
 

@@ -64,6 +64,7 @@ def test_unreadable_keys_are_reported_with_their_number_and_error():
         ([op(2, f="delete", key="a"), *failing()], ("invalid",)),
         ([op(2, f="delete", key="a"), *failing(error="not found")], ("valid", "error-as-answer")),
         (failing("never written"), ("valid",)),
+        ([op(2, f="cas", key="c", applied=False), *failing("c", error="not found")], ("valid",)),
         ([*failing(), op(30, key="a")], ("valid",)),
         (failing(until_s=FINAL + BOUND - 0.1), ("valid", "outage-at-end")),
         (failing(error="timed out"), ("unknown", "unproved-outage")),
@@ -87,6 +88,30 @@ def test_which_failures_count(operations, expected):
 )
 def test_which_faults_excuse_them(faults, expected):
     assert outcome_of(judged(failing(), faults)) == expected
+
+
+@pytest.mark.parametrize("error", ["no such order", "it doesn't exist", "unknown key", "no rows"])
+def test_a_deleted_key_may_be_missing_in_other_words(error):
+    verdict = judged([op(2, f="delete", key="a"), *failing(error=error)])
+    assert outcome_of(verdict) == ("valid", "error-as-answer")
+
+
+@pytest.mark.parametrize(
+    ("final", "names"),
+    [
+        (failing(), ["unavailable-key"]),
+        (failing(None), ["unavailable-key"]),
+        (failing(error="timed out"), []),
+        (failing(until_s=FINAL + 1), []),
+        (failing(f="drain"), []),  # it never worked, so the client may be at fault
+    ],
+)
+def test_every_final_read_fails_after_the_system_had_recovered(final, names):
+    load = [op(HEALED + 1, key=final[0]["key"], node=node) for node in NODES]
+    run = timed_run([*load, *final], [fault("kill", 9, HEALED)], {"main": 0, "final": FINAL})
+    verdict = Recovery(BOUND).check(run)
+    assert not verdict.valid
+    assert [anomaly.name for anomaly in verdict.anomalies] == names
 
 
 def test_the_keys_of_a_daemon_that_is_down_are_not_reported_as_well():

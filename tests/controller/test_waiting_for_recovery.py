@@ -132,3 +132,11 @@ def test_a_system_that_warms_up_after_the_load_is_asked_until_it_answers(for_s):
         assert recovery.stats["recovery_s"] == pytest.approx(for_s, abs=0.6)
     else:
         assert names(run) == {"no-recovery"}
+
+
+@pytest.mark.parametrize(("for_s", "found"), [(7.0, set()), (1000.0, {"unavailable-key"})])
+def test_final_reads_that_all_fail_long_after_healing_get_their_own_bound(for_s, found):
+    run = simulate(sickly_plan("relapse", for_s, time_limit_s=7.0))
+    assert (names(run), run.valid) == (found, not found)
+    stats = run.verdicts["stats"].stats
+    assert found or stats["final"]["ok"] >= stats["keys_written"] * 2  # each key at both nodes

@@ -73,6 +73,8 @@ class SicklyStore(OnlySimulated):
             return {"value": {"0": 10, "1": 10} if f == "read" else None}
         if illness == "down" or (illness == "read-only" and f != "read"):
             return {"error": "database is locked"}
+        if illness == "relapse" and now_ns > self.ill_until_ns + (5.3 - self.for_s) * 1e9:
+            return {"error": "database is locked"}  # from 5.3 s after the restart
         if illness == "bad-pages" and key in self.hidden:
             return {"error": "bad page"}
         if f == "read":

@@ -89,9 +89,16 @@ def test_a_wrong_answer_is_never_excused_and_an_excused_run_is_unknown():
     assert left(evidence, "stale-read", "no-recovery") == ["stale-read"]
     late = [Anomaly(name=name, explanation=name) for name in ("no-leader", "unanswered-ask")]
     verdict = unless_overloaded(invalid(late, tried=3), evidence)
-    assert (verdict.status, verdict.stats) == ("unknown", {"tried": 3})
+    assert (verdict.status, verdict.stats) == ("unknown", {"tried": 3, "withdrawn": "no-leader"})
     assert {record.excused: record.rule for record in verdict.rules} == {
         "no-leader": "overload-in-recovery",
         "unanswered-ask": "overload",
     }
     assert "89.0 s" in verdict.reasons[0]
+
+
+@pytest.mark.parametrize(("begin_s", "is_excused"), [(80, False), (95, True)])
+def test_the_bound_of_an_unreadable_key_ends_with_its_last_read(begin_s, is_excused):
+    reads = tuple(timed_run([op(100, "fail")]).history)
+    found = left(overloaded(begin_s, begin_s + 3), "unavailable-key", operations=reads)
+    assert (not found) == is_excused
