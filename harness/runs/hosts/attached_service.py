@@ -14,20 +14,20 @@ from pathlib import Path
 
 import numpy as np
 
+from splitbrain.checkers.every_run.unavailable_keys import unexcused_reads
 from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.columns import Booleans
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.gaps import GapKind, recorded_gaps
-from splitbrain.core.history import OK_CODE, History
+from splitbrain.core.history import History
 from splitbrain.core.operation import Outcome
 from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
-
-_LAST = 5
-"""A node or a kind of operation fails at the end if so many of its last operations did."""
+from splitbrain.service.model import Service
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,22 +97,16 @@ def _signs(result: RunResult) -> Iterator[str]:
         yield f"it has not settled: {final[1].reason or 'no reason given'}"
     if recovery is None or final is None or result.interrupted or not evidence.history:
         return
-    history = evidence.history
+    service = Service(evidence.history, evidence, recovery_bound_s(evidence.facts))
     if recovery.status is Status.INVALID:
-        groups = [history.is_f(f) for f in history.functions]
-        groups += [_at(history, node) for node in _node_names(evidence)]
-        if not history.took_effect.any() or any(_has_stopped(history, rows) for rows in groups):
-            yield from (anomaly.explanation for anomaly in recovery.anomalies[:1])
-    elif recovery.stats.get("recovery_s", 0) is None and _has_stopped(
-        history, history.outcome >= 0
+        if not service.has_served_again or service.has_lasting_outage() or unexcused_reads(service):
+            yield recovery.anomalies[0].explanation
+    elif (
+        recovery.stats.get("recovery_s", 0) is None
+        and service.ok.any()
+        and not service.has_served_again
     ):
         yield "no operation has succeeded since the faults were healed"
-
-
-def _has_stopped(history: History, rows: Booleans) -> bool:
-    """Return whether some of these operations have succeeded, but none of the last ones."""
-    succeeded = history.outcome[rows] == OK_CODE
-    return bool(succeeded.any() and not succeeded[-_LAST:].any())
 
 
 def _nodes(evidence: Evidence) -> Iterator[str]:
