@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from sickly_store import BOUND_S, sickly_plan
 
-from splitbrain.runs.attached_service import unfit_service
+from splitbrain.runs.hosts.attached_service import unfit_service
 from splitbrain.runs.simulate import simulate
 
 
