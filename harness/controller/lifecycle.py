@@ -449,7 +449,7 @@ class Lifecycle:
         played = Played(left_out={**self._left_out})
         pacer = self._pacer(load, played)
         self._observer.begin(self._specs)
-        self._threads.begin(self._nemeses.values())
+        self._threads.begin(self._nemeses.values(), self._experiment.system.code_packages)
         if isinstance(self._interpreter, RealTimeInterpreter):
             own, pace = self._experiment.own_timeouts, self._cluster.topology.pace
             self._interpreter.own_timeouts = {worker: own[worker] * pace for worker in own}

@@ -38,12 +38,13 @@ class ThreadWatch:
         self._asked: dict[str, Future[None]] = {}
         self._collected_s = 0.0
 
-    def begin(self, nemeses: Iterable[Nemesis]) -> None:
-        """Let the places go first at which hunts have paused least."""
+    def begin(self, nemeses: Iterable[Nemesis], code_packages: Sequence[str]) -> None:
+        """Pass on the packages, and let the places go first at which hunts have paused least."""
         pauses = any(Effect.PAUSES_THREADS in declared_effects(nemesis) for nemesis in nemeses)
         if pauses and isinstance(self._run, RunDirectory):
             self._threads = getattr(self._cluster, "threads", None)
         if self._threads is not None:
+            self._threads.packages = code_packages
             self._threads.counts.update(read_counts(self._run.path, self._plan))
 
     def poll(self) -> None:

@@ -209,7 +209,8 @@ def _show_coverage(console: Console, summary: HuntSummary) -> None:
         sections.append(section("code", glyphs.text(code_text(summary.code), TEXT_LIMIT), []))
         for heading, rows in code_tables(summary.code).items():
             cells = [[Text(glyphs.text(cell, TEXT_LIMIT)) for cell in row] for row in rows]
-            sections.append(section(heading, "", cells[:FUNCTIONS_SHOWN]))
+            note = "more on the page" if len(cells) > FUNCTIONS_SHOWN else ""
+            sections.append(section(heading, note, cells[:FUNCTIONS_SHOWN]))
     for part in sections:
         console.print()
         console.print(part)

@@ -132,8 +132,6 @@ def _prepared(plan: Plan) -> Prepared:
     require_allowed(nemeses, optional, cluster)
     mount_files(plan, system, cluster, homes=with_upgrades(plan, system, cluster, nemeses))
     cluster.require_memory(system.needed_memory_mb)
-    if (threads := getattr(cluster, "threads", None)) is not None:
-        threads.packages = system.code_packages
     cluster.precheck()
     vocabulary = workload.vocabulary if own_clients else vocabulary_of(workload, system, cluster)
     _require_final_read(workload, vocabulary)
