@@ -21,7 +21,9 @@ def sync(path):
 
 
 def save():
-    FILE.with_name("unused").write_text("a file that faults may corrupt")
+    if not (unused := FILE.with_name("unused")).exists():
+        unused.write_text("a file that faults may corrupt")
+        sync(unused)
     new = FILE.with_suffix(".new")
     new.write_text(json.dumps(VALUES))
     sync(new)
