@@ -106,7 +106,9 @@ class Plugin:
     """The parent of the base classes."""
 
     def __init_subclass__(cls, **arguments: object) -> None:
-        super().__init_subclass__(**arguments)
+        # Programs from when the base classes were protocols say `class Mine(System, Protocol)`.
+        if cast("type", typing.Protocol) not in cls.__bases__:
+            super().__init_subclass__(**arguments)
         base = base_of(cls)
         public = {name: item for name, item in vars(base).items() if not name.startswith("_")}
         for function in filter(inspect.isfunction, public.values()):

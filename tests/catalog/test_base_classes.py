@@ -268,3 +268,15 @@ def test_mypy_reports_wrong_types_and_misspelt_overrides(repository: Path, tmp_p
     reported = {int(line) for line in re.findall(r"typed.py:(\d+): error", output)}
     wrong = {number for number, line in enumerate(TYPED.splitlines(), 1) if "# wrong" in line}
     assert reported == wrong, output
+
+
+def test_a_protocol_of_an_earlier_program_may_extend_a_base_class():
+    from typing import Protocol
+
+    class WithPort(System, Protocol):
+        port: int
+
+    class Mine(WithPort):
+        port = 1
+
+    assert (Mine().name, Mine().port) == ("mine", 1)
