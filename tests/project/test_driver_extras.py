@@ -19,7 +19,7 @@ def test_each_extra_has_one_driver_and_databases_has_all():
     for module, extra in DRIVER_EXTRAS.items():
         (requirement,) = extras[extra]
         assert requirement.startswith(module.replace("_", "-"))
-    assert extras["databases"] == [f"splitbrain[{','.join(sorted(DRIVER_EXTRAS.values()))}]"]
+    assert extras["databases"] == sorted(extras[extra][0] for extra in DRIVER_EXTRAS.values())
 
 
 @pytest.mark.slow
