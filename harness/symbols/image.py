@@ -37,10 +37,18 @@ class Symbol(NamedTuple):
 
 
 class Elf(ELFFile):
-    """An ELF file whose sections may also be compressed with zstd, which pyelftools refuses."""
+    """An ELF file, also of two kinds that pyelftools refuses.
+
+    Sections may be compressed with zstd. And the unused first header of a section may have been
+    overwritten, as in some of conda-forge's programs in Go.
+    """
 
     def __init__(self, content: bytes) -> None:
         super().__init__(io.BytesIO(content))
+        first, size = self["e_shoff"], self["e_shentsize"]
+        if self["e_shnum"] and any(content[first : first + size]):
+            self.stream.seek(first)
+            self.stream.write(bytes(size))
 
     def get_section_by_name(self, name: str) -> Any:  # noqa: ANN401
         section = super().get_section_by_name(name)

@@ -105,6 +105,14 @@ def test_sections_compressed_with_zstd_have_the_same_places(tmp_path):
     assert read(tmp_path / "z") == read(whole)
 
 
+def test_the_unused_first_header_of_a_section_may_hold_anything(tmp_path):
+    file = compiled(tmp_path, "-g")
+    content = bytearray(file.read_bytes())
+    first = ELFFile(io.BytesIO(content))["e_shoff"]
+    content[first + 4], content[first + 40] = 6, 208  # a dynamic section with a link to nowhere
+    assert read_program("own", bytes(content)) == read(file)
+
+
 def test_damaged_debug_information_leaves_the_symbols(tmp_path):
     file = compiled(tmp_path, "-g")
     (tmp_path / "junk").write_bytes(b"junk" * 9)
