@@ -17,7 +17,9 @@ RARE_SHARE, FEW = 0.01, 3
 LISTED = 10
 TEXT_LIMIT = 200
 
-_EXPECTED = re.compile(rf"{NETWORK_ERRORS}|timeout|no reply|no connection|leader")
+_EXPECTED = re.compile(
+    rf"{NETWORK_ERRORS}|timeout|no reply|no connection|closed the connection|leader"
+)
 """What any fault causes."""
 _NUMBER = re.compile(r"\d+")
 

@@ -204,6 +204,7 @@ def test_a_failed_start_that_a_later_fault_made_up_for_is_reported():
 
 def test_rare_errors_are_listed_without_frequent_and_expected_ones():
     errors = [f"busy {n}" for n in range(50)] + ["slot 1 is gone", "slot 22 is gone", "timed out"]
+    errors.append("server closed the connection unexpectedly")
     verdict = judged([*map(failed, errors), failed("what?")])
     assert [*verdict.stats["rare_errors"].items()] == [("what?", 1), ("slot 1 is gone", 2)]
 
