@@ -164,6 +164,7 @@ class Lifecycle:
         self._nemeses: Mapping[str, Nemesis] = {}
         self._left_out: Mapping[str, str] = {}
         self._expired: dict[str, Value] = {}
+        self._unhealed: set[str] = set()
         self._is_sound = True
         """Whether all faults were healed by the controller, and the system settled afterwards."""
         self._measured: dict[str, Value] = {}
@@ -575,8 +576,10 @@ class Lifecycle:
             return
         for line in self._scheduler.heal_all():
             self._is_sound = False
-            self._records.note("error", f"not healed: {line}")
-            self._monitor.message(f"could not heal {line}")
+            if line not in self._unhealed:  # healing is tried once more at the end of the run
+                self._unhealed.add(line)
+                self._records.note("error", f"not healed: {line}")
+                self._monitor.message(f"could not heal {line}")
         for node, undone in self._cluster.expired().items():
             if self._expired.get(node) != undone:
                 self._is_sound = False
