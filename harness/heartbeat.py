@@ -22,8 +22,10 @@ import select
 import signal
 import struct
 import sys
+import threading
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 GRACE_S = 10.0
@@ -33,7 +35,7 @@ _BEAT = struct.Struct("dd")
 """The time of the beat, and the time limit or 0. The stacks follow it in the same file."""
 _DUMP_STACKS = getattr(signal, "SIGRTMAX", signal.SIGUSR2)
 _INTERRUPTS = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
-_SIGNALS, _SHARED_FILE = 0, 1
+_SIGNALS, _SHARED_FILE, _STDERR = 0, 1, 2
 """The monitor's descriptors."""
 _MOST_LOCATIONS = 3
 
@@ -43,47 +45,85 @@ class Heartbeat:
 
     def __init__(self) -> None:
         self._pid: int | None = None
-        self._signals = -1
+        self._signals, self._stderr = -1, _STDERR
         self._memory: mmap.mmap | None = None
+        self._cleanup = ExitStack()
+        self._lock = threading.Lock()
 
-    def enable(self) -> None:
-        """Allow this process to be killed. Call it in the main thread of our own programs only."""
-        if self._pid is None and "pydevd" not in sys.modules:  # that debugger stops all threads
-            self._signals, write_end = os.pipe()
-            os.set_blocking(write_end, False)
-            signal.set_wakeup_fd(write_end, warn_on_full_buffer=False)
-            self._pid = os.getpid()
+    def enable(self, stderr: int = _STDERR) -> None:
+        """Allow this process to be killed. Call it in the main thread."""
+        if self._pid is not None or _has_debugger():
+            return
+        self._signals, write_end = os.pipe()
+        self._cleanup.callback(os.close, self._signals)
+        self._cleanup.callback(os.close, write_end)
+        os.set_blocking(write_end, False)
+        former = signal.set_wakeup_fd(write_end, warn_on_full_buffer=False)
+        if former == -1:
+            self._cleanup.callback(signal.set_wakeup_fd, former)
+        else:  # an event loop needs its signals; the time limit works without them
+            signal.set_wakeup_fd(former)
+        self._pid, self._stderr = os.getpid(), stderr
+
+    @contextmanager
+    def enabled(self, stderr: int) -> Iterator[None]:
+        """Like `enable`, for a while and leaving nothing behind. Only in the main thread."""
+        if self._pid is not None or threading.current_thread() is not threading.main_thread():
+            yield
+            return
+        try:
+            self.enable(stderr)
+            yield
+        finally:
+            with self._lock:
+                self._pid = self._memory = None
+                self._cleanup.close()
 
     def beat(self, limit_s: float) -> None:
-        """Promise the next beat within a time limit; 0 promises none. One thread at a time."""
-        if self._pid != os.getpid():
+        """Promise the next beat within a time limit; 0 promises none."""
+        if self._pid != os.getpid():  # a forked child may have inherited the lock as taken
             return
-        if self._memory is None:
-            try:
-                self._memory = self._start_monitor()
-            except OSError:  # such as a full disk; the watchdog still ends all other hangs
-                self._pid = None
-                return
-        self._memory[:] = _BEAT.pack(time.monotonic(), limit_s)
+        with self._lock:
+            if self._pid is not None and self._memory is None:
+                try:
+                    self._memory = self._start_monitor()
+                except OSError:  # such as a full disk; the watchdog still ends all other hangs
+                    self._pid = None
+            if self._memory is not None:  # a debugger may have been attached meanwhile
+                self._memory[:] = _BEAT.pack(time.monotonic(), 0 if _has_debugger() else limit_s)
 
     def _start_monitor(self) -> mmap.mmap:
         import tempfile  # noqa: PLC0415 - slow to import
 
-        file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115 - faulthandler keeps it
+        file = self._cleanup.enter_context(tempfile.TemporaryFile(buffering=0))  # noqa: SIM115
         file.write(bytes(_BEAT.size))
         faulthandler.register(_DUMP_STACKS, file)
-        given = ((self._signals, _SIGNALS), (file.fileno(), _SHARED_FILE))
-        os.posix_spawn(
+        self._cleanup.callback(faulthandler.unregister, _DUMP_STACKS)
+        given = ((self._signals, _SIGNALS), (file.fileno(), _SHARED_FILE), (self._stderr, _STDERR))
+        monitor = os.posix_spawn(
             sys.executable,
             [sys.executable, "-IS", __file__, str(self._pid), str(GRACE_S), *_library_folders()],
             os.environ,
             file_actions=[(os.POSIX_SPAWN_DUP2, *pair) for pair in given],
             setsigmask=_INTERRUPTS,
         )
-        return mmap.mmap(file.fileno(), _BEAT.size)
+        self._cleanup.callback(_end_child, monitor)
+        return self._cleanup.enter_context(mmap.mmap(file.fileno(), _BEAT.size))
 
 
 HEARTBEAT = Heartbeat()
+
+
+def _has_debugger() -> bool:
+    """Return whether an editor's debugger is loaded, or pdb traces this thread."""
+    return "pydevd" in sys.modules or getattr(sys.gettrace(), "__module__", None) == "bdb"
+
+
+def _end_child(pid: int) -> None:
+    with suppress(ChildProcessError, ProcessLookupError):
+        if os.waitpid(pid, os.WNOHANG) == (0, 0):
+            os.kill(pid, signal.SIGKILL)
+            os.waitpid(pid, 0)
 
 
 def _library_folders() -> list[str]:

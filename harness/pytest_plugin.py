@@ -14,9 +14,10 @@ are imported. Without the option, the session is unchanged, and each run is a se
 from __future__ import annotations
 
 import io
+import os
 import shutil
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, closing, nullcontext
+from contextlib import closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar, Unpack
@@ -47,6 +48,7 @@ _MARGIN = 14
 """pytest begins each line of a failure with "E", and indents it by the depth of the assertion."""
 _LEAST_WIDTH, _USUAL_WIDTH = 46, 80 - _MARGIN
 _WIDTH = pytest.StashKey[int]()
+_STDERR = pytest.StashKey[int]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -75,9 +77,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the mark of the suites for built-in systems, and measure the terminal."""
+    """Register the mark of the suites for built-in systems, and measure and keep the terminal."""
     columns = shutil.get_terminal_size().columns  # during tests, the output is captured
     config.stash[_WIDTH] = max(_LEAST_WIDTH, columns - _MARGIN)
+    if not any(config.getoption(debugger, None) for debugger in ("usepdb", "trace")):
+        with suppress(OSError):
+            config.stash[_STDERR] = stderr = os.dup(2)
+            config.add_cleanup(lambda: os.close(stderr))
     config.addinivalue_line("markers", "embedded: brings up hosts, for which it needs root")
 
 
@@ -220,9 +226,19 @@ class Runner:
     """That of reports, in columns."""
     folders: tuple[Path, ...] = ()
     """Those from the test's own up to pytest's root, in which a project may name its system."""
+    stderr: int | None = None
+    """A descriptor that pytest does not capture. With it, code that keeps Python's interpreter lock
+    during a run is named there, and the process is killed."""
 
-    def _sharing_hosts(self) -> AbstractContextManager[None]:
-        return nullcontext() if self.hosts is None else self.hosts.in_use()
+    @contextmanager
+    def _running(self) -> Iterator[None]:
+        from splitbrain.heartbeat import HEARTBEAT  # noqa: PLC0415 - keeps pytest quick
+
+        with (
+            nullcontext() if self.hosts is None else self.hosts.in_use(),
+            nullcontext() if self.stderr is None else HEARTBEAT.enabled(self.stderr),
+        ):
+            yield
 
     def run(self, **arguments: Unpack[RunArguments]) -> Checked:
         """Run and check a system; each option of `splitbrain run` is an argument.
@@ -240,7 +256,7 @@ class Runner:
         if "replay" not in given:  # it has a cluster and a seed, and may be somebody else's
             session |= {"cluster": self.cluster, "seed": self.seed, "trust": True}
         try:
-            with self._sharing_hosts():
+            with self._running():
                 code, results = run_with(session | given, self.folders)
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
@@ -265,7 +281,7 @@ class Runner:
         given = {name: value for name, value in arguments.items() if value is not None}
         session = {"for": duration, "store": self.store, "cluster": self.cluster, "seed": self.seed}
         try:
-            with self._sharing_hosts():
+            with self._running():
                 summary = hunt_with({**session, "attach": self.is_attached} | given, self.folders)
             hunted = Hunted(summary, self.width)
         except HarnessError as error:
@@ -294,7 +310,7 @@ class Runner:
 
         request = RecheckRequest(plan, symptom, measured, self.store, time_limit_s, workers)
         try:
-            with self._sharing_hosts():
+            with self._running():
                 result = recheck_with(request)
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
@@ -323,6 +339,7 @@ def splitbrain(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPath
         store=tmp_path_factory.mktemp("store") if store is None else Path(store),
         seed=request.config.getoption("--splitbrain-seed"),
         width=request.config.stash.get(_WIDTH, _USUAL_WIDTH),
+        stderr=request.config.stash.get(_STDERR, None),
         is_attached=request.config.getoption("--splitbrain-attach"),
         hosts=request.getfixturevalue("_splitbrain_hosts"),
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import bdb
 import contextlib
 import os
 import signal
@@ -20,6 +21,7 @@ from splitbrain.core.errors import RemoteError
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
+from splitbrain.heartbeat import Heartbeat
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.util.polling import tries
@@ -28,7 +30,7 @@ DURABLE = f"{Path(__file__).parents[1]}/testdata/plugins/durable.py:Durable"
 DEADLINE_S = 120
 OWN = """
 import ctypes, pathlib, re
-from splitbrain.core.errors import NotReadyYetError
+from splitbrain.core.errors import NotReadyYetError, RemoteError
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
 
 class Backtracks(RaftSystem):
@@ -47,6 +49,10 @@ class NeverReady:
     def heal(self, testbed, injection):
         pathlib.Path(__file__).with_name("hangs").touch()
         raise NotReadyYetError("it is warming up")
+
+class NeverHeals(NeverReady):
+    def heal(self, testbed, injection):
+        raise RemoteError("n1", ("start",), reason="the agent is stuck")
 
 class BreaksAgent:
     def inject(self, testbed, resolved):
@@ -68,6 +74,13 @@ heartbeat.HEARTBEAT.beat(0.5)
 os.kill(os.getpid(), signal.SIGSTOP)
 heartbeat.HEARTBEAT.beat(0)
 time.sleep(4)
+"""
+IN_PYTEST = """
+from splitbrain import heartbeat
+heartbeat.GRACE_S = 2.0
+
+def test_it(splitbrain):
+    splitbrain.run(system="hanging.py:Blocks", cluster="sim", plugin_timeout=2)
 """
 BLOCKS_STARTS = "cd /run/splitbrain; rm -f keeper-durable.json; mkfifo keeper-durable.json"
 STOPS_AGENT = """for p in /proc/[0-9]*; do
@@ -163,6 +176,8 @@ def with_broken_agent(script, store, monkeypatch):
     result = execute(plan, store=store, monitor=monitor)
     assert not [one for verdict in result.verdicts.values() for one in verdict.anomalies]
     assert any("n1: the agent has not answered" in line for line in said)
+    unhealed = [line.partition(":")[0] for line in said if line.startswith("could not heal")]
+    assert len(unhealed) == len(set(unhealed)), said
     return result, {event.fault for _, event in result.evidence.faults if event.state == "healed"}
 
 
@@ -196,6 +211,15 @@ def test_a_nemesis_that_is_never_ready_is_given_up(tmp_path):
     result = execute(plan, store=tmp_path, monitor=NullMonitor())
     assert result.status is Status.UNKNOWN
     assert "was not healed within 1 s: it is warming up" in result.mistake
+
+
+def test_a_fault_that_cannot_be_healed_is_named_once(tmp_path):
+    faults = Schedule((Fault(id="it", kind=f"{tmp_path}/hanging.py:NeverHeals", start=At(0.5)),))
+    plan = Plan(system="raft", workload="register", cluster="sim", time_limit_s=1, schedule=faults)
+    said, monitor = [], NullMonitor()
+    monitor.message = said.append
+    execute(plan, store=tmp_path, monitor=monitor)
+    assert sum(line.startswith("could not heal") for line in said) == 1
 
 
 def ending(*words, is_interrupted=False):
@@ -240,3 +264,53 @@ def test_a_signal_stops_the_runs_of_workers_although_a_fault_is_not_healed():
     assert code == 2, output
     assert "interrupted" in output
     assert "was not healed within" not in output
+
+
+@pytest.mark.slow
+def test_code_that_keeps_the_interpreter_lock_ends_pytest():
+    Path("test_it.py").write_text(IN_PYTEST)
+    argv = [sys.executable, "-m", "pytest", "--basetemp=temporary", "test_it.py"]
+    ended = subprocess.run(argv, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+    assert ended.returncode == -signal.SIGKILL, ended.stdout
+    assert "after_start (hanging.py, line 13)" in ended.stderr
+
+
+@pytest.fixture
+def monitors(monkeypatch):
+    """The ids of the monitors that were started."""
+    started, spawn = [], os.posix_spawn
+
+    def noting(*given, **named):
+        started.append(spawn(*given, **named))
+        return started[-1]
+
+    monkeypatch.setattr(os, "posix_spawn", noting)
+    return started
+
+
+@pytest.mark.parametrize("has_event_loop", [False, True])
+def test_a_heartbeat_for_one_run_leaves_nothing_behind(monitors, has_event_loop):
+    heartbeat, pipe = Heartbeat(), os.pipe2(os.O_NONBLOCK)
+    wakeup = pipe[1] if has_event_loop else -1
+    former = signal.set_wakeup_fd(wakeup)
+    for _ in range(2):
+        with contextlib.suppress(KeyError), heartbeat.enabled(2):
+            heartbeat.beat(600)
+            raise KeyError
+        heartbeat.beat(600)
+    assert signal.set_wakeup_fd(former) == wakeup
+    for end in pipe:
+        os.close(end)
+    assert [Path(f"/proc/{pid}").exists() for pid in monitors] == [False, False]
+
+
+@pytest.mark.parametrize("debugger", ["pydevd", "pdb"])
+def test_a_debugged_process_has_no_monitor(monitors, monkeypatch, debugger):
+    if debugger == "pdb":
+        monkeypatch.setattr(sys, "gettrace", lambda: bdb.Bdb().trace_dispatch)
+    else:
+        monkeypatch.setitem(sys.modules, debugger, bdb)
+    heartbeat = Heartbeat()
+    with heartbeat.enabled(2):
+        heartbeat.beat(600)
+    assert not monitors
