@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -283,6 +284,7 @@ def run(
     from splitbrain.cli.run_series import RunSeries  # noqa: PLC0415
 
     plan = make_plan(options, base) if base else _with_learned(make_plan(options), store)
+    _say_if_faults_may_differ(plan, repeated)
     kind.precheck(lambda line: click.echo(line, err=True))
     fetch_releases(plan)
     with _naming_file(options.schedule or options.resolved):
@@ -298,6 +300,15 @@ def run(
         if in_parallel:
             return series.in_parallel(plans, results, workers, dask)
         return series.in_turn(plans, results)
+
+
+def _say_if_faults_may_differ(plan: Plan, repeated: RepeatedRun | None) -> None:
+    """A hunt plans more scenarios than a run has time for, so a faster run gets further."""
+    if repeated is None or (plan == repeated.plan and kind_of(plan.cluster).reproducible):
+        return
+    if plan.plays_scenarios and any(it.when == "in-turn" for it in plan.scenarios):
+        why = "the faults of a hunt's run wait for the system, so this run may get more or fewer"
+        say(f"{why}; for the same faults, add --resolved {shlex.quote(str(repeated.path))}", 0)
 
 
 def _with_learned(plan: Plan, store: Path) -> Plan:

@@ -11,6 +11,10 @@ import pytest
 
 from splitbrain.cli.main import run_command
 from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.run import Plan
+from splitbrain.core.scenario import Inject, Scenario, Sleep
+from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.execute import execute
 
 SHORT = ["--nodes", "3", "--nemesis", "none", "--time-limit", "1", "--concurrency", "3"]
 NOTE = "the system is not deterministic, or its code has changed"
@@ -158,3 +162,26 @@ def test_a_terminal_is_prompted(fickle: Stage, monkeypatch: pytest.MonkeyPatch) 
 def test_a_run_of_built_in_names_needs_no_trust(tmp_path: Path) -> None:
     stage = Stage(tmp_path, "raft")
     stage.run("--replay", str(elsewhere(stage.first)))
+
+
+def test_a_replay_says_when_it_may_get_other_faults(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    steps = (Inject(id="it", kind="kill", target=["n1"]), Sleep(0.1))
+    plan = Plan(
+        system="raft",
+        workload="register",
+        cluster="sim",
+        time_limit_s=1,
+        nemeses=("kill",),
+        scenarios=(Scenario("crash", steps),),
+    )
+    first = str(execute(plan, store=tmp_path, monitor=NullMonitor()).path)
+
+    def warns(*words: str) -> bool:
+        assert run_command(["run", "--store", str(tmp_path), "--replay", first, *words]) in (0, 2)
+        return f"add --resolved {first}" in capsys.readouterr().err
+
+    assert warns("--rate", "77")
+    assert not warns("--rate", "77", "--resolved", first)
+    assert not warns()
