@@ -104,6 +104,8 @@ class Hunt(Search):
     rechecked: list[Rechecked] = field(default_factory=list)
     branched: int = 0
     """The number of runs that continued from a branch."""
+    cut_short: int = 0
+    """The number of further runs, which the end of the hunt stopped before they had a verdict."""
     unfit_service: UnfitService | None = None
     """Set once an attached service has not recovered; no run is made after that."""
     _open_outages: OpenOutages = field(default_factory=OpenOutages)
@@ -295,6 +297,7 @@ class Hunt(Search):
             return ()
         self._is_repetition_due = self._open_outages.take(result)
         if is_cut:
+            self.cut_short += 1
             return ()
         error = result.run and result.run.failure
         if error and result.overloaded and self.operations:  # other runs show that it can work
@@ -419,6 +422,7 @@ class Hunt(Search):
             ended=self.ended,
             runs=self.runs,
             branched=self.branched,
+            cut_short=self.cut_short,
             counts={status: self.counts[status] for status in Status},
             version=self.version,
             operations=self.operations,

@@ -139,6 +139,7 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     ended: str | None
     runs: int = 0
     branched: int = 0
+    cut_short: int = 0
     version: str | None = None
     operations: int = 0
     faults: Mapping[str, int] = {}

@@ -31,7 +31,7 @@ from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.runner import in_this_process
 from splitbrain.hunt.search import search
 from splitbrain.hunt.trial import TrialResult, died, shrink_stored
-from splitbrain.report.terminal.many_runs import show_many_runs
+from splitbrain.report.terminal.many_runs import runs_text, show_many_runs
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.shrinking.recheck import Presence, Recheck
 from splitbrain.store.summary_file import SummaryFile
@@ -130,6 +130,7 @@ def test_a_run_that_outlasts_the_hunt_is_stopped_and_not_counted(tmp_path, monke
     hunt(found)
     assert stopped == [False, True]
     assert (found.runs, found.ended, found.exit_code) == (1, "time is up", VALID)
+    assert "1 valid; 1 more cut short, without a verdict; time is up" in runs_text(found.summary())
     assert not time_is_up()
 
 

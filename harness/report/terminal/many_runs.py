@@ -245,7 +245,8 @@ def runs_text(summary: HuntSummary) -> str:
     counts = _counts_text(summary.counts)
     runs = f"{count_text(summary.runs, 'run')} in {clock_text(summary.elapsed_s)}"
     branched = f"{summary.branched} of them from branches; " * bool(summary.branched)
-    return f"{runs}{': ' * bool(counts)}{counts}; {branched}{summary.ended}"
+    cut = f"{summary.cut_short} more cut short, without a verdict; " * bool(summary.cut_short)
+    return f"{runs}{': ' * bool(counts)}{counts}; {branched}{cut}{summary.ended}"
 
 
 def tested_text(summary: HuntSummary) -> str:
