@@ -29,7 +29,8 @@ def with_blind_spots(
     lives = fault_lives(evidence.faults)
     if errors := rare_errors(history):
         verdict = replace(verdict, stats={**verdict.stats, "rare_errors": errors})
-    verdict = Rule.REPORTED_DAMAGE.apply(verdict, *damage_in_history(history, lives))
+    for rule, text in damage_in_history(history, lives):
+        verdict = rule.apply(verdict, text)
     verdict = Rule.UNREACHED_NODE.apply(verdict, *unreached_nodes(history, evidence, load))
     verdict = Rule.UNWATCHED_PARTITION.apply(verdict, *_unwatched(lives))
     return with_read_back(verdict, history, evidence, load=load, during=during)

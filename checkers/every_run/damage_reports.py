@@ -1,4 +1,4 @@
-"""Finds errors that speak of damaged data, although no fault has damaged any.
+"""Finds errors that speak of damaged data, and decides whether a fault explains them.
 
 A system that notices its own damage refuses the request, and a refusal violates no guarantee. So
 only the words of the error show the bug. That is a guess, and never more than a warning.
@@ -17,6 +17,7 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Log
 from splitbrain.core.fault_history import FaultLife, nodes_hit
 from splitbrain.core.history import History
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import from_canonical
 
 TEXT_SHOWN = 200
@@ -52,34 +53,44 @@ def reports_damage(text: str) -> bool:
     return _has_word(text) and bool(_DAMAGE.search(text)) and not _NO_REPORT.search(text)
 
 
-def damage_in_history(history: History, lives: Sequence[FaultLife]) -> Iterator[str]:
-    """Yield a line about the operations that met damaged data before a fault damaged any file.
+def damage_in_history(history: History, lives: Sequence[FaultLife]) -> Iterator[tuple[Rule, str]]:
+    """Yield a line about the operations that met damage before a fault caused any, and after.
 
     Crashes, power cuts and full disks are no excuse: clients must never meet what those tear.
     """
     errors = [str(from_canonical(text)) for text in history.error.dictionary]
-    rows = np.array([*map(reports_damage, errors), False])[history.error.items]
+    met = np.array([*map(reports_damage, errors), False])[history.error.items]
+    early = met.copy()
     for life in lives:
         if life.hit(Effect.DAMAGES_FILES):
-            rows &= history.complete_index < (life.begun_index or 0)
-    if count := int(rows.sum()):
-        error = errors[history.error.items[rows.argmax()]][:TEXT_SHOWN]
-        operations = f"{count:,} operation{'s' * (count > 1)}"
-        yield f"data may be damaged, and no fault explains it: {operations} ended with: {error}"
+            early &= history.complete_index < (life.begun_index or 0)
+    for rule, rows in ((Rule.REPORTED_DAMAGE, early), (Rule.EXPLAINED_DAMAGE, met & ~early)):
+        if count := int(rows.sum()):
+            error = errors[history.error.items[rows.argmax()]][:TEXT_SHOWN]
+            operations = f"{count:,} operation{'s' * (count > 1)}"
+            yield rule, damage_text(rule, f"{operations} ended with: {error}")
 
 
-def damage_in_log(log: Log, lives: Sequence[FaultLife]) -> Iterator[tuple[int, str]]:
-    """Yield the number and text of each line that reports damage which no fault explains."""
-    is_explained = (
+def damage_in_log(log: Log, lives: Sequence[FaultLife]) -> Iterator[tuple[Rule, int, str]]:
+    """Yield the rule, number and text of each line that reports damage."""
+    if not any(_has_word(piece.lower()) for piece in log.pieces()):
+        return
+    was_damaged = (
         nodes_hit(lives, Effect.DAMAGES_FILES)  # its peers may be sent the damaged data
         or log.node in nodes_hit(lives, Effect.LOSES_UNSYNCED, Effect.DENIES_WRITES)
     )
-    if is_explained or not any(_has_word(piece.lower()) for piece in log.pieces()):
-        return
     has_crashed = log.node in nodes_hit(lives, Effect.ENDS_PROCESS)
     for number, line in enumerate(log_lines(log), 1):
-        if reports_damage(line) and not (has_crashed and _AFTER_CRASH.search(line.lower())):
-            yield number, line
+        if reports_damage(line):
+            is_explained = was_damaged or (has_crashed and _AFTER_CRASH.search(line.lower()))
+            yield Rule.EXPLAINED_DAMAGE if is_explained else Rule.REPORTED_DAMAGE, number, line
+
+
+def damage_text(rule: Rule, quote: str) -> str:
+    """Return the text with which a rule records a report of damage."""
+    if rule is Rule.EXPLAINED_DAMAGE:
+        return quote
+    return f"data may be damaged, and no fault explains it: {quote}"
 
 
 def _has_word(text: str) -> bool:

@@ -26,7 +26,7 @@ import re2
 from splitbrain.checkers.every_run.crash_reports import Crash, read_crash
 from splitbrain.checkers.every_run.crash_times import crash_time_text, exit_time_ns, logged_between
 from splitbrain.checkers.every_run.daemon_exits import Exit, find_exits, unnoticed_exits
-from splitbrain.checkers.every_run.damage_reports import TEXT_SHOWN, damage_in_log
+from splitbrain.checkers.every_run.damage_reports import TEXT_SHOWN, damage_in_log, damage_text
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, report_lines, without_prefix
 from splitbrain.checkers.every_run.stack_frames import logged_stack
 from splitbrain.checkers.every_run.stack_traces import (
@@ -236,7 +236,7 @@ class Logs(Checker):
             verdict = rule.apply(verdict, text, excused="crash-in-log")
         crashed = {(it.log.node, it.log.daemon) for it in firsts.values() if not it.is_survived}
         running = [log for log in logs if (log.node, log.daemon) not in crashed]
-        verdict = Rule.REPORTED_DAMAGE.apply(verdict, *self._damage(running, lives))
+        verdict = self._with_damage(verdict, running, lives)
         verdict = Rule.RESTARTED_DAEMON.apply(verdict, *unnoticed_exits(running, evidence))
         warnings = (_warning(match, count, evidence) for match, count in survived[:WARNING_LIMIT])
         return Rule.SURVIVED_TRACE.apply(verdict, *warnings)
@@ -248,14 +248,17 @@ class Logs(Checker):
         injected += [self._damage_errors] * (log.node in nodes_hit(lives, Effect.DAMAGES_FILES))
         return injected
 
-    def _damage(self, logs: Sequence[Log], lives: Sequence[FaultLife]) -> Iterator[str]:
-        """Yield a warning about the first report of damaged data that no fault explains."""
+    def _with_damage(
+        self, verdict: Verdict, logs: Sequence[Log], lives: Sequence[FaultLife]
+    ) -> Verdict:
+        """Add the first report of damaged data that a fault explains, and the first other one."""
+        applied: set[Rule] = set()
         for log in logs:
-            for number, line in damage_in_log(log, lives):
-                if not self._is_ordinary([line]):
-                    quote = _quoted(log, number, line)
-                    yield f"data may be damaged, and no fault explains it: {quote}"
-                    return
+            for rule, number, line in damage_in_log(log, lives):
+                if rule not in applied and not self._is_ordinary([line]):
+                    applied.add(rule)
+                    verdict = rule.apply(verdict, damage_text(rule, _quoted(log, number, line)))
+        return verdict
 
     def final_crash(self, log: Log, evidence: Evidence) -> Crash | None:
         """Return the crash that ended a daemon for the last time, even if a fault explains it."""

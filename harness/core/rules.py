@@ -142,6 +142,12 @@ class Rule(Enum):
         Action.WARN,
         "An error or a log speaks of damaged data, and no fault explains that.",
     )
+    EXPLAINED_DAMAGE = Row(
+        Stage.CHECKER,
+        Action.EXCUSE,
+        "An error or a log speaks of damaged data, and a fault damaged files. A log is also "
+        "excused by a power cut or disk error on its node, or if it repairs what a crash tore.",
+    )
     EXPLAINED_CRASH = Row(
         Stage.CHECKER,
         Action.EXCUSE,

@@ -170,6 +170,7 @@ def test_only_earlier_damage_explains_what_clients_meet(kind, index, warns):
     verdict = judged([failed(CRC)] * 2, faults=(fault(kind, index),))
     assert verdict.valid
     assert [f"2 operations ended with: {CRC}" in it for it in verdict.warnings] == [True] * warns
+    assert rules(verdict) == ["reported-damage" if warns else "explained-damage"]
 
 
 def logged(text, kind="kill", node="n1", checker=None, **more):
@@ -184,6 +185,8 @@ def test_damage_in_a_log_needs_a_fault_that_can_cause_it():
     assert f"kv on n1 wrote in line 2 of its log: {CRC}" in logged(CRC).warnings[0]
     for verdict in (logged(torn), logged(CRC, "power"), logged(CRC, "corruption", "n2")):
         assert not verdict.warnings
+        assert (verdict.status, rules(verdict)) == (Status.VALID, ["explained-damage"])
+    assert rules(logged(f"{torn}\n{torn}\n{CRC}")) == ["explained-damage", "reported-damage"]
     assert not logged(CRC, checker=Logs(ordinary=["invalid crc"])).warnings
 
 
