@@ -17,7 +17,8 @@ NODES = ("n1", "n2", "n3")
 class Agent:
     """The agent of a node with one daemon, which is ready when the test says so."""
 
-    def __init__(self) -> None:
+    def __init__(self, node: str) -> None:
+        self.node = node
         self.runs = self.is_ready = True
 
     def converse(self, _argv: object, line: bytes, *, timeout_s: float) -> bytes:
@@ -36,7 +37,7 @@ class Agent:
 
 class Cluster:
     def __init__(self, *daemons: tuple[str, tuple[str, ...]]) -> None:
-        self.agents = {node: Agent() for node in NODES}
+        self.agents = {node: Agent(node) for node in NODES}
         self.daemons = AgentDaemons(self.agents.get, dict.fromkeys(NODES, ""), {})
         specs = [[DaemonSpec(name=name, argv=(), after=after)] for name, after in daemons]
         self.daemons.start(dict(zip(NODES, specs, strict=True)))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain import catalog
+from splitbrain import System, catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Log, Trace
 from splitbrain.coverage.goals import Goal, goals_of, reached
@@ -57,11 +57,11 @@ def test_what_is_no_goal_is_refused(text, complaint):
 
 
 def test_systems_declare_goals_by_name():
-    class System:
+    class WithGoals(System):
         goals = {"snapshot installed": {"event": "install"}, "led": "became leader"}  # noqa: RUF012
 
-    assert [goal.name for goal in goals_of(System())] == ["snapshot installed", "led"]
-    assert goals_of(object()) == ()
+    assert [goal.name for goal in goals_of(WithGoals())] == ["snapshot installed", "led"]
+    assert goals_of(System()) == ()
 
 
 @pytest.mark.parametrize(

@@ -101,5 +101,5 @@ def test_cassandra_keeps_acknowledged_writes_unless_an_earlier_run_is_replayed(t
     run = create_run(tmp_path, Plan(system="cassandra", workload="set"))
     run.create_journal().close()
     for version, options in (("0.2.0", {"commitlog_sync": "periodic"}), (__version__, {})):
-        run.write_json("result.json", {"version": version})
+        run.write_json("result.json", {"version": version, "status": "valid", "verdicts": {}})
         assert load_replay(run.path).plan.options == options
