@@ -54,7 +54,7 @@ _ADVICE = {
     ),
     Rule.UNCLEAR_FAILURE: (
         "; if it must succeed, name it in the workload's `final_read`; if that is a proper answer, "
-        "return `Ok(applied=False)`"
+        "return `Ok(applied=False)`, or `Ok(None)` for a deleted key"
     ),
 }
 
@@ -116,7 +116,7 @@ class _Judge:
             return Rule.UNPROVED_OUTAGE
         if service.unsettled:
             return None
-        if self._unclear[refused].any():
+        if self._unclear[refused].any() or self._fails_after_delete[refused].any():
             return Rule.UNCLEAR_FAILURE
         return Rule.OUTAGE_AFTER_DISK_ERROR if self._has_failed_disk else None
 
@@ -154,6 +154,13 @@ class _Judge:
         service = self._service
         failed: Booleans = (service.history.outcome == FAIL_CODE) & ~service.unserved
         return failed & ~self._of_kinds(_FINAL_READS | {str(service.evidence.facts.get(OWN_READ))})
+
+    @cached_property
+    def _fails_after_delete(self) -> Booleans:
+        """Each `Fail` on a key that may be deleted. It can mean "not found", in any words."""
+        failed: Booleans = self._service.history.outcome == FAIL_CODE
+        keys = self._service.keys
+        return failed & np.isin(keys, keys[self._of_kinds(frozenset({"delete"})) & ~failed])
 
     @cached_property
     def _may_be_answers(self) -> Booleans:

@@ -230,7 +230,7 @@ class Rule(Enum):
         Action.DOUBT,
         "Final operations of your own returned `Fail` beyond the recovery bound. That may be an "
         "answer, unless they are the workload's `final_read`, or the client returns "
-        "`Ok(applied=False)` for such answers.",
+        "`Ok(applied=False)` for such answers. The same holds for reads of deleted keys.",
     )
     OUTAGE_AT_END = Row(
         Stage.CHECKER,

@@ -61,7 +61,8 @@ def test_unreadable_keys_are_reported_with_their_number_and_error():
     [
         (failing(outcome="info"), ("invalid",)),
         (failing(error="not found"), ("invalid",)),
-        ([op(2, f="delete", key="a"), *failing()], ("invalid",)),
+        ([op(2, f="delete", key="a"), *failing()], ("unknown", "unclear-failure")),
+        ([op(2, f="delete", key="a"), *failing(outcome="info")], ("invalid",)),
         ([op(2, f="delete", key="a"), *failing(error="not found")], ("valid", "error-as-answer")),
         (failing("never written"), ("valid",)),
         ([op(2, f="cas", key="c", applied=False), *failing("c", error="not found")], ("valid",)),
