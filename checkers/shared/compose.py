@@ -8,6 +8,7 @@ from functools import partial
 
 from splitbrain.checkers.shared.adapter import adapted
 from splitbrain.checkers.shared.plain_values import plain_text, plain_value, plain_values
+from splitbrain.checkers.shared.users_verdict import well_formed
 from splitbrain.core.errors import CheckerError, PluginError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.gaps import Gap, GapKind
@@ -21,7 +22,7 @@ from splitbrain.plugins.calls import (
     is_users,
     supervised,
 )
-from splitbrain.plugins.tracebacks import definition_location, located_error, own_frames
+from splitbrain.plugins.tracebacks import definition_location, error_text, located_error, own_frames
 from splitbrain.signals import is_interruption
 from splitbrain.util.resource_limits import Limits, within
 
@@ -58,11 +59,20 @@ def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
             error = error.__cause__
         calls = [f"{at.filename}:{at.lineno} in {at.name}: {at.line}" for at in own_frames(error)]
         return _failed(checker, f"the checker crashed: {located_error(error)}", *reversed(calls))
-    if not isinstance(verdict, Verdict):
-        at = definition_location(unlimited(checker).check)
-        problem = f"the checker returned {type(verdict).__name__} instead of a verdict ({at})"
-        return _failed(checker, problem)
-    return _storable(verdict)
+    return _accepted(checker, verdict, evidence)
+
+
+def _accepted(checker: Checker, verdict: object, evidence: Evidence) -> Verdict:
+    """Return what a checker returned in a form that can be stored; unknown if it has none."""
+    own = unlimited(checker)
+    problem = f"{type(verdict).__name__} instead of a verdict"
+    if isinstance(verdict, Verdict):
+        try:
+            storable = _storable(verdict)
+            return well_formed(storable, evidence.history) if is_users(own) else storable
+        except Exception as error:  # noqa: BLE001 - its parts may be any objects
+            problem = f"a malformed verdict: {plain_text(error_text(error))}"
+    return _failed(checker, f"the checker returned {problem} ({definition_location(own.check)})")
 
 
 def _checked(checker: Checker, evidence: Evidence) -> Verdict:

@@ -1,10 +1,12 @@
 """Values of numpy and pandas in the verdicts of users' checkers."""
 
+from dataclasses import replace
+
 import numpy as np
 import pandas as pd
 import pytest
 
-from splitbrain import Anomaly, History, Operation, Outcome, judge
+from splitbrain import Anomaly, Checker, History, Operation, Outcome, Status, judge
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import invalid
 
@@ -49,3 +51,52 @@ def test_they_are_stored_as_json(given, stored):
 def test_a_frame_or_a_dictionary_can_be_the_whole_evidence():
     assert judged(FRAME).anomalies[0].evidence == tuple(ROWS)
     assert judged(ROWS[0]).anomalies[0].evidence == (ROWS[0],)
+
+
+LATER = replace(READ, invoke_index=5, complete_index=6, result=[2**70])
+HISTORY = History.of([READ, LATER])
+LAST = HISTORY.frame().tail(1).reset_index(drop=True)
+
+
+def judged_with(parts, **of_verdict):
+    class Own(Checker):
+        def check(self, evidence):
+            return replace(invalid([Anomaly(name="x", explanation="x", **parts)]), **of_verdict)
+
+    return judge(HISTORY, Own())
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        LAST,
+        [*LAST.itertuples()],
+        [LAST.iloc[0]],
+        LAST.to_dict("records"),
+        [replace(LATER, process=np.int64(0))],
+    ],
+)
+def test_rows_of_the_frame_become_operations(rows):
+    assert judged_with({"operations": rows}).anomalies[0].operations == (LATER,)
+
+
+@pytest.mark.parametrize(
+    ("parts", "of_verdict"),
+    [
+        ({"operations": [1]}, {}),
+        ({"operations": None}, {}),
+        ({"operations": LAST[["f"]]}, {}),
+        ({"operations": [READ], "cycle": [(1, "why")]}, {}),
+        ({"operations": [READ], "cycle": [(0, "why")], "edges": ["ww", "wr"]}, {}),
+        ({"signature": [1]}, {}),
+        ({"order": "first"}, {}),
+        ({}, {"stats": [1]}),
+        ({}, {"gaps": ["gap"]}),
+        ({}, {"warnings": None}),
+    ],
+)
+def test_a_malformed_verdict_is_unknown_and_names_its_checker(parts, of_verdict):
+    verdict = judged_with(parts, **of_verdict)
+    assert verdict.status is Status.UNKNOWN
+    assert "malformed verdict" in verdict.reasons[0]
+    assert "test_plain_values.py, line" in verdict.reasons[0]
