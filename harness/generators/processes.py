@@ -14,6 +14,7 @@ from __future__ import annotations
 import inspect
 import itertools
 import random
+import sys
 import types
 from collections import abc
 from dataclasses import dataclass
@@ -29,7 +30,8 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import require_value
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Step
-from splitbrain.plugins.tracebacks import definition_location, located_error
+from splitbrain.plugins.tracebacks import definition_location, located_error, source_location
+from splitbrain.plugins.unawaited import needs_await, noticing
 
 SHORTEST_SLEEP_NS = 1_000_000
 """Time must pass in a loop that only sleeps, or a simulated run would never end."""
@@ -39,6 +41,10 @@ IDLE_NS = 10_000_000
 _Request = Invocation | int
 """What a coroutine awaits: an operation, or so many nanoseconds."""
 _NOT_AWAITED = "client.call and client.sleep need `await`, one at a time"
+
+
+class _NotAwaitedError(Exception):
+    """An `await` is missing; the message has its line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +89,9 @@ class Process:
         self.node = load.nodes[number % len(load.nodes)]
         self.rng = random.Random(Keyed.of(load.seed, "process", number).bits())
         self._unique = itertools.count(load.first_unique + number, load.concurrency)
-        self._has_request = self._is_over = False
+        self._is_over = False
+        self._requested_at: tuple[str, int] | None = None
+        """The file and line of a request that has not been awaited yet."""
 
     def call(
         self, f: str, key: object = None, argument: object = None
@@ -104,14 +112,18 @@ class Process:
     def _request(self, request: _Request) -> abc.Awaitable[Any]:
         if self._is_over:  # Python is discarding the coroutine, and has run into a `finally`
             raise GeneratorExit
-        if self._has_request:
-            raise RuntimeError(_NOT_AWAITED)
-        self._has_request = True
+        self._require_awaited()
+        caller = sys._getframe(2)  # noqa: SLF001 - documented
+        self._requested_at = caller.f_code.co_filename, caller.f_lineno
         return self._suspend(request)
+
+    def _require_awaited(self) -> None:
+        if self._requested_at is not None:
+            raise _NotAwaitedError(f"{_NOT_AWAITED} ({source_location(*self._requested_at)})")
 
     @types.coroutine
     def _suspend(self, request: _Request) -> abc.Generator[_Request, object, object]:
-        self._has_request = False
+        self._requested_at = None
         try:
             return (yield request)
         except GeneratorExit:
@@ -145,22 +157,36 @@ class _Runner:
 
     def _send(self, completion: Completion | None) -> _Request | None:
         """Return what the coroutine awaits next; None if it has returned."""
-        if self._coroutine is None:
-            return None
         try:
-            request = self._coroutine.send(completion)
-        except StopIteration:
-            self._coroutine = None
-            if self._client._has_request:  # noqa: SLF001 - not for users
-                raise self._mistake(_NOT_AWAITED) from None
-            return None
+            request = self._advance(completion)
+        except _NotAwaitedError as error:
+            raise PluginError(f"{self._name}: {error}", role="workload") from None
         except Exception as error:
             uses_asyncio = isinstance(error, RuntimeError) and "event loop" in str(error)
             advice = "await only client.call and client.sleep" if uses_asyncio else None
             message = f"{self._name} raised {located_error(error)}"
             raise PluginError(message, advice=advice, role="workload") from error
+        if self._coroutine is None:
+            return None
         if not isinstance(request, _Request):
             raise self._mistake("await only client.call and client.sleep")
+        return request
+
+    def _advance(self, completion: Completion | None) -> object:
+        """Run the coroutine to its next `await` or its end. Raises: _NotAwaitedError."""
+        if self._coroutine is None:
+            return None
+        mistakes: list[str] = []
+        try:
+            request = noticing(mistakes, self._coroutine.send, completion)
+        except StopIteration as end:
+            request = self._coroutine = None
+            self._client._require_awaited()  # noqa: SLF001 - not for users
+            if inspect.iscoroutine(end.value):
+                end.value.close()
+                mistakes.append(f"{needs_await(end.value)} ({definition_location(self._function)})")
+        if mistakes:
+            raise _NotAwaitedError(mistakes[0])
         return request
 
     @property

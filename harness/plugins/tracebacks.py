@@ -55,6 +55,17 @@ def client_error_text(error: BaseException) -> str:
     return located_error(error) if isinstance(error, _MISTAKES) else error_text(error)
 
 
+def call_error_text(error: BaseException, method: object) -> str:
+    """Like `client_error_text`, for the direct caller of a method.
+
+    A method that takes other arguments is never entered, so the error lacks its line.
+    """
+    is_from_call = error.__traceback__ is not None and error.__traceback__.tb_next is None
+    if isinstance(error, TypeError) and is_from_call and (at := definition_location(method)):
+        return f"{error_text(error)} ({at})"
+    return client_error_text(error)
+
+
 def step_error_text(error: BaseException) -> str:
     """Return an error's message, with file and line unless those say nothing to the user."""
     frames = own_frames(error)
@@ -80,7 +91,7 @@ def located_error(error: BaseException) -> str:
     frames = own_frames(error)
     if not frames or isinstance(error, SyntaxError):
         return error_text(error)
-    location = _location(frames[-1].filename, frames[-1].lineno)
+    location = source_location(frames[-1].filename, frames[-1].lineno)
     return f"{error_text(error)[:MESSAGE_LIMIT]} ({location})"
 
 
@@ -128,21 +139,29 @@ def user_frames(stack: Sequence[FrameType]) -> Sequence[FrameType]:
 def stack_location(stack: Sequence[FrameType]) -> str | None:
     """Return the file and line at which users' code is now; None if the stack has none of it."""
     frames = user_frames(stack)
-    return _location(frames[-1].f_code.co_filename, frames[-1].f_lineno) if frames else None
+    return source_location(frames[-1].f_code.co_filename, frames[-1].f_lineno) if frames else None
+
+
+def own_location(frame: FrameType | None) -> str | None:
+    """Return the file and line of a frame, unless it is ours or that of an installed library."""
+    if frame is None or frame.f_code.co_filename.startswith(_LIBRARIES):
+        return None
+    return stack_location([frame])
 
 
 def error_location(error: BaseException) -> str | None:
     """Return the file and line of users' code that an error came through; None if there is none."""
     lines = dict(traceback.walk_tb(error.__traceback__))
     frames = user_frames([*lines])
-    return _location(frames[-1].f_code.co_filename, lines[frames[-1]]) if frames else None
+    return source_location(frames[-1].f_code.co_filename, lines[frames[-1]]) if frames else None
 
 
 def definition_location(function: object) -> str | None:
     """Return the file and line at which a function is defined; None for other objects."""
     code = getattr(inspect.unwrap(function), "__code__", None) if callable(function) else None
-    return None if code is None else _location(code.co_filename, code.co_firstlineno)
+    return None if code is None else source_location(code.co_filename, code.co_firstlineno)
 
 
-def _location(file: str, line: int | None) -> str:
+def source_location(file: str, line: int | None) -> str:
+    """Return a file and line as messages show them."""
     return f"{Path(file).name}, line {line}"

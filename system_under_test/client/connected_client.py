@@ -14,7 +14,7 @@ from splitbrain.core.client import ABSENT, CancelledOperationError, Fail, Info, 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.value import Value
-from splitbrain.plugins.tracebacks import client_error_text
+from splitbrain.plugins.tracebacks import call_error_text
 
 if TYPE_CHECKING:
     from splitbrain.event_loop import EventLoop
@@ -132,9 +132,11 @@ class ConnectedClient(ABC, Generic[C]):
             except Exception as error:  # noqa: BLE001 - whatever the error, no request was sent
                 self.__close_loop(lambda: None)
                 why = ABSENT if self.meaning(error) is Meaning.ABSENT else "no connection: "
-                return Fail(why + client_error_text(error))
+                return Fail(why + call_error_text(error, self.connect))
+        called: object = self.limit
         try:
             self._awaited(self.limit(self._connection, self.__left_s()))
+            called = perform
             return self._reply(self._awaited(perform(self._connection, key, argument)))
         except Exception as error:  # noqa: BLE001 - `meaning` classifies it
             # A timeout is an OSError, which `errors` may list for other reasons.
@@ -144,7 +146,7 @@ class ConnectedClient(ABC, Generic[C]):
                 self.close()
             certain = meaning is not Meaning.UNKNOWN or self.only_reads(f, argument)
             why = ABSENT if meaning is Meaning.ABSENT else ""
-            return (Fail if certain else Info)(why + client_error_text(error))
+            return (Fail if certain else Info)(why + call_error_text(error, called))
 
     def _reply(self, result: Reply) -> Reply:
         """Return the reply of an operation, which subclasses may have to wait for."""

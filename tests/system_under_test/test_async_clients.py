@@ -1,6 +1,7 @@
 """Clients with `async` methods, as a run opens and calls them."""
 
 import asyncio
+import gc
 import sys
 import threading
 from contextlib import closing
@@ -10,6 +11,7 @@ import pytest
 from splitbrain import ConnectedClient, Fail, Info, Meaning, Ok
 from splitbrain.controller.clients.client_thread import call_client, open_client
 from splitbrain.core.client import with_addresses
+from splitbrain.plugins.tracebacks import is_programming_error
 
 ADDRESSES = {"n1": "127.0.0.1", "n2": "127.0.0.2"}
 
@@ -129,3 +131,57 @@ def test_a_client_knows_its_address_unless_it_sets_one():
     with opened(Connected) as client, opened(Own) as own:
         assert client.address == "127.0.0.2"
         assert (own.address, own.addresses) == ("here", ["there"])
+
+
+class Mistaken(Connected):
+    async def drops(self, session, key, argument):
+        asyncio.sleep(0)
+        return Ok()
+
+    async def wraps(self, session, key, argument):
+        return Ok(applied=its_session(session))
+
+    async def returns_nothing(self, session, key, argument):
+        pass
+
+    async def lacks_argument(self, session, key):
+        return Ok()
+
+
+@pytest.mark.parametrize(
+    ("f", "text", "below"),
+    [
+        ("drops", "sleep needs `await`", 1),
+        ("wraps", "its_session needs `await`", 0),
+        ("returns_nothing", "NoneType is not Ok", 0),
+        ("lacks_argument", "takes 3 positional", 0),
+    ],
+)
+def test_a_mistake_names_the_users_line_each_time(f, text, below):
+    line = getattr(Mistaken, f).__code__.co_firstlineno + below
+    with opened(Mistaken) as client:
+        (reply,) = {call_client(client, f, 1, 1, 30) for _ in range(2)}
+        assert isinstance(call_client(client, "write", 1, its_session, 30), Ok)
+    assert isinstance(reply, Info)
+    assert text in reply.error
+    assert reply.error.endswith(f"(test_async_clients.py, line {line})")
+    assert is_programming_error(reply.error)
+
+
+def test_an_operation_is_not_blamed_for_the_garbage_of_others():
+    async def abandoned():
+        later = its_session(None)
+        await asyncio.sleep(0)
+        await later
+
+    held = [[abandoned()]]
+    held[0][0].send(None)
+    held[0].append(held[0])
+
+    async def collects(_):
+        held.clear()
+        gc.collect()
+        return Ok()
+
+    with opened(Connected) as client, pytest.warns(RuntimeWarning, match="never awaited"):
+        assert call_client(client, "write", 1, collects, 30) == Ok()

@@ -161,3 +161,30 @@ def test_a_mistake_is_reported_with_its_line(function, text):
     with pytest.raises(PluginError, match=text) as raised:
         history_of(function)
     assert "test_process_functions.py, line" in str(raised.value)
+
+
+async def drops_a_helper(client):
+    retries(client)
+    await client.call("read")
+
+
+async def keeps_a_helper(client):
+    done = retries(client)
+    await client.call("read", bool(done))
+
+
+async def returns_a_helper(client):
+    return retries(client)
+
+
+@pytest.mark.parametrize("function", [forgets_await, forgets_last_await, drops_a_helper])
+def test_a_forgotten_await_is_reported_at_its_own_line(function):
+    line = function.__code__.co_firstlineno + 1
+    with pytest.raises(PluginError, match=rf"`await`.*functions.py, line {line}\)$"):
+        history_of(function)
+
+
+@pytest.mark.parametrize("function", [keeps_a_helper, returns_a_helper])
+def test_a_helper_that_never_runs_is_named(function):
+    with pytest.raises(PluginError, match="retries needs `await`"):
+        history_of(function, replace(LOAD, concurrency=1))

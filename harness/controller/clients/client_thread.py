@@ -6,8 +6,8 @@ import threading
 import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from pathlib import Path
 from queue import SimpleQueue
+from types import CoroutineType
 from typing import Protocol
 
 from splitbrain.controller.clients.awaited_client import blocking
@@ -16,8 +16,10 @@ from splitbrain.controller.clients.wake_up import WakeUp
 from splitbrain.core.client import Client, ClientFactory, Fail, Info, Ok, Reply, Sink, Streaming
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.journal import Complete, Note, Observe
+from splitbrain.core.plugin import is_harness_module
 from splitbrain.core.value import Value
-from splitbrain.plugins.tracebacks import BAD_REPLY
+from splitbrain.plugins.tracebacks import BAD_REPLY, definition_location
+from splitbrain.plugins.unawaited import needs_await, noticing
 
 CLOSE_LIMIT_S = 5.0
 
@@ -178,19 +180,28 @@ def open_client(factory: ClientFactory, node: str, session: int, sink: Sink) -> 
 
 def call_client(client: Client, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:
     """Invoke an operation; an exception that escapes leaves its outcome unknown."""
+    mistakes: list[str] = []
     try:
-        reply = client.invoke(f, key, argument, timeout_s)
-        return reply if isinstance(reply, (Ok, Fail, Info)) else _no_reply(client, reply)
+        reply: object = noticing(mistakes, client.invoke, f, key, argument, timeout_s)
     except BaseException as error:  # noqa: BLE001 - whatever it was, it may have happened
         return Info(raised(error))
+    for part in (reply.value, reply.applied, reply.version) if isinstance(reply, Ok) else (reply,):
+        if type(part) is CoroutineType:
+            part.close()
+            return _bad_reply(client, f, needs_await(part))
+    if isinstance(reply, Ok):
+        return Info(BAD_REPLY + mistakes[0]) if mistakes else reply
+    if isinstance(reply, (Fail, Info)):  # an error may have come between a call and its `await`
+        return reply
+    return _bad_reply(client, f, f"{type(reply).__name__} is not Ok, Fail or Info")
 
 
-def _no_reply(client: Client, reply: object) -> Info:
-    """Return an Info that names the invalid reply's type and where `invoke` is defined."""
-    error = f"{BAD_REPLY}{type(reply).__name__} is not Ok, Fail or Info"
-    code = getattr(getattr(client, "__wrapped__", client).invoke, "__code__", None)
-    location = f" ({Path(code.co_filename).name}, line {code.co_firstlineno})" if code else ""
-    return Info(f"{error}{location}")
+def _bad_reply(client: Client, f: str, problem: str) -> Info:
+    """Return an Info that names the user's method: `invoke`, or else that of the operation."""
+    own = getattr(client, "__wrapped__", client)
+    is_ours = is_harness_module(getattr(own.invoke, "__module__", None) or "")
+    at = definition_location(getattr(own, f, own.invoke) if is_ours else own.invoke)
+    return Info(f"{BAD_REPLY}{problem} ({at})" if at else BAD_REPLY + problem)
 
 
 def close_client(client: Client) -> None:
