@@ -9,9 +9,14 @@ from typing import Any
 
 from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS, WORKLOADS
 from splitbrain.core.errors import ContractError
+from splitbrain.core.plugin import is_harness_module
 from splitbrain.core.system import System
 from splitbrain.plugins.adapter import AdapterWithFacts
+from splitbrain.plugins.near_misses import misspelt_members, names_used_by
 from splitbrain.references import declared_name, with_named_systems
+
+_OF_DAEMONS = {"log_files": "logs", "logs": "logs", "data_dirs": "data_dirs"}
+"""Members that one might expect of a system, each with the field of `DaemonSpec` to use."""
 
 
 class SystemAdapter(AdapterWithFacts, System):
@@ -27,6 +32,8 @@ class SystemAdapter(AdapterWithFacts, System):
 
     def __init__(self, plugin: object, source: str) -> None:
         super().__init__(plugin, source)
+        self._warn_of_daemon_fields(type(plugin))
+        self._warn_of_client(self.client_class)
         limits: dict[str, Any] = {
             "recovery_bound_s": self.facts.get("recovery_bound_s", 1.0),
             "failover_s": self.facts.get("failover_s", 1.0),
@@ -44,6 +51,21 @@ class SystemAdapter(AdapterWithFacts, System):
             ):
                 problem = f"the role {name!r} needs a name of one word, and a count from 1 on"
                 raise ContractError(f"{source}: {problem}")
+
+    def _warn_of_daemon_fields(self, kind: type) -> None:
+        ours = [cls for cls in kind.__mro__ if is_harness_module(cls.__module__)]
+        for name, field in _OF_DAEMONS.items():
+            is_own = hasattr(kind, name) and not any(hasattr(cls, name) for cls in ours)
+            if is_own and name not in names_used_by(kind):
+                self._warn(f"{name!r} is not used: did you mean DaemonSpec({field}=...)?")
+
+    def _warn_of_client(self, kind: object) -> None:
+        if not isinstance(kind, type):
+            return
+        for name, meant in misspelt_members(kind, {}):
+            # A flag `closed` is no attempt at the method `close`.
+            if callable(getattr(kind, name)) == callable(getattr(kind, meant)):
+                self._warn(f"client has {name!r}: did you mean {meant!r}?")
 
     def _also_required(self, given: Mapping[str, Any]) -> Sequence[str]:
         """Containers bring their daemons, and some workloads their clients."""

@@ -20,16 +20,15 @@ SIMILARITY = 0.85
 
 
 def misspelt_members(plugin: object, members: Mapping[str, Member]) -> Iterator[tuple[str, str]]:
-    """Yield each name that seems misspelt, with the right one."""
-    classes = type(plugin).__mro__
+    """Yield each name that seems misspelt, with the right one. plugin: an object or a class."""
+    classes = (plugin if isinstance(plugin, type) else type(plugin)).__mro__
     own = [vars(cls) for cls in classes if not is_harness_module(cls.__module__)]
     inherited = [name for cls in classes if is_harness_module(cls.__module__) for name in vars(cls)]
     known = tuple(name for name in (*members, *inherited) if not name.startswith("_"))
     synonyms = {word: name for name, member in members.items() for word in member.rules.synonyms}
-    functions = [item for names in own for item in names.values() if inspect.isfunction(item)]
-    called = {name for function in functions for name in _names_in(function.__code__)}
-    stored = getattr(plugin, "__dict__", {})
-    defined = {*stored, *vars(type(plugin))}
+    called = names_used_by(classes[0])
+    stored = {} if isinstance(plugin, type) else getattr(plugin, "__dict__", {})
+    defined = {*stored, *vars(classes[0])}
     for names in (stored, *own):
         defined |= {*names}
         for name, value in names.items():
@@ -49,6 +48,13 @@ def misspelt_facts(facts: Collection[str], known: tuple[str, ...]) -> Iterator[t
     for name in facts:
         if (meant := _resembled(str(name), known)) is not None:
             yield name, meant
+
+
+def names_used_by(kind: type) -> Collection[str]:
+    """Return the attributes and globals that the methods of a user's class mention."""
+    own = [vars(cls) for cls in kind.__mro__ if not is_harness_module(cls.__module__)]
+    functions = [item for names in own for item in names.values() if inspect.isfunction(item)]
+    return {name for function in functions for name in _names_in(function.__code__)}
 
 
 def _names_in(code: CodeType) -> Iterator[str]:

@@ -133,6 +133,17 @@ def test_a_method_that_the_class_calls_is_no_near_miss():
     assert warnings_of(tested) == ()
 
 
+def test_a_near_miss_in_the_client_is_named():
+    client = type("Own", (ConnectedClient,), {"error": {}, "closed": False})
+    (warning,) = warnings_of(loaded(System, client_class=client))
+    assert warning == "the system's client has 'error': did you mean 'errors'?"
+
+
+def test_log_files_belong_to_a_daemon():
+    assert "DaemonSpec(logs=" in warnings_of(loaded(System, log_files=["/log"]))[0]
+    assert not warnings_of(loaded(System, log_files=[], after_start=lambda self, _: self.log_files))
+
+
 def test_a_checker_needs_a_history_by_default():
     assert judge(Evidence(), NotEmpty()).reasons == ("there is no evidence of the kind 'history'",)
     assert adapted(type("Own", (NotEmpty,), {"needs": [Need.LOGS]})()).needs == {Need.LOGS}
