@@ -33,6 +33,8 @@ _PUBLIC = {
         "splitbrain.core.workload": "Floor Load",
         "splitbrain.generators.processes": "Completion Process",
         "splitbrain.workloads.workload": "Workload",
+        "splitbrain.checkers.registers.linearizable": "Linearizable",
+        "splitbrain.checkers.every_run.stats": "Stats",
         "splitbrain.recorder": "Recorder",
         "splitbrain.verdicts.check": "judge",
         "splitbrain.system_under_test.client.connected_client": "ConnectedClient Meaning",
@@ -93,6 +95,7 @@ __all__ = [
     "Info",
     "Injection",
     "Keyed",
+    "Linearizable",
     "Load",
     "Log",
     "LogLines",
@@ -116,6 +119,7 @@ __all__ = [
     "Role",
     "Schedule",
     "Skew",
+    "Stats",
     "Status",
     "StressLoad",
     "System",
@@ -139,6 +143,8 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
+    from splitbrain.checkers.every_run.stats import Stats
+    from splitbrain.checkers.registers.linearizable import Linearizable
     from splitbrain.core.client import AsyncClient, Client, ClientFactory, Fail, Info, Ok, Reply
     from splitbrain.core.effects import Effect
     from splitbrain.core.errors import (

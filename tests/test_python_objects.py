@@ -164,3 +164,19 @@ def test_no_other_system_is_tested_in_place_of_that_of_the_project(runner, monke
 def test_the_typed_arguments_are_the_options(command, typed):
     names = from_python.options_by_name(command).keys() - {"for", "limit_s", "shows_coverage"}
     assert typed.__annotations__.keys() == names
+
+
+def test_two_checkers_of_one_name_get_advice(runner):
+    with pytest.raises(pytest.fail.Exception, match="give it a different `name`"):
+        runner.run(checker=Counts("stats"), **SHORT)
+
+
+def test_a_file_with_relative_imports_gets_advice_that_works(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    Path("box_office/faults").mkdir(parents=True)
+    Path("box_office/__init__.py").write_text("from splitbrain import Linearizable, Stats")
+    Path("box_office/faults/own.py").write_text("from .. import Stats")
+    with pytest.raises(HarnessError, match=r"module: box_office\.faults\.own:CLASS"):
+        catalog.checker("box_office/faults/own.py:Stats", {})
+    assert catalog.checker("box_office.faults.own:Stats", {}).name == "stats"

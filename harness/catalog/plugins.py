@@ -7,6 +7,7 @@ import importlib.util
 import sys
 import traceback
 from functools import cache
+from itertools import takewhile
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING
@@ -126,8 +127,17 @@ def _load_file(path: Path) -> ModuleType:
         sys.modules.pop(name, None)
         if not isinstance(error, (Exception, SystemExit)):
             raise
-        raise _import_error(str(path), error) from error
+        is_relative = isinstance(error, ImportError) and "no known parent package" in str(error)
+        advice = f"name it as a module: {_dotted(path)}:CLASS" if is_relative else None
+        raise _import_error(str(path), error, advice) from error
     return module
+
+
+def _dotted(file: Path) -> str:
+    """Return the name of a file as a module of its package."""
+    file = file.resolve()
+    packages = takewhile(lambda folder: (folder / "__init__.py").exists(), file.parents[1:])
+    return ".".join(reversed([file.stem, file.parent.name, *(it.name for it in packages)]))
 
 
 def _load_module(name: str) -> ModuleType:
@@ -147,7 +157,7 @@ def missing_extra(name: str, error: ModuleNotFoundError) -> UsageError:
     return UsageError(message, advice=f"pip install 'splitbrain[{extra}]'")
 
 
-def _import_error(source: str, error: BaseException) -> UsageError:
+def _import_error(source: str, error: BaseException, advice: str | None = None) -> UsageError:
     """Return why a plug-in cannot be imported; a library that we need is not its mistake."""
     if isinstance(error, ModuleNotFoundError) and not is_harness_module(str(error.name)):
         frames = traceback.walk_tb(error.__traceback__)
@@ -155,7 +165,7 @@ def _import_error(source: str, error: BaseException) -> UsageError:
         importer = next(name for name in reversed(modules) if not name.startswith("importlib"))
         if importer.startswith("splitbrain.system_under_test."):
             return missing_extra(f"{source} uses a client of splitbrain that", error)
-    return UsageError(f"{source} cannot be imported: {located_error(error)}")
+    return UsageError(f"{source} cannot be imported: {located_error(error)}", advice=advice)
 
 
 def _see_working_directory() -> None:

@@ -1,7 +1,6 @@
 """The workload example: clients write one of a few keys, and read it back."""
 
-from splitbrain import Checker, Load, Process, Vocabulary, Workload, override
-from splitbrain.checkers.registers.linearizable import Linearizable
+from splitbrain import Checker, Linearizable, Load, Process, Vocabulary, Workload, override
 
 
 class Example(Workload):

@@ -641,7 +641,8 @@ def _checkers(
             continue
         built = catalog.checker(name, known.get(name, {}))
         if built.name in checkers:
-            raise UsageError(f"{name}: there is another checker named {built.name!r}")
+            message = f"{name}: there is another checker named {built.name!r}"
+            raise UsageError(message, advice="leave one out, or give it a different `name`")
         checkers[built.name] = built
     return tuple(checkers.values())
 
