@@ -47,6 +47,7 @@ from splitbrain.cli.output import (
     print_json,
     say,
 )
+from splitbrain.cli.settings import is_setting
 from splitbrain.core.errors import FaultError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, UNKNOWN, code_after_mistake, worst_code
 from splitbrain.core.run import ALL_DRAWINGS
@@ -256,8 +257,9 @@ def run(
     shown = partial(Results, as_json=as_json, summary=summary, junit=junit, required=require)
     cluster = cluster or ("embedded" if repeated is None else repeated.plan.cluster)
     kind = kind_of(cluster)
-    if (workers or dask) and test_count == 1:
-        raise UsageError("--workers and --dask distribute several runs: add --test-count")
+    if test_count == 1:
+        _refuse_distribution(workers=workers, dask=dask)
+        workers = dask = None
     workers, dask = usable_workers(kind, workers, dask, prefers_one=bool(planned["commands"]))
     hold_s = keep_for or (_HELD_S if keep else None)
     is_own = click.get_current_context().obj is OWN_PROCESS
@@ -309,6 +311,12 @@ def _say_if_faults_may_differ(plan: Plan, repeated: RepeatedRun | None) -> None:
     if plan.plays_scenarios and any(it.when == "in-turn" for it in plan.scenarios):
         why = "the faults of a hunt's run wait for the system, so this run may get more or fewer"
         say(f"{why}; for the same faults, add --resolved {shlex.quote(str(repeated.path))}", 0)
+
+
+def _refuse_distribution(**options: object) -> None:
+    """Raises: UsageError for options of several runs, unless they are only defaults."""
+    if any(value and not is_setting(name) for name, value in options.items()):
+        raise UsageError("--workers and --dask distribute several runs: add --test-count")
 
 
 def _with_learned(plan: Plan, store: Path) -> Plan:

@@ -156,6 +156,12 @@ def settings_in_use(context: click.Context) -> Iterator[str]:
     return (f"set by {source}: {', '.join(names)}" for source, names in found.items())
 
 
+def is_setting(name: str) -> bool:
+    """Return whether an option of the current command comes from a variable or the file."""
+    source = click.get_current_context().get_parameter_source(name)
+    return source in (ParameterSource.ENVIRONMENT, ParameterSource.DEFAULT_MAP)
+
+
 def _require_known(file: str, settings: Iterable[str], known: Collection[str]) -> None:
     for name in settings:
         if name not in known:

@@ -161,3 +161,11 @@ def test_a_store_with_accents_is_found_under_an_ascii_locale(tmp_path):
     done = subprocess.run(command, cwd=tmp_path, env=ascii_only, capture_output=True, check=False)
     assert done.returncode in (0, 2), done.stderr
     assert (tmp_path / "été" / "latest").is_dir()
+
+
+def test_a_single_run_ignores_the_setting_of_workers(folder):
+    (folder / "splitbrain.toml").write_text('workers = 2\ncluster = "sim"\nnemesis = "none"\n')
+    words = ["run", "--time-limit", "1", "--seed", "1"]
+    assert main.commands.main(words, standalone_mode=False) == 0
+    with pytest.raises(UsageError, match="add --test-count"):
+        main.commands.main([*words, "--workers", "2"], standalone_mode=False)
