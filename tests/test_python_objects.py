@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain import HarnessError, Role, catalog
+from splitbrain import HarnessError, Nemesis, Role, catalog
 from splitbrain.cli import from_python
 from splitbrain.cli.hunt import hunt
 from splitbrain.cli.run import run
@@ -180,3 +180,14 @@ def test_a_file_with_relative_imports_gets_advice_that_works(tmp_path, monkeypat
     with pytest.raises(HarnessError, match=r"module: box_office\.faults\.own:CLASS"):
         catalog.checker("box_office/faults/own.py:Stats", {})
     assert catalog.checker("box_office.faults.own:Stats", {}).name == "stats"
+
+
+def test_a_nemesis_knows_the_address_of_each_node(runner):
+    seen = {}
+
+    class Looks(Nemesis):
+        def inject(self, testbed, resolved):
+            seen.update(testbed.addresses)
+
+    runner.run(nemesis=Looks, nodes=3, time_limit=10, rate=5)
+    assert sorted(seen) == ["n1", "n2", "n3"]

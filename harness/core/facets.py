@@ -480,6 +480,8 @@ class Testbed(Facets):
     """Returns the `Host` of a node."""
     daemons: Daemons
     """Controls the system's daemons."""
+    addresses: Mapping[str, str] = field(default_factory=dict)
+    """The address of each node."""
     primaries: Callable[[], tuple[str, ...]] | None = None
     """Asks the system which nodes lead; None if it cannot tell."""
     hub: Callable[[], str | None] | None = None

@@ -40,6 +40,7 @@ def make_testbed(
     may_wipe = has_hosts and not cluster.is_attached and system.survives_wipe(topology)
     return Testbed(
         nodes=cluster.topology.nodes,
+        addresses=topology.addresses,
         host=cluster.host,
         daemons=cluster.daemons,
         **{name: getattr(cluster, name, None) for name in _FACETS},
