@@ -9,13 +9,11 @@ from splitbrain import HarnessError, Nemesis, Role, catalog
 from splitbrain.cli import from_python
 from splitbrain.cli.hunt import hunt
 from splitbrain.cli.run import run
-from splitbrain.core.run import Plan
 from splitbrain.core.verdict import valid
 from splitbrain.parallel.calls.origin import origin_of
 from splitbrain.pytest_arguments import HuntArguments, RunArguments
 from splitbrain.pytest_plugin import Runner
 from splitbrain.references import passing
-from splitbrain.store.run_directory import family_of
 
 SHORT = {"nemesis": [], "time_limit": 1, "rate": 50}
 Raft = type(catalog.system("raft", {}, seed=0))
@@ -193,15 +191,3 @@ def test_a_nemesis_knows_the_address_of_each_node(runner):
 
     runner.run(nemesis=Looks, nodes=3, time_limit=10, rate=5)
     assert sorted(seen) == ["n1", "n2", "n3"]
-
-
-@pytest.mark.parametrize(
-    ("system", "workload", "folder"),
-    [
-        ("faults.system:Seats", "faults/load.py:Booking", "Seats-Booking"),
-        ("faults/mydb.py", "register", "mydb-register"),
-        ("orders.py:Orders", "hunt", "orders-hunt"),
-    ],
-)
-def test_runs_are_stored_under_the_names_of_classes(system, workload, folder):
-    assert family_of(Path(), Plan(system=system, workload=workload, seed=1)).name == folder

@@ -323,10 +323,7 @@ def require_store(store: Path, plan: Plan) -> None:
 
 def family_of(store: Path, plan: Plan) -> Path:
     """Return the directory for all runs of a plan's system and workload."""
-    names = [plan.system, plan.workload]
-    if plan.workload != "hunt":  # what earlier hunts have learned is found by the file's name
-        names = [name.rpartition(":")[2] for name in names]
-    return store / "-".join(file_name(Path(name).stem) for name in names)
+    return store / f"{file_name(Path(plan.system).stem)}-{file_name(Path(plan.workload).stem)}"
 
 
 def now_for_names() -> str:
