@@ -233,7 +233,7 @@ class Logs(Checker):
             why = f"the system never started: {anomalies[0].explanation}"
             return Rule.NEVER_STARTED.withdraw(verdict, why)
         for rule, text in excuses:
-            verdict = rule.apply(verdict, text, excused="crash-in-log")
+            verdict = rule.apply(verdict, text)
         crashed = {(it.log.node, it.log.daemon) for it in firsts.values() if not it.is_survived}
         running = [log for log in logs if (log.node, log.daemon) not in crashed]
         verdict = self._with_damage(verdict, running, lives)

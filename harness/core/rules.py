@@ -457,10 +457,13 @@ class Rule(Enum):
     def apply(self, verdict: Verdict, *texts: str, excused: str | None = None) -> Verdict:
         """Return the verdict after this rule's action, with a record for each text.
 
-        Without texts nothing changes. excused: the anomaly that the checker did not report.
+        Without texts nothing changes. excused: the anomaly that the checker did not report. It is
+        named only if the verdict cannot stay valid, since scripts search the output for such names.
         """
         if not texts:
             return verdict
+        if self.value.action in (Action.EXCUSE, Action.WARN):
+            excused = None
         records = (*verdict.rules, *(self.record(text, excused) for text in texts))
         verdict = replace(verdict, rules=tuple(dict.fromkeys(records)))
         if self.value.action is Action.EXCUSE:

@@ -314,6 +314,7 @@ def test_a_kind_that_began_after_the_first_fault_is_compared_with_other_kinds(n2
     ],
 )
 def test_the_rule_that_excuses_a_node_is_recorded(changes, rule):
-    (record,) = judged(run_of(down(), **changes)).rules
-    assert (record.rule, record.excused) == (rule, "no-recovery")
+    verdict = judged(run_of(down(), **changes))
+    (record,) = verdict.rules
+    assert (record.rule, record.excused) == (rule, None if verdict.valid else "no-recovery")
     assert "at n1" in record.text

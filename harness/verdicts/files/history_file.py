@@ -163,10 +163,8 @@ def _judged(file: HistoryFile, reading: Reading, options: CheckOptions) -> _Judg
     return _Judged(reading, checkers, evidence, {**verdicts, **refused})
 
 
-def _after(
-    rule: Rule, verdicts: Mapping[str, Verdict], text: str, excused: str | None = None
-) -> Mapping[str, Verdict]:
-    return {name: rule.apply(verdict, text, excused=excused) for name, verdict in verdicts.items()}
+def _after(rule: Rule, verdicts: Mapping[str, Verdict], text: str) -> Mapping[str, Verdict]:
+    return {name: rule.apply(verdict, text) for name, verdict in verdicts.items()}
 
 
 def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOptions) -> _Judged:
@@ -203,11 +201,7 @@ def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOpti
         if other.is_settled:
             note = f"reads show that {other.condition} (else: {other.otherwise})"
             settled = _judged(file, _noted(reading, note), other.options)
-            remaining = {item.name for item in settled.anomalies}
-            gone = next((item.name for item in anomalies if item.name not in remaining), None)
-            return replace(
-                settled, verdicts=_after(Rule.EVIDENT_READING, settled.verdicts, note, gone)
-            )
+            return replace(settled, verdicts=_after(Rule.EVIDENT_READING, settled.verdicts, note))
         if not _is_invalid(file, reading, other, judged):
             return _withdrawn(
                 Rule.OTHER_READING,
