@@ -16,6 +16,7 @@ IMITATION = Path(__file__).with_name("as_on_macos")
 MACOS = runpy.run_path(str(IMITATION / "macos_imitation.py"))
 MAY_USE_LINUX = (
     "harness/linux.py",
+    "harness/heartbeat.py",  # runs as a program that imports nothing of ours, and can do without
     # What runs on nodes.
     "harness/cluster/agent/",
     "harness/templates/system_server.py",
