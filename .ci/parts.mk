@@ -10,6 +10,7 @@ VAGRANT := tests/cluster/vagrant
 ci-packages: test-packages
 
 ci-lint: lint lint-scripts site
+	$(PYTEST) -m slow tests/catalog/test_base_classes.py
 
 # What needs no hosts and `make test` left out or shortened, such as the runs of all releases.
 ci-thorough: test-thorough
@@ -33,6 +34,7 @@ ci-faults: install
 	    tests/cluster/test_rootless.py::test_run_of_an_ordinary_user_owns_its_files \
 	    tests/docs/test_own_nemeses.py::test_they_work_on_embedded_hosts \
 	    tests/hunt/test_life_of_a_finding.py \
+	    tests/runs/test_hangs.py tests/runs/test_quirky_servers.py \
 	    'tests/runs/test_embedded_faults.py::test_raft_is_valid_under_each_kind[power]' \
 	    tests/runs/test_embedded_faults.py::test_raft_is_valid_under_all_kinds_in_turns \
 	    tests/runs/test_embedded_faults.py::test_corruption_takes_hold_and_is_never_undone \
