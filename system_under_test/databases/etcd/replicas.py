@@ -11,9 +11,11 @@ from splitbrain.core.host import Topology
 from splitbrain.core.replica import Replica
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.databases.etcd.client import RANGE, Gateway, revision
+from splitbrain.system_under_test.databases.shared.long_values import shortened
 
 LIMIT_S = 5.0
-_ALL_KEYS = {"key": "AA==", "range_end": "AA==", "serializable": True}
+KEYS_AT_ONCE = 64
+_FIRST_PAGE = {"key": "AA==", "range_end": "AA==", "serializable": True, "limit": KEYS_AT_ONCE}
 
 
 def read_replica(topology: Topology, node: str) -> Replica:
@@ -24,12 +26,17 @@ def read_replica(topology: Topology, node: str) -> Replica:
             return gateway.post(path, body)
 
     def keys() -> Mapping[str, Value]:
-        answer = post(RANGE, _ALL_KEYS)
-        found: dict[str, Value] = {"the revision": revision(answer)}
-        for item in answer.get("kvs", ()):
-            value = f"{_text(item.get('value', ''))} (revision {item['mod_revision']})"
-            found[f"key {_text(item['key'])}"] = f"{value}, version {item['version']}"
-        return found
+        page = post(RANGE, _FIRST_PAGE)
+        read_at = revision(page)
+        found: dict[str, Value] = {"the revision": read_at}
+        while True:
+            for item in page.get("kvs", ()):
+                value = f"{_text(item.get('value', ''))} (revision {item['mod_revision']})"
+                found[f"key {_text(item['key'])}"] = f"{value}, version {item['version']}"
+            if not page.get("more"):
+                return found
+            following = base64.b64encode(base64.b64decode(page["kvs"][-1]["key"]) + b"\0")
+            page = post(RANGE, {**_FIRST_PAGE, "key": following.decode(), "revision": read_at})
 
     applied = int(post("/v3/maintenance/status", {})["raftAppliedIndex"])
     hashed = post("/v3/maintenance/hash", {})
@@ -37,4 +44,4 @@ def read_replica(topology: Topology, node: str) -> Replica:
 
 
 def _text(encoded: str) -> str:
-    return base64.b64decode(encoded).decode(errors="backslashreplace")
+    return shortened(base64.b64decode(encoded)).decode(errors="backslashreplace")

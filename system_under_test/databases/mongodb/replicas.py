@@ -8,6 +8,7 @@ import pymongo
 
 from splitbrain.core.replica import Replica
 from splitbrain.system_under_test.databases.mongodb.client import DATABASE, Connection, hello
+from splitbrain.system_under_test.databases.shared.long_values import shortened_text
 
 LIMIT_S = 5.0
 
@@ -19,7 +20,9 @@ def replica_of(member: Connection, pace: float) -> Replica:
     def documents() -> Mapping[str, str]:
         with pymongo.timeout(LIMIT_S * pace):
             return {
-                f"{name} {document.pop('_id')}": repr(dict(sorted(document.items())))
+                f"{name} {document.pop('_id')}": shortened_text(
+                    repr(dict(sorted(document.items())))
+                )
                 for name in database.list_collection_names()
                 for document in database[name].find()
             }

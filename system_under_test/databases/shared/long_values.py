@@ -13,3 +13,8 @@ def shortened(data: bytes) -> bytes:
         return data
     digest = hashlib.blake2b(data, digest_size=8).hexdigest()
     return data[:SHOWN_BYTES] + f"... {len(data):,} bytes with the hash {digest}".encode()
+
+
+def shortened_text(text: str) -> str:
+    """Return the same of a text."""
+    return shortened(text.encode()).decode(errors="backslashreplace")

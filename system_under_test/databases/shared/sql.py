@@ -22,6 +22,7 @@ from splitbrain.core.operation import OPENING_BALANCES
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.database_client import DatabaseClient
 from splitbrain.system_under_test.databases.shared.data_types import CounterClient, transfer_of
+from splitbrain.system_under_test.databases.shared.long_values import shortened_text
 
 C = TypeVar("C")
 Rows = Sequence[Any]
@@ -205,7 +206,8 @@ def rows_by_key(tables: Sequence[str], ask: Callable[[str], Rows]) -> Mapping[st
     found: dict[str, list[str]] = {}
     for table in tables:
         for key, *columns in ask(f"select * from {table}"):
-            found.setdefault(f"{table} {key}", []).append("|".join(map(str, columns)))
+            row = "|".join(shortened_text(str(column)) for column in columns)
+            found.setdefault(f"{table} {key}", []).append(row)
     return {key: ", ".join(sorted(rows)) for key, rows in found.items()}
 
 

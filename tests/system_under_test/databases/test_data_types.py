@@ -249,3 +249,23 @@ def test_a_write_changes_the_replica(started):
     with contextlib.closing(session.client):
         session(f, "r/2", 4711)
     assert wait_until(lambda: "unchanged" if contents() == before else None, 30) is None
+
+
+def test_replicas_show_each_long_value_but_keep_none(started):
+    name, system, topology = started
+    if name in (*WITHOUT_REPLICAS, "kafka"):  # Kafka's are the checksums of its batches
+        return
+    count, length = 70, 10_000  # more keys than etcd and ZooKeeper are asked for at once
+    session = Session(system, replace(TYPES[check_register], has_texts=True), topology)
+    with contextlib.closing(session.client):
+        for number in range(count):
+            session("write", f"long/{number}", f"long{number:0{length}}")
+
+    def shown():
+        found = system.read_replica(topology, "n1")
+        parts = [found] if isinstance(found, Replica) else found
+        texts = {str(text) for part in parts if part.details for text in part.details().values()}
+        return [text for text in texts if "long0" in text]
+
+    assert wait_until(lambda: None if len(shown()) == count else "some are missing", 30) is None
+    assert max(map(len, shown())) < length / 10
