@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -71,13 +72,15 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
         txn, weights = rng.child("txn"), parameters.appends + parameters.reads
         sets = key_sets(load, rng, parameters.txns_per_set)
 
+        @lru_cache(maxsize=1)  # each worker that is early asks for it, and drops it
         def operation(number: int) -> Invocation:
             number -= 1
             own, keys = txn.child(number), keys_of(sets.of(number), parameters)
+            of_keys, of_functions = own.child("key"), own.child("f")
             micro: list[Value] = []
             for index in range(1 + own.integer(parameters.length)):
-                key = own.child("key").choice(keys, index)
-                if own.child("f").integer(weights, index) < parameters.appends:
+                key = of_keys.choice(keys, index)
+                if of_functions.integer(weights, index) < parameters.appends:
                     micro.append(["append", key, number * parameters.length + index])
                 else:
                     micro.append(["r", key, None])
