@@ -12,7 +12,8 @@ from splitbrain.core.plugin import implemented, unwrapped
 from splitbrain.core.roles import node_count
 from splitbrain.core.simulated import Simulated, require_simulated
 from splitbrain.core.value import Value
-from splitbrain.runs.preparation.prepare import cluster_for_systems, vocabulary_of
+from splitbrain.runs.preparation.prepare import cluster_for_systems
+from splitbrain.runs.preparation.vocabulary import vocabulary_of
 
 NODES = 5
 

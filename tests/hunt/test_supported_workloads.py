@@ -7,7 +7,8 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.hunt.supported_workloads import supported_workloads, supports
-from splitbrain.runs.preparation.prepare import cluster_for_systems, vocabulary_of
+from splitbrain.runs.preparation.prepare import cluster_for_systems
+from splitbrain.runs.preparation.vocabulary import vocabulary_of
 
 
 @pytest.mark.parametrize("system", ["etcd", "redis", "postgres", "galera", "raft"])

@@ -5,7 +5,6 @@ All mistakes in names and numbers are found here, before there are hosts.
 
 from __future__ import annotations
 
-import logging
 import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -26,13 +25,13 @@ from splitbrain.core.cluster import (
 )
 from splitbrain.core.effects import STOPPING, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
-from splitbrain.core.errors import ESCAPES, ContractError, PluginError, UsageError
+from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.evidence import ADDED_OPERATIONS, OLD_DATA, OWN_READ, PLAN_WARNINGS, Evidence
 from splitbrain.core.fault import BRANCH, After, At, DrawContext, Fault, Schedule
 from splitbrain.core.guarantee import FACT, UNPROMISED
 from splitbrain.core.nemesis import Nemesis, by_kind
-from splitbrain.core.operation import DELETE, Vocabulary
-from splitbrain.core.plugin import implemented, is_harness_module
+from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin import implemented
 from splitbrain.core.roles import ROLES, assigned, named, split_aim
 from splitbrain.core.run import ALL_DRAWINGS, CATCH_UP, DRAWINGS, FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.simulated import (
@@ -56,7 +55,6 @@ from splitbrain.nemeses.schedules.failover_schedule import FailoverEpisodes
 from splitbrain.plugins.adapter import warnings_of
 from splitbrain.plugins.calls import is_users, with_timeout
 from splitbrain.plugins.role_systems import leading_roles, parts_of
-from splitbrain.plugins.simulated_clients import client_cores
 from splitbrain.references import why_only_here
 from splitbrain.runs import client_process
 from splitbrain.runs.preparation.contention import contention_facts
@@ -73,13 +71,16 @@ from splitbrain.runs.preparation.local_files import (
 )
 from splitbrain.runs.preparation.upgrade_releases import with_upgrades
 from splitbrain.runs.preparation.value_settings import value_settings
+from splitbrain.runs.preparation.vocabulary import (
+    added_operations,
+    require_final_read,
+    vocabulary_of,
+)
 from splitbrain.values import sizes
 from splitbrain.verdicts.checked_level import with_level
 from splitbrain.workloads.derived import Names, NewKeys, Replayed
 from splitbrain.workloads.readers import WithReaders, own_timeouts, reader_count
 from splitbrain.workloads.workload import Workload
-
-logger = logging.getLogger(__name__)
 
 ALWAYS = ("stats", "faults", "recovery", "logs")
 """The checkers that judge every run, whatever its workload and system."""
@@ -136,7 +137,7 @@ def _prepared(plan: Plan) -> Prepared:
     cluster.require_memory(system.needed_memory_mb)
     cluster.precheck()
     vocabulary = workload.vocabulary if own_clients else vocabulary_of(workload, system, cluster)
-    _require_final_read(workload, vocabulary)
+    require_final_read(workload, vocabulary)
     _require_spreadable(plan, system, cluster, vocabulary)
     values = value_settings(plan, system, workload, is_attached=cluster.is_attached)
     vocabulary = replace(vocabulary, has_texts=values is not None)
@@ -155,12 +156,12 @@ def _prepared(plan: Plan) -> Prepared:
         fill_bytes=plan.fill_bytes,
     )
     load, level, unpromised = with_level(system, workload, load, cluster.topology)
-    if _deletes_registers(plan, system, workload, load):
-        vocabulary, load = _with_delete(vocabulary, load, system, cluster)
+    if added := added_operations(plan, system, workload, load, cluster, to=vocabulary):
+        vocabulary = replace(vocabulary, functions={**vocabulary.functions, **added})
+        load = replace(load, functions=frozenset(vocabulary.functions))
     if own_clients is not None:
         own_clients.precheck(load, cluster)
-    always = _always(system, cluster, vocabulary)
-    spare = _spare_kinds(plan, nemeses, optional)
+    always, spare = _always(system, cluster, vocabulary), _spare_kinds(plan, nemeses, optional)
     required = _required_faults(plan, nemeses, spare)
     checkers = _checkers(plan, system, workload, load, always=always, required_faults=required)
     with plugin_code(f"{plan.workload}: setup"):
@@ -172,7 +173,7 @@ def _prepared(plan: Plan) -> Prepared:
         *mounts_left_out(system, cluster).values(),
     )
     facts: dict[str, Value] = {} if level is None else {FACT: level.to_value()}
-    facts |= {**contention, **_plan_facts(plan, workload, cluster, values, vocabulary)}
+    facts |= {**contention, **_plan_facts(plan, workload, cluster, values, added)}
     if has_users_workload and isinstance(workload, NewKeys):
         facts[OLD_DATA] = True
     if unpromised is not None:
@@ -244,11 +245,11 @@ def _plan_facts(
     workload: Workload,
     cluster: Cluster,
     values: sizes.ValueSettings | None,
-    vocabulary: Vocabulary,
+    added: Collection[str],
 ) -> Mapping[str, Value]:
     facts: dict[str, Value] = {}
-    if plan.workload == "register" and DELETE.name in vocabulary:
-        facts[ADDED_OPERATIONS] = [DELETE.name]
+    if added:
+        facts[ADDED_OPERATIONS] = [*added]
     if values is not None:
         facts[sizes.FACT] = json.decode(json.encode(values))
     if plan.rate_hz and plan.operations is None:
@@ -306,141 +307,6 @@ def cluster_for_systems(
             {name: structs.replace(role, leader=name in leading) for name, role in roles.items()}
         )
     return cluster
-
-
-def vocabulary_of(workload: Workload, system: System, cluster: Cluster) -> Vocabulary:
-    """Return the operations of a workload that a system supports.
-
-    Systems declare these in `functions`; a system without it that refuses clients for all
-    operations gets only those that the workload requires.
-    Raises: UsageError if the workload requires more than the system supports.
-    """
-    whole = workload.vocabulary
-    spare = frozenset(workload.optional)
-    functions = system.functions
-    if implemented(workload.process) and not whole.functions:
-        return _all_operations(workload, system, cluster)
-    if functions is not None:
-        lacking = set(whole.functions) - set(functions)
-        needed = sorted(lacking - spare)
-        if needed:
-            raise UsageError(
-                f"the workload {workload.name!r} needs the operation {needed[0]!r}, and the system "
-                f"{system.name!r} has {', '.join(sorted(functions)) or 'none'}",
-                advice=_workload_advice(functions),
-            )
-        whole = whole.without(lacking)
-    less = whole.without(spare)
-    try:
-        _require_client(system, cluster, whole)
-    except UsageError as error:
-        if less == whole or isinstance(error, PluginError):
-            raise
-        _require_client(system, cluster, less)
-        return less
-    return whole
-
-
-def _deletes_registers(plan: Plan, system: System, workload: Workload, load: Load) -> bool:
-    """Return whether the workload `register` also deletes.
-
-    `delete` is not among its optional operations, which a system without `functions` gets too. A
-    read of null must not be ambiguous to any checker: only `linearizable` can search for its cause.
-    """
-    return (
-        plan.workload == "register"
-        and load.uses_old_keys
-        and DELETE.name in (system.functions or ())
-        and system.facts.get("initial") is None
-        and not plan.checkers
-        and not (is_users(system) and system.checkers)
-        and workload.level(load) == "linearizable"
-    )
-
-
-def _with_delete(
-    vocabulary: Vocabulary, load: Load, system: System, cluster: Cluster
-) -> tuple[Vocabulary, Load]:
-    """Add `delete`, unless the system has it only for another data type."""
-    more = replace(vocabulary, functions={**vocabulary.functions, DELETE.name: DELETE})
-    try:
-        factory = _require_client(system, cluster, more)
-    except UsageError:
-        return vocabulary, load
-    if _is_built_in(factory, DELETE.name) and not _is_built_in(factory, "write"):
-        return vocabulary, load  # a user's subclass may write where our delete does not look
-    return more, replace(load, functions=frozenset(more.functions))
-
-
-def _is_built_in(factory: object, f: str) -> bool:
-    """Return whether the clients of a factory have a built-in method for an operation."""
-    method = getattr(getattr(factory, "func", factory), f, None)
-    return is_harness_module(getattr(method, "__module__", None) or "")
-
-
-def _all_operations(workload: Workload, system: System, cluster: Cluster) -> Vocabulary:
-    """Return the vocabulary of a workload that names none.
-
-    Raises: UsageError if the system needs the names, as ours do to choose a data type.
-    """
-    advice = 'name the operations in the workload: `vocabulary = Vocabulary.of("read", "write")`'
-    if not is_users(system):
-        raise UsageError(f"the workload {workload.name!r} has no vocabulary", advice=advice)
-    whole = Vocabulary.of(*sorted(system.functions or ()))
-    try:
-        _require_client(system, cluster, whole)
-    except (ContractError, PluginError):
-        raise
-    except UsageError as error:
-        raise UsageError(str(error), advice=advice) from error
-    return whole
-
-
-def _require_final_read(workload: Workload, vocabulary: Vocabulary) -> None:
-    if implemented(workload.final) or not vocabulary.functions:
-        return
-    if (f := workload.final_read) not in vocabulary:
-        raise UsageError(
-            f"the workload {workload.name!r} has no operation {f!r} for its final reads",
-            advice=f"set `final_read` to one of {', '.join(vocabulary.functions)}",
-        )
-
-
-def _workload_advice(functions: Collection[str]) -> str:
-    """Return how to choose a workload that needs only these operations."""
-    fitting = []
-    for name in catalog.WORKLOADS:
-        workload = catalog.workload(name)
-        spare = frozenset(workload.optional)
-        if set(workload.vocabulary.functions) - spare <= set(functions):
-            fitting.append(name)
-    if not fitting:
-        return "no built-in workload fits: name your own with --workload or `default_workload`"
-    advice = (
-        f'use --workload {fitting[0]}, or set `default_workload = "{fitting[0]}"` in the system'
-    )
-    if len(fitting) > 1:
-        advice += f" (it also has the operations of {', '.join(fitting[1:])})"
-    return advice
-
-
-def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) -> object:
-    """Create clients before there are hosts, so that the system's refusal is reported early.
-
-    The system may need its hosts first; other errors are therefore ignored. Returns the factory,
-    if there is one yet.
-    """
-    if isinstance(cluster, SimulatedCluster):
-        with plugin_code(system.name):
-            client_cores(system, vocabulary, cluster.topology)
-        return None
-    try:
-        return system.client(vocabulary, cluster.topology)
-    except UsageError:
-        raise
-    except ESCAPES:
-        logger.debug("no clients before there are hosts", exc_info=True)
-        return None
 
 
 def share_memory(system: System, workload: Workload, vocabulary: Vocabulary) -> bool:

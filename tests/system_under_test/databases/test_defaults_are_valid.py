@@ -25,7 +25,8 @@ from splitbrain.core.workload import Load
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
-from splitbrain.runs.preparation.prepare import prepare, vocabulary_of
+from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.runs.preparation.vocabulary import vocabulary_of
 from splitbrain.verdicts.checked_level import with_level
 
 VARIANTS = {"quorum-register", "causal-chains", "long-fork", "monotonic"}

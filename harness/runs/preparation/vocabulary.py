@@ -1,0 +1,170 @@
+"""Decides which operations a run has: those of its workload that the system supports."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+
+from splitbrain import catalog
+from splitbrain.catalog.contracts import plugin_code
+from splitbrain.core.cluster import (
+    Cluster,
+)
+from splitbrain.core.errors import ESCAPES, ContractError, PluginError, UsageError
+from splitbrain.core.operation import DELETE, Function, Vocabulary
+from splitbrain.core.plugin import implemented, is_harness_module
+from splitbrain.core.run import Plan
+from splitbrain.core.simulated import (
+    SimulatedCluster,
+)
+from splitbrain.core.system import (
+    System,
+)
+from splitbrain.core.workload import Load
+from splitbrain.plugins.calls import is_users
+from splitbrain.plugins.simulated_clients import client_cores
+from splitbrain.workloads.workload import Workload
+
+logger = logging.getLogger(__name__)
+
+
+def vocabulary_of(workload: Workload, system: System, cluster: Cluster) -> Vocabulary:
+    """Return the operations of a workload that a system supports.
+
+    Systems declare these in `functions`; a system without it that refuses clients for all
+    operations gets only those that the workload requires.
+    Raises: UsageError if the workload requires more than the system supports.
+    """
+    whole = workload.vocabulary
+    spare = frozenset(workload.optional)
+    functions = system.functions
+    if implemented(workload.process) and not whole.functions:
+        return _all_operations(workload, system, cluster)
+    if functions is not None:
+        lacking = set(whole.functions) - set(functions)
+        needed = sorted(lacking - spare)
+        if needed:
+            raise UsageError(
+                f"the workload {workload.name!r} needs the operation {needed[0]!r}, and the system "
+                f"{system.name!r} has {', '.join(sorted(functions)) or 'none'}",
+                advice=_workload_advice(functions),
+            )
+        whole = whole.without(lacking)
+    less = whole.without(spare)
+    try:
+        _require_client(system, cluster, whole)
+    except UsageError as error:
+        if less == whole or isinstance(error, PluginError):
+            raise
+        _require_client(system, cluster, less)
+        return less
+    return whole
+
+
+def added_operations(
+    plan: Plan, system: System, workload: Workload, load: Load, cluster: Cluster, *, to: Vocabulary
+) -> Mapping[str, Function]:
+    """Return the operations that a run gets besides those that its workload declares."""
+    deletes = _deletes_registers(plan, system, workload, load) and _can_delete(to, system, cluster)
+    return {DELETE.name: DELETE} if deletes else {}
+
+
+def _deletes_registers(plan: Plan, system: System, workload: Workload, load: Load) -> bool:
+    """Return whether the workload `register` also deletes.
+
+    `delete` is not among its optional operations, which a system without `functions` gets too. A
+    read of null must not be ambiguous to any checker: only `linearizable` can search for its cause.
+    """
+    return (
+        plan.workload == "register"
+        and load.uses_old_keys
+        and DELETE.name in (system.functions or ())
+        and system.facts.get("initial") is None
+        and not plan.checkers
+        and not (is_users(system) and system.checkers)
+        and workload.level(load) == "linearizable"
+    )
+
+
+def _can_delete(vocabulary: Vocabulary, system: System, cluster: Cluster) -> bool:
+    """Return whether the system's `delete` is for the data type of these operations."""
+    more = replace(vocabulary, functions={**vocabulary.functions, DELETE.name: DELETE})
+    try:
+        factory = _require_client(system, cluster, more)
+    except UsageError:
+        return False
+    # A user's subclass may write where our delete does not look.
+    return _is_built_in(factory, "write") or not _is_built_in(factory, DELETE.name)
+
+
+def _is_built_in(factory: object, f: str) -> bool:
+    """Return whether the clients of a factory have a built-in method for an operation."""
+    method = getattr(getattr(factory, "func", factory), f, None)
+    return is_harness_module(getattr(method, "__module__", None) or "")
+
+
+def _all_operations(workload: Workload, system: System, cluster: Cluster) -> Vocabulary:
+    """Return the vocabulary of a workload that names none.
+
+    Raises: UsageError if the system needs the names, as ours do to choose a data type.
+    """
+    advice = 'name the operations in the workload: `vocabulary = Vocabulary.of("read", "write")`'
+    if not is_users(system):
+        raise UsageError(f"the workload {workload.name!r} has no vocabulary", advice=advice)
+    whole = Vocabulary.of(*sorted(system.functions or ()))
+    try:
+        _require_client(system, cluster, whole)
+    except (ContractError, PluginError):
+        raise
+    except UsageError as error:
+        raise UsageError(str(error), advice=advice) from error
+    return whole
+
+
+def require_final_read(workload: Workload, vocabulary: Vocabulary) -> None:
+    """Raises: UsageError if the run lacks the operation for its final reads."""
+    if implemented(workload.final) or not vocabulary.functions:
+        return
+    if (f := workload.final_read) not in vocabulary:
+        raise UsageError(
+            f"the workload {workload.name!r} has no operation {f!r} for its final reads",
+            advice=f"set `final_read` to one of {', '.join(vocabulary.functions)}",
+        )
+
+
+def _workload_advice(functions: Collection[str]) -> str:
+    """Return how to choose a workload that needs only these operations."""
+    fitting = []
+    for name in catalog.WORKLOADS:
+        workload = catalog.workload(name)
+        spare = frozenset(workload.optional)
+        if set(workload.vocabulary.functions) - spare <= set(functions):
+            fitting.append(name)
+    if not fitting:
+        return "no built-in workload fits: name your own with --workload or `default_workload`"
+    advice = (
+        f'use --workload {fitting[0]}, or set `default_workload = "{fitting[0]}"` in the system'
+    )
+    if len(fitting) > 1:
+        advice += f" (it also has the operations of {', '.join(fitting[1:])})"
+    return advice
+
+
+def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) -> object:
+    """Create clients before there are hosts, so that the system's refusal is reported early.
+
+    The system may need its hosts first; other errors are therefore ignored. Returns the factory,
+    if there is one yet.
+    """
+    if isinstance(cluster, SimulatedCluster):
+        with plugin_code(system.name):
+            client_cores(system, vocabulary, cluster.topology)
+        return None
+    try:
+        return system.client(vocabulary, cluster.topology)
+    except UsageError:
+        raise
+    except ESCAPES:
+        logger.debug("no clients before there are hosts", exc_info=True)
+        return None
