@@ -100,6 +100,8 @@ LEAST_TIMEOUT_S = 1.0
 """With less, operations would time out just because the machine is busy."""
 SINGLE_FAILOVER_S = 2.0
 """Waits are measured in failovers, of which a single node has none."""
+IDLE_RUN_S = IDLE_S + 10
+"""With less time left, the hunt would end before the crashes that follow the idle time."""
 SMALL_RUNS = 16
 """So many runs have the usual nodes and parameters: most bugs need no others."""
 KIND_ATTEMPTS = 2
@@ -223,7 +225,7 @@ class Planner:
         own_number = number - self._earlier_runs  # a short hunt may have time for only one run
         if self._faultless_every and (own_number - 2) % self._faultless_every == 0:
             return self._without_faults(seed, number, left_s)
-        load = self._load_of(number, avoided)
+        load = self._load_of(number, avoided, left_s)
         if number == 1 and self._begins_briefly:
             left_s = min(left_s, SHORTEST_LOAD_S)
         survey_with = None
@@ -271,11 +273,12 @@ class Planner:
         can_fill = full_stores.can_fill(self._usual)
         return full_stores.fills_until(number, has_peers=self._has_peers) if can_fill else 0
 
-    def _load_of(self, number: int, avoided: Collection[str]) -> RunLoad:
+    def _load_of(self, number: int, avoided: Collection[str], left_s: float) -> RunLoad:
         fills = self._fills_until(number)
         if fills > self._fills_until(number - 1):
             return full_stores.load_of_fill(fills)
-        return self._usual_load(max(1, number - fills - self._begins_briefly), avoided)
+        load = self._usual_load(max(1, number - fills - self._begins_briefly), avoided)
+        return WRITING if load.idles and left_s < IDLE_RUN_S else load
 
     def _usual_load(self, number: int, avoided: Collection[str]) -> RunLoad:
         weights = self._weights if self._thread_kinds() else replace(self._weights, race_runs=0)

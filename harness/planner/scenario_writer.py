@@ -88,9 +88,9 @@ HANDOVERS = 8
 """So many restarts of the two other nodes give a damaged node a 90 % chance to lead."""
 REPETITIONS = (3, 4, 6)
 """How often a crash is repeated: enough to meet a recovery from a recovery."""
-CRASHES_AT_WRITES, COMMIT_WRITES = 5, 8
-"""Without peers, a crash at a frequent write comes so often, each at one of so many next writes.
-The very next is mostly the first of a commit, when nothing is half done yet."""
+COMMIT_WRITES = 8
+"""Without peers, a crash at a frequent write comes once at each of so many next writes. The very
+next is mostly the first of a commit, when nothing is half done yet, and a bug may need the last."""
 MANY_CALLS = 30
 """A write that was seen so often may be that of every commit, even if only soon after starts."""
 IDLE_S = 35.0
@@ -213,8 +213,7 @@ class ScenarioWriter:
 
     def _repeat_trap(self, trap: str, params: Mapping[str, Value], wait_s: float) -> str:
         """Crash at other writes of a commit too; return the last trap."""
-        places = self._rng().shuffled(range(2, COMMIT_WRITES + 1))
-        for nth in places[: CRASHES_AT_WRITES - 1]:
+        for nth in self._rng().shuffled(range(2, COMMIT_WRITES + 1)):
             self._steps.append(AwaitFault(trap, wait_s))
             self._serve_again(trap)
             trap = self._begin(self.kind, {"same": trap}, {**params, "nth": nth, "hold_ms": 0})

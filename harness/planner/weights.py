@@ -93,7 +93,7 @@ class Weights:
             heavy_runs=8,
             far_behind_runs=0,
             transaction_runs=1,
-            idle_runs=1,
+            idle_runs=2,
             race_runs=2 * self.race_runs,
         )
 

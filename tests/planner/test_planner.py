@@ -474,7 +474,7 @@ def test_without_peers_a_disk_error_also_meets_a_start(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("count", "at_start", "crashes"), [(500, False, 5), (500, True, 5), (3, True, 1)]
+    ("count", "at_start", "crashes"), [(500, False, 8), (500, True, 8), (3, True, 1)]
 )
 def test_without_peers_crashes_meet_several_writes_of_a_commit(tmp_path, count, at_start, crashes):
     observed = Observed(file_operations=(FileOperation("redis", "write", "log", count, at_start),))
@@ -489,10 +489,17 @@ def test_without_peers_crashes_meet_several_writes_of_a_commit(tmp_path, count, 
 
 @pytest.mark.thorough
 def test_one_run_of_a_system_without_peers_lets_it_idle(tmp_path):
-    plans = hunted(Planner(planned(nemeses=("kill", "packets"), node_count=1), tmp_path), 14)
+    plans = hunted(Planner(planned(nemeses=("kill", "packets"), node_count=1), tmp_path), 8)
     (idle,) = [one for plan in plans for one in plan.scenarios if one.situation.endswith("idle")]
     assert [step.kind for step in idle.injects] == ["packets", "kill", "kill"]
     assert idle.injects[0].params["loss"] == 1
+
+
+@pytest.mark.thorough
+def test_no_run_idles_if_the_hunt_would_end_meanwhile(tmp_path):
+    planner = Planner(planned(nemeses=("kill", "packets"), node_count=1), tmp_path, limit_s=40)
+    plans = hunted(planner, 14)
+    assert not [one for plan in plans for one in plan.scenarios if one.situation.endswith("idle")]
 
 
 @pytest.mark.thorough
