@@ -1,10 +1,11 @@
-"""Measures what texts and old keys cost the harness, beside the former load of integers.
+"""Measures what texts and old keys cost the harness, beside a release that writes integers.
 
-    python benchmarks/load_cost.py [--pairs N] [SYSTEM:WORKLOAD ...]
+    python benchmarks/load_cost.py OLD/.venv [--pairs N] [--rate HZ] [SYSTEM:WORKLOAD ...]
 
-Runs with `--load-edition` 1 and 2 alternate, each in a new process, on one embedded host and as
-fast as they can. Only the load counts, without the start and the checkers, which would hide the
-difference. The exit status is 1 if a median is more than a fifth higher.
+The runs of both installations go side by side, since the speed of a shared machine changes by
+more than they differ. Each has its own process and embedded host. Only the load counts, without the
+start and the checkers, which would hide the difference. The exit status is 1 if a median is more
+than a fifth higher.
 """
 
 from __future__ import annotations
@@ -17,30 +18,31 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain import Ok, System
+from splitbrain import Ok
 from splitbrain.core.generator import Context, Event, Generator, Invocation
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import DONE, Step
-from splitbrain.runs.preparation import value_settings
+from splitbrain.workloads.keyed import WORKER_RATE_HZ
 from splitbrain.workloads.list_append import ListAppend
 from splitbrain.workloads.register import Register
 
 MOST_ADDED = 1 / 5
 WARM_UP, OPERATIONS = 200, 10_000
-LIMIT_S = 300
+LIMIT_S = 30
+"""A longer limit would make large values rarer than by default."""
+CLIENTS = 10
 FIGURES = "LOAD_COST_FIGURES"
 """The environment variable that names the file for the figures of a run."""
 SYSTEMS = {"dictionary": f"{__file__}:Dictionary", "redis": "redis"}
 WORKLOADS = {"register": f"{__file__}:TimedRegister", "list-append": f"{__file__}:TimedListAppend"}
-
-# The long time limit is for slow machines. It must not make large values rarer than by default.
-value_settings.USUAL_RUN_S = LIMIT_S
 
 
 class DictionaryClient:
@@ -75,11 +77,16 @@ class DictionaryClient:
         return [f, key, element]
 
 
-class Dictionary(System):
-    """A system in the memory of the harness."""
+class Dictionary:
+    """A system in the memory of the harness. In 0.6.0 it could not inherit from `System`."""
 
+    name = "dictionary"
+    facts: ClassVar[dict[str, Any]] = {}
     functions = frozenset({"read", "write", "cas", "txn"})
     max_value_bytes = 1_000_000
+
+    def install(self, host: object, topology: object) -> None:
+        """There is no server."""
 
     def daemons(self, node: str, topology: object) -> list[Any]:
         return []
@@ -127,25 +134,26 @@ class OnlyLoad:
 class TimedRegister(OnlyLoad, Register):
     """The load of `register`."""
 
-    opaque_values = Register.opaque_values
+    opaque_values = getattr(Register, "opaque_values", {})
 
 
 class TimedListAppend(OnlyLoad, ListAppend):
     """The load of `list-append`."""
 
-    opaque_values = ListAppend.opaque_values
+    opaque_values = getattr(ListAppend, "opaque_values", {})
 
 
-def measure(case: str, edition: int, seed: int) -> Sequence[float]:
+def measure(case: str, rate_hz: float, seed: int, python: str) -> Sequence[float]:
     """Make a run, and return the microseconds for an operation and the peak memory in MB."""
     system, workload = case.split(":")
     with tempfile.TemporaryDirectory() as folder:
         figures = Path(folder, "figures")
         command = (
-            *(sys.executable, "-m", "splitbrain", "run", "--store", f"{folder}/store"),
+            *(python, "-m", "splitbrain", "run", "--store", f"{folder}/store"),
             *("--system", SYSTEMS[system], "--workload", WORKLOADS[workload], "--nemesis", "none"),
-            *("--cluster", "embedded", "--nodes", "1", "--concurrency", "10", "--rate", "100000"),
-            *("--time-limit", str(LIMIT_S), "--load-edition", str(edition), "--seed", str(seed)),
+            *("--cluster", "embedded", "--nodes", "1", "--concurrency", str(CLIENTS)),
+            *("--rate", str(rate_hz)),
+            *("--time-limit", str(LIMIT_S), "--seed", str(seed)),
         )
         environment = os.environ | {FIGURES: str(figures)}
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
@@ -154,13 +162,16 @@ def measure(case: str, edition: int, seed: int) -> Sequence[float]:
         return [float(word) for word in figures.read_text().split()]
 
 
-def compare(case: str, pairs: int) -> float:
-    """Print the row of a case, and return the median share of time that edition 2 adds."""
-    runs: dict[int, list[Sequence[float]]] = {1: [], 2: []}
-    for seed in range(1, pairs + 1):
-        for edition in (1, 2) if seed % 2 else (2, 1):
-            runs[edition].append(measure(case, edition, seed))
-    (old_us, old_mb), (new_us, new_mb) = (zip(*own, strict=True) for own in runs.values())
+def compare(case: str, old: Path, rate_hz: float, pairs: int) -> float:
+    """Print the row of a case, and return the median share of time that this version adds."""
+    pythons = (str(old / "bin/python"), sys.executable)
+    with ThreadPoolExecutor() as threads:
+        runs = [
+            [*threads.map(partial(measure, case, rate_hz, seed), pythons)]
+            for seed in range(1, pairs + 1)
+        ]
+    versions = zip(*runs, strict=True)
+    (old_us, old_mb), (new_us, new_mb) = (zip(*own, strict=True) for own in versions)
     added = [new / old - 1 for old, new in zip(old_us, new_us, strict=True)]
     print(
         f"| `{case}` | {median(old_us):.0f} µs, {max(old_mb):.0f} MB "
@@ -175,13 +186,17 @@ def main() -> int:
     """Print a row for each case."""
     cases = [f"{system}:{workload}" for system in SYSTEMS for workload in WORKLOADS]
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("old", type=Path, help="a virtual environment with 0.6.0")
     parser.add_argument("--pairs", type=int, default=5)
+    usual_hz = CLIENTS * WORKER_RATE_HZ
+    parser.add_argument("--rate", type=float, default=usual_hz, help="[that of a default run]")
     parser.add_argument("cases", nargs="*", default=cases, help=", ".join(cases))
-    options = parser.parse_args()
+    options = parser.parse_intermixed_args()
     if options.pairs < 1 or not {*options.cases} <= {*cases}:
         parser.error(f"give at least one pair, and cases of {', '.join(cases)}")
-    print("| case | edition 1 | edition 2 | more time | in single pairs |\n|---|---|---|---|---|")
-    return int(max(compare(case, options.pairs) for case in options.cases) > MOST_ADDED)
+    print("| case | old | this version | more time | in single pairs |\n|---|---|---|---|---|")
+    added = [compare(case, options.old, options.rate, options.pairs) for case in options.cases]
+    return int(max(added) > MOST_ADDED)
 
 
 if __name__ == "__main__":
