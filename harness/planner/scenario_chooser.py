@@ -293,8 +293,8 @@ class ScenarioChooser:
     def _is_slow(self, *, has_opening: bool) -> bool:
         if any(kind.runs_alone for kind in self.kinds):
             return False
-        if self.load.is_single:  # it answers under no other fault, and a verdict needs that
-            return True
+        if self.load.is_single or self.load.idles:
+            return True  # it answers under no other fault, and a verdict needs that
         if self.load.is_heavy or has_opening:  # it would lose writes, or measure wrong times
             return False
         return self.rng.child("is slow").uniform(0, 1) < self.weights.slow_share

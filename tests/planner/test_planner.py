@@ -496,6 +496,14 @@ def test_one_run_of_a_system_without_peers_lets_it_idle(tmp_path):
 
 
 @pytest.mark.thorough
+def test_an_idle_run_has_a_fault_under_which_it_answers(tmp_path):
+    planner = Planner(planned(nemeses=("kill", "packets", "disk"), node_count=1), tmp_path)
+    plans = hunted(planner, 8)
+    (plan,) = [it for it in plans if any(one.situation.endswith("idle") for one in it.scenarios)]
+    assert plan.scenarios[0].when == "throughout"
+
+
+@pytest.mark.thorough
 def test_no_run_idles_if_the_hunt_would_end_meanwhile(tmp_path):
     planner = Planner(planned(nemeses=("kill", "packets"), node_count=1), tmp_path, limit_s=40)
     plans = hunted(planner, 14)
