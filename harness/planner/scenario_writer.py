@@ -72,6 +72,8 @@ RARE_S = 8.0
 """In the time for a file operation that comes less often, several other faults can be tried."""
 LOG_WRITES = 100
 """A file that is written at least once in so many writes of clients is a log, even with batches."""
+TRAPPED_AT_LOG = (FOLLOWER, ALL, LEADER, FOLLOWER, ALL)
+"""A follower comes first: its leader lives on, and remembers what it has acknowledged."""
 START_SHARE = 1 / 3
 """If so many calls of an operation came during starts, a restart is the quickest way to it."""
 SNAPSHOT_WRITES = 1000
@@ -187,9 +189,7 @@ class ScenarioWriter:
         state = states[misses % len(states)]
         if state in (State.SERVING, State.STARTING):
             params["at_start"] = state is State.STARTING
-            who = rng.choice((LEADER, FOLLOWER, FOLLOWER, ALL, ALL), 2)
-            if self.situation.who == SINGLE:
-                who = SINGLE
+            who = self._trapped(operation, rng)
             trap = self._begin(kind, kind.target(who, self._rng()), params)
             wait_s = TRAP_S + min(RARE_S, 2 * every_s)
             if state is State.STARTING:  # the daemon is stopped first
@@ -210,6 +210,14 @@ class ScenarioWriter:
             trap = self._begin(kind, others, {**params, "at_start": False})
             wait_s = min(2 * times.failover_s, times.failover_limit_s)
         return Scenario(self.situation.name, (*self._steps, AwaitFault(trap, wait_s)))
+
+    def _trapped(self, operation: FileOperation, rng: Keyed) -> str:
+        """Return whom a crash point hits. A hunt has too few at a log to leave that to chance."""
+        if self.situation.who == SINGLE:
+            return SINGLE
+        if self._is_log_write(operation):
+            return TRAPPED_AT_LOG[self.turn % len(TRAPPED_AT_LOG)]
+        return rng.choice((LEADER, FOLLOWER, FOLLOWER, ALL, ALL), 2)
 
     def _repeat_trap(self, trap: str, params: Mapping[str, Value], wait_s: float) -> str:
         """Crash at other writes of a commit too; return the last trap."""

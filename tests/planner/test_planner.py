@@ -488,6 +488,15 @@ def test_without_peers_crashes_meet_several_writes_of_a_commit(tmp_path, count, 
 
 
 @pytest.mark.thorough
+def test_crashes_at_a_log_begin_with_a_follower_and_then_take_turns(tmp_path):
+    observed = Observed(file_operations=(FileOperation("redis", "write", "log", 500, False),))
+    planner = Planner(planned(nemeses=("kill", "file-crash")), tmp_path)
+    plan = hunted(planner, 2, lambda plan: result_of(plan, observed=observed))[-1]
+    traps = [one.injects[0] for one in plan.scenarios if one.situation.endswith("at write log")]
+    assert [trap.target for trap in traps[:3]] == ["one-follower", "all", "leader"]
+
+
+@pytest.mark.thorough
 def test_one_run_of_a_system_without_peers_lets_it_idle(tmp_path):
     plans = hunted(Planner(planned(nemeses=("kill", "packets"), node_count=1), tmp_path), 8)
     (idle,) = [one for plan in plans for one in plan.scenarios if one.situation.endswith("idle")]
