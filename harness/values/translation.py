@@ -20,7 +20,11 @@ T = TypeVar("T")
 CORRUPT = "corrupt value: "
 """Begins the `error` of a successful operation that returned one. Kind and description follow."""
 MOST_REMEMBERED = 256 * 1024
-"""Bytes of intact elements. Each read of a collection returns the same ones again."""
+"""Bytes of intact texts. Most reads return some that were written or read a moment ago."""
+LONGEST_REMEMBERED = 256
+"""Of texts that are no elements. To hash a longer one takes about as long as to verify it."""
+ENTRY_BYTES = 64
+"""What remembering a text costs besides its length."""
 _ALL_SHORT = repeat(SHORT)
 _NOTHING: Mapping[str, int] = {}
 
@@ -55,7 +59,7 @@ class Translation:
                 return found
             name = canonical(key)
             text = text_of(name, found, size)
-            if kind == ELEMENT:
+            if kind == ELEMENT or size <= LONGEST_REMEMBERED:
                 self._remember(name, text, found)
             return text
         if isinstance(found, LISTS):
@@ -76,7 +80,7 @@ class Translation:
                 ]
         if not isinstance(found, str) or found == self._initial:
             return found
-        if known and found in known:
+        if (kind == ELEMENT or len(found) <= LONGEST_REMEMBERED) and found in known:
             return known[found]
         if (number := number_of(name, found)) is not None:
             if kind == ELEMENT:
@@ -90,7 +94,7 @@ class Translation:
         if self._known_bytes > MOST_REMEMBERED:
             self._known, self._known_bytes = defaultdict(dict), 0
         self._known[key][text] = number
-        self._known_bytes += len(text)
+        self._known_bytes += ENTRY_BYTES + len(text)
 
 
 def with_numbers(value: T) -> T:

@@ -167,3 +167,11 @@ def test_mistakes_of_a_workload_are_refused():
         assert not is_declaration(wrong)
     with pytest.raises(ContractError, match="must be 64-bit integers, not 'a'"):
         Sizes(settings()).of("write", 1, "a")
+
+
+def test_a_value_that_was_just_written_is_still_verified():
+    texts = Translation(settings(OF_REGISTERS))
+    written = texts.argument("write", 1, 5, [40])
+    assert texts.result("read", 1, written) == (5, None)
+    assert "foreign" in texts.result("read", 2, written)[1]
+    assert "cut off" in texts.result("read", 1, written[:-1])[1]
