@@ -194,6 +194,8 @@ def main() -> int:
     options = parser.parse_intermixed_args()
     if options.pairs < 1 or not {*options.cases} <= {*cases}:
         parser.error(f"give at least one pair, and cases of {', '.join(cases)}")
+    if not (options.old / "bin/python").exists():
+        parser.error(f"{options.old} has no bin/python: name the .venv of a checkout of 0.6.0")
     print("| case | old | this version | more time | in single pairs |\n|---|---|---|---|---|")
     added = [compare(case, options.old, options.rate, options.pairs) for case in options.cases]
     return int(max(added) > MOST_ADDED)

@@ -132,6 +132,10 @@ class Vocabulary:
         left = {name: item for name, item in self.functions.items() if name not in names}
         return replace(self, functions=left)
 
+    def with_functions(self, added: Mapping[str, Function]) -> Vocabulary:
+        """Return a vocabulary that has these functions too."""
+        return replace(self, functions={**self.functions, **added})
+
     def __contains__(self, f: object) -> bool:
         return f in self.functions
 

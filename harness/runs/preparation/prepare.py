@@ -157,7 +157,7 @@ def _prepared(plan: Plan) -> Prepared:
     )
     load, level, unpromised = with_level(system, workload, load, cluster.topology)
     if added := added_operations(plan, system, workload, load, cluster, to=vocabulary):
-        vocabulary = replace(vocabulary, functions={**vocabulary.functions, **added})
+        vocabulary = vocabulary.with_functions(added)
         load = replace(load, functions=frozenset(vocabulary.functions))
     if own_clients is not None:
         own_clients.precheck(load, cluster)

@@ -4,23 +4,16 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Mapping
-from dataclasses import replace
 
 from splitbrain import catalog
 from splitbrain.catalog.contracts import plugin_code
-from splitbrain.core.cluster import (
-    Cluster,
-)
+from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import ESCAPES, ContractError, PluginError, UsageError
 from splitbrain.core.operation import DELETE, Function, Vocabulary
 from splitbrain.core.plugin import implemented, is_harness_module
 from splitbrain.core.run import Plan
-from splitbrain.core.simulated import (
-    SimulatedCluster,
-)
-from splitbrain.core.system import (
-    System,
-)
+from splitbrain.core.simulated import SimulatedCluster
+from splitbrain.core.system import System
 from splitbrain.core.workload import Load
 from splitbrain.plugins.calls import is_users
 from splitbrain.plugins.simulated_clients import client_cores
@@ -89,7 +82,7 @@ def _deletes_registers(plan: Plan, system: System, workload: Workload, load: Loa
 
 def _can_delete(vocabulary: Vocabulary, system: System, cluster: Cluster) -> bool:
     """Return whether the system's `delete` is for the data type of these operations."""
-    more = replace(vocabulary, functions={**vocabulary.functions, DELETE.name: DELETE})
+    more = vocabulary.with_functions({DELETE.name: DELETE})
     try:
         factory = _require_client(system, cluster, more)
     except UsageError:

@@ -16,5 +16,5 @@ def shortened(data: bytes) -> bytes:
 
 
 def shortened_text(text: str) -> str:
-    """Return the same of a text."""
+    """Return a text as `shortened` returns its bytes."""
     return shortened(text.encode()).decode(errors="backslashreplace")
