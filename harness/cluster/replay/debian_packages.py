@@ -14,6 +14,8 @@ _LIMIT_S = 60.0
 _FIELDS = ("Package", "Version", "Essential", "Pre-Depends", "Depends", "Provides")
 _FORMAT = "\\t".join(f"${{{name}}}" for name in _FIELDS) + "\\t${db:Status-Status}\\n"
 _STATUS = Path("/var/lib/dpkg/status")
+_WITHOUT_FILES = ("not-installed", "config-files", "half-installed")
+"""All other states count: while apt installs any library, libc-bin is not "installed"."""
 _MERGED = ("bin", "sbin", "lib", "lib64")
 """Directories that are links into /usr, by which some packages still name their files."""
 
@@ -86,7 +88,7 @@ def _installed() -> tuple[dict[str, _Package], dict[str, str]]:
     provided: dict[str, str] = {}
     for line in _output("dpkg-query", "-W", "-f", _FORMAT):
         name, version, essential, before, needs, provides, status = line.split("\t")
-        if status != "installed":
+        if status in _WITHOUT_FILES:
             continue
         clauses = [*before.split(","), *needs.split(",")]
         choices = tuple(tuple(map(_name, clause.split("|"))) for clause in clauses if clause)

@@ -137,6 +137,13 @@ def test_packages_come_with_what_they_depend_on():
     assert with_dependencies(["tools"]) == ["base", "tools"]
 
 
+@pytest.mark.parametrize("status", ["triggers-pending", "half-configured", "unpacked"])
+def test_a_package_counts_while_apt_works_on_it(monkeypatch: pytest.MonkeyPatch, status: str):
+    line = f"libc-bin\t2.36\tyes\t\t\t\t{status}"
+    monkeypatch.setattr(debian_packages, "_output", lambda *_: [line])
+    assert debian_packages.versions(with_dependencies([])) == ["libc-bin 2.36"]
+
+
 @pytest.mark.usefixtures("_packages")
 @pytest.mark.parametrize("name", ["removed", "unknown"])
 def test_packages_that_are_not_installed_are_named(name: str):
