@@ -131,9 +131,10 @@ def judged(ready: Prepared, run: RunDirectory | MemoryRun, outcome: RunOutcome) 
     )
     with with_timeout(experiment.plan.plugin_timeout_s):
         result = judge_run(case, ready.checkers)
-    trace_hash = (
-        cluster.fingerprint(run.journal_bytes()) if cluster.cluster_kind.reproducible else None
-    )
+    trace_hash = None
+    if cluster.cluster_kind.reproducible:
+        with contextlib.suppress(FileNotFoundError):  # the run failed before it had a journal
+            trace_hash = cluster.fingerprint(run.journal_bytes())
     found = reached(ready.goals, outcome.evidence)
     goals = {**{goal.name: goal.name in found for goal in ready.goals}, **goals_in(result.verdicts)}
     return replace(result, trace_hash=trace_hash, goals=goals)

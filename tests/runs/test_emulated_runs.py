@@ -297,3 +297,14 @@ def test_a_run_has_its_faults_after_a_set_up_that_did_not_know_them(tmp_path: Pa
     ).perform()
     assert outcome.failure is None
     assert ("pause", "active") in {(item.kind, item.state) for _, item in outcome.evidence.faults}
+
+
+def test_a_failure_before_there_is_a_journal_is_reported(
+    machine: Machine, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def fail(_: int) -> None:
+        raise KeyError("libc-bin")
+
+    machine.before_run = fail
+    assert run_command(["run", *BUG, "--store", str(tmp_path), "--json"]) == 255
+    assert "KeyError: 'libc-bin'" in capsys.readouterr().out
