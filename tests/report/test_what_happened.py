@@ -276,6 +276,14 @@ def test_a_change_of_leader_lies_between_two_probes_and_needs_several_nodes():
     assert not Account.of(Evidence(notes=notes, expected=ExpectedEvidence(nodes=("n1",)))).terms
 
 
+@pytest.mark.parametrize(("missed_ms", "was_leader"), [(590, False), (650, True), (750, True)])
+def test_a_killed_node_was_leader_unless_a_probe_missed_it_before_the_kill(missed_ms, was_leader):
+    notes = ((0, leader_note(["n1"], MS)), (1, leader_note([], missed_ms * MS, 500 * MS)))
+    killed = fault("f", "kill", ("n1",), (600, 700, 5000))
+    text = " ".join(told(Evidence(notes=notes), [killed], WRITTEN, READ))
+    assert ("n1 (leader) was killed" if was_leader else "n1 was killed") in text
+
+
 def test_a_line_in_whole_seconds_follows_the_fault_of_that_second():
     log = Log(node="n1", daemon="db", text="1970-01-01 00:00:00 no space left")
     full = fault("f", "disk", ("n1",), (500, 510, 5000))

@@ -72,11 +72,12 @@ def terms(
     possible = can_exist(len(nodes), recorded_roles(evidence.facts))
     if nodes and not possible.leaders:
         return ()
+    deaths = [*_died(held, exits)]
     changes = chain(
         _traced(evidence, records),
         _logged(evidence, records),
-        _probed(evidence),
-        _died(held, exits),
+        _probed(evidence, deaths),
+        deaths,
     )
     ended: list[Term] = []
     current: dict[str, Term] = {}
@@ -127,12 +128,16 @@ def _logged(evidence: Evidence, records: NodeRecords) -> Iterator[Term | _End]:
                 yield _End(log.node, span)
 
 
-def _probed(evidence: Evidence) -> Iterator[Term | _End]:
-    """Yield only changes, since a deposed leader may go on claiming its role."""
+def _probed(evidence: Evidence, deaths: Sequence[_End]) -> Iterator[Term | _End]:
+    """Yield only changes, since a deposed leader may go on claiming its role.
+
+    The term of a leader that died between two probes ends with its death, not with the first probe.
+    """
     named = frozenset[str]()
     for time_ns, nodes, since_ns in named_leaders(evidence.notes):
         span = Span(time_ns if since_ns is None else since_ns, time_ns)
-        yield from (_End(node, span) for node in sorted(named - nodes))
+        dead = {it.node for it in deaths if span.earliest_ns <= it.span.earliest_ns <= time_ns}
+        yield from (_End(node, span) for node in sorted(named - nodes - dead))
         verb = "reported" if since_ns is None else "began to report"
         for node in sorted(nodes - named):
             yield _term(node, span, Source.PROBE, f"the system {verb} {node} as leader")
