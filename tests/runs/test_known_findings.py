@@ -314,3 +314,11 @@ def test_the_run_of_each_finding_is_explained(finding):
     kinds = {*finding.nemeses, *(finding.schedule.kinds if finding.schedule else ())}
     failure = Failure(finding.checker, finding.anomalies[0])
     assert finding_of(failure, plan, kinds, logged(finding.logged or "", NODES))
+
+
+@pytest.mark.parametrize("checker", ["linearizable", "linearizable-writes"])
+def test_two_winning_compare_and_sets_of_nats_are_known_at_its_default_level_too(checker):
+    failure, plan = Failure(checker, "lost-update"), replace(PLAN, system="nats")
+    old, repaired = (logged("", version=it) for it in ("NATS 2.9.10", "NATS 2.9.25"))
+    assert finding_of(failure, plan, set(), old) == "nats-compare-and-set"
+    assert finding_of(failure, plan, set(), repaired) is None

@@ -123,6 +123,7 @@ FINDINGS = (
         "it is checked before the servers agree on the messages",
         "register",
         "linearizable: lost-update",
+        consequences=("linearizable-writes: lost-update",),  # the level that NATS promises
         repaired_in=("2.9.21",),
         parameters={"consistency": "linearizable"},
         time_limit_s=8.0,
