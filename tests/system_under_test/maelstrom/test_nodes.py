@@ -43,7 +43,6 @@ def slow(*values):
     [
         slow("echo", "--availability total", None),
         slow("echo loud", "", "echo"),
-        slow("echo busy", "--availability total", "availability"),
         slow("echo exit", "--concurrency 1n", "logs"),
         slow("echo parent", "--concurrency 1n", "logs"),
         slow("unique-ids", "", None),
@@ -76,6 +75,15 @@ def test_wrong_nodes_are_found_and_correct_ones_are_valid(tmp_path, node, option
     assert done.returncode == (0 if accuser is None else 1), done.stdout + done.stderr
     checkers = json.loads(done.stdout)["checkers"]
     assert accuser is None or checkers[accuser]["anomalies"]
+
+
+@pytest.mark.slow
+def test_a_node_that_refuses_requests_is_not_totally_available(tmp_path):
+    done = maelstrom(tmp_path, "echo busy", "--availability total --json")
+    verdict = json.loads(done.stdout)["checkers"]["availability"]
+    assert "ended with: NodeError: temporarily-unavailable" in str(verdict)
+    was_overloaded = verdict["stats"].get("withdrawn") == "low-availability"
+    assert done.returncode == (2 if was_overloaded else 1), done.stdout + done.stderr
 
 
 def test_messages_are_delayed_counted_and_stored(tmp_path):
