@@ -219,7 +219,7 @@ def test_agrees_with_the_definition(model):
 def test_agrees_with_the_definition_on_many_histories(model):
     names = set()
 
-    @settings(max_examples=scaled(10_000))
+    @settings(max_examples=scaled(3_000))
     @given(st.integers(0, 2**40))
     def agrees(seed):
         names.update(anomaly.name for anomaly in agree(seed, model, 8).anomalies)

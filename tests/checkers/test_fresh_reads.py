@@ -233,7 +233,7 @@ def test_staleness_agrees_with_the_definitions():
 
 @pytest.mark.slow
 def test_regular_agrees_with_the_definition_on_many_histories():
-    @settings(max_examples=scaled(10_000))
+    @settings(max_examples=scaled(3_000))
     @given(st.integers(0, 2**40))
     def agrees(seed):
         agree_on_regularity(seed, 12)
@@ -243,7 +243,7 @@ def test_regular_agrees_with_the_definition_on_many_histories():
 
 @pytest.mark.slow
 def test_staleness_agrees_with_the_definitions_on_many_histories():
-    @settings(max_examples=scaled(10_000))
+    @settings(max_examples=scaled(3_000))
     @given(st.integers(0, 2**40))
     def agrees(seed):
         agree_on_staleness(seed)

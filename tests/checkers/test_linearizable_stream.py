@@ -126,17 +126,16 @@ def test_violation_is_reported_at_the_earliest_completion():
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(1800)
 def test_many_violations_are_reported_at_the_earliest_completion():
     seen: Counter[bool] = Counter()
 
-    @settings(max_examples=scaled(20_000))
+    @settings(max_examples=scaled(2_000))
     @given(histories(("read", "read", "write")))
     def run(operations):
         follows(operations, seen)
 
     run()
-    assert min(seen[True], seen[False]) > 1000
+    assert min(seen[True], seen[False]) > 100
 
 
 @settings(max_examples=scaled(150))

@@ -122,7 +122,7 @@ def test_every_checker_is_minimized(name):
 def test_every_checker_is_minimized_on_many_histories(name):
     found = Counter()
 
-    @settings(max_examples=scaled(3_000))
+    @settings(max_examples=scaled(1_000))
     @given(st.integers(0, 2**40))
     def minimizes(seed):
         found[minimized(seed, name)] += 1

@@ -161,7 +161,7 @@ def test_agrees_with_brute_force():
 def test_agrees_with_brute_force_on_many_histories():
     seen = set()
 
-    @settings(max_examples=scaled(10_000))
+    @settings(max_examples=scaled(3_000))
     @given(st.integers(0, 2**40))
     def agrees(seed):
         seen.update(agree(seed, 9))

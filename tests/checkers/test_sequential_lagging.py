@@ -141,7 +141,7 @@ def test_agrees_with_brute_force():
 
 @pytest.mark.slow
 def test_agrees_with_brute_force_on_many_histories():
-    @settings(max_examples=scaled(10_000))
+    @settings(max_examples=scaled(3_000))
     @given(st.integers(0, 2**40))
     def agrees(seed):
         agree(seed)

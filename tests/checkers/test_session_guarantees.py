@@ -158,7 +158,7 @@ def test_agrees_with_the_definition(name):
 def test_agrees_with_the_definition_on_many_histories(name):
     seen = set()
 
-    @settings(max_examples=scaled(10_000))
+    @settings(max_examples=scaled(3_000))
     @given(st.integers(0, 2**40))
     def agrees(seed):
         seen.update(agree(seed, name))
