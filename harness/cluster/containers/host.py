@@ -36,7 +36,7 @@ OUTPUT = "/dev/stdout"
 """The path of what a container writes to its standard streams."""
 _END_LIMIT_S = 10.0
 _POLL_S = 0.05
-_NOT_RUN = 126
+_NOT_RUN = 125  # Podman's status for a container that died as the program was started
 """From here on an exit status may be the engine's, for a program that it lost or never ran."""
 _ENTERED = b"entered\n"
 # $1, $2: the container's files for looking up names, which the agent sees as its own.
