@@ -34,6 +34,7 @@ from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.facets import Skew
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.system import DaemonSpec
+from splitbrain.util.polling import wait_until
 import time
 report = {"inside": is_inside(), "one_id": has_one_id(), "outer_uid": outer_uid()}
 code = sys.argv[1]
@@ -78,6 +79,7 @@ with cluster.entered():
         cluster.clocks.heal("b")
         for layer in "cd":
             cluster.daemons.heal(layer)
+        assert wait_until(lambda: cluster.daemons.starting(["n2"]), 60) is None
         report["healed"] = [reaches("n1", "n2"), offset_s(), dict(cluster.daemons.running("n3"))]
         cut = cluster.network.cut("e", {"clients": frozenset({"n1"})})
         report["cut_off_clients"] = cut["clients"]["drops_from"]
