@@ -275,12 +275,32 @@ OF_WHEEL := $$(grep -rl --include='test_*.py' 'mark\.wheel' tests)
 test-wheel: install
 	$(PYTEST) -m 'wheel and not slow and not vagrant' $(OF_WHEEL)
 
-# Parts of test-all, with the slow tests. The first two run side by side.
+# Parts of test-all. tests/support/all_tests.py says which of them run side by side.
+WITH_HOSTS := (embedded or browser) and not wheel and $(NO_MACHINES)
+DATABASES := tests/system_under_test/databases
+HEAVY := cassandra or galera or hazelcast or kafka or mongodb or mysql or rabbitmq
+.PHONY: test-slow-with-hosts test-slow-without-hosts test-heavy-databases test-light-databases test-box-builds
 test-with-hosts: install
-	$(ON_HOSTS) -m '(embedded or browser) and not wheel and $(NO_MACHINES)' tests system_under_test/suites
+	$(ON_HOSTS) -m 'not slow and $(WITH_HOSTS)' tests system_under_test/suites
 
 test-without-hosts: install
-	$(PYTEST) -m '$(NO_HOSTS)' tests
+	$(PYTEST) -m 'not slow and $(NO_HOSTS)' tests
+
+test-slow-with-hosts: install
+	$(ON_HOSTS) -m 'slow and $(WITH_HOSTS)' tests --ignore $(DATABASES)
+
+test-slow-without-hosts: install
+	$(PYTEST) -m 'slow and $(NO_HOSTS)' tests
+
+test-heavy-databases: install
+	$(ON_HOSTS) -m 'slow and $(WITH_HOSTS)' -k '$(HEAVY)' $(DATABASES)
+
+test-light-databases: install
+	$(ON_HOSTS) -m 'slow and $(WITH_HOSTS)' -k 'not ($(HEAVY))' $(DATABASES)
+
+test-box-builds: container-engines
+	sh harness/install_packages.sh qemu-system-arm qemu-efi-aarch64
+	@$(MAKE) --no-print-directory test-vagrant TESTS=tests/cluster/vagrant/test_vagrant_builds.py
 
 test-with-wheel: install
 	$(PYTEST) -m 'wheel and $(NO_MACHINES)' $(OF_WHEEL)
@@ -293,7 +313,7 @@ test-packages: databases
 	sh harness/install_packages.sh go-dqlite
 	sh vagrant/packages.sh
 
-DEFAULTS := tests/system_under_test/databases/test_defaults_are_valid.py
+DEFAULTS := $(DATABASES)/test_defaults_are_valid.py
 test-slow: install
 	$(ON_HOSTS) -m slow -k '$(ONLY)' $(or $(TESTS),tests --ignore $(DEFAULTS))
 
@@ -317,10 +337,13 @@ test-virtualbox: install
 test-ordinary:
 	$(PYTHON) tests/ordinary/follow_readme.py
 
-test-containers: install
+.PHONY: container-engines
+container-engines: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
 	@$(BIN)/python tests/cluster/containers/container_engine.py --install
+
+test-containers: container-engines
 	$(PYTEST) -m containers -k '$(ONLY)' tests/cluster/containers
 
 test-kubernetes: install

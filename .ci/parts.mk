@@ -3,7 +3,6 @@
 include Makefile
 MAKEFLAGS += --no-print-directory
 
-DATABASES := tests/system_under_test/databases
 VAGRANT := tests/cluster/vagrant
 
 # What later parts would otherwise install while another one runs.

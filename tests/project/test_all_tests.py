@@ -69,7 +69,7 @@ def run(repository, tmp_path, monkeypatch):
 def test_it_resumes_and_keeps_the_results_of_commits_apart(run):
     Path("broken").touch()
     assert run() == (1, [1, 2, 0, 1])
-    assert Path("calls").read_text().split()[-1] == "test-replay"
+    assert Path("calls").read_text().split()[-1] in all_tests.SESSIONS[0]
     Path("broken").unlink()
     assert run() == (0, [4, 0, 0, 0])
     assert Path("calls").read_text().split().count("lint") == 1

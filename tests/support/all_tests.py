@@ -24,14 +24,19 @@ from recorded_results import Result, append_result, passed_cases, read_results
 
 FOLDER = Path("build/test-all")
 EXAMPLE = "tests/cluster/vagrant/test_vagrant_example.py"
+BUILDS = "tests/cluster/vagrant/test_vagrant_builds.py"
 SESSIONS = (
-    ("test-with-hosts", "test-without-hosts"),
-    ("test-with-wheel",),
-    ("test-containers",),
-    ("test-kubernetes",),
-    ("test-replay",),
+    # Some of the first look for what is left on this machine, so no other hosts run beside them.
+    ("test-with-hosts", "test-without-hosts", "test-replay"),
+    # Runs on hosts mostly wait. It takes these four to keep two cores busy.
+    (
+        *("test-slow-with-hosts", "test-slow-without-hosts"),
+        *("test-heavy-databases", "test-light-databases"),
+    ),
+    ("test-containers", "test-with-wheel"),
+    ("test-kubernetes", "test-box-builds"),
     # The example has three machines of its own, which must not run beside the other three.
-    (f"test-vagrant TESTS='tests/cluster/vagrant --ignore {EXAMPLE}'",),
+    (f"test-vagrant TESTS='tests/cluster/vagrant --ignore {EXAMPLE} --ignore {BUILDS}'",),
     (f"test-vagrant TESTS={EXAMPLE}",),
 )
 """Targets whose cases are recorded one by one. Those of one row run side by side."""
