@@ -36,7 +36,8 @@ def test_exactly_the_unsynced_tail_is_lost(three: Vagrant) -> None:
     assert isinstance(proof, dict)
     for node in nodes:
         assert proof[node]["boot_before"] != proof[node]["boot_after"]
-        kept = three.host(node).get("/root/tail").decode()
+        # The journal of ext4 may have saved the new length of a file, without its data.
+        kept = three.host(node).get("/root/tail").rstrip(b"\0").decode()
         assert kept == "".join(f"{number:07d}\n" for number in range(200))
         unsynced = three.host(node).run(("cat", "/root/unsynced"), check=False)
         assert unsynced.stdout.strip(b"\0") == b""
