@@ -165,9 +165,9 @@ def _is_in(pid: int, container: str) -> bool:
 def kill_all(daemon: Daemon, limit_s: float) -> list[int]:
     """Kill a daemon's processes, and wait until all are gone; return their ids.
 
-    Raises: TimeoutError when some do not die.
+    Raises: TimeoutError when some do not die within the limit, counted from the first signal.
     """
-    deadline = time.monotonic() + limit_s
+    deadline = float("inf")
     killed: dict[int, Process] = {}
     was_empty = False
     while True:
@@ -181,6 +181,7 @@ def kill_all(daemon: Daemon, limit_s: float) -> list[int]:
         for process in alive:
             killed[process.pid] = process
             process.send_signal(signal.SIGKILL)
+        deadline = min(deadline, time.monotonic() + limit_s)
         time.sleep(0.001)
 
 
@@ -192,9 +193,9 @@ def _still_alive(known: Iterable[Process]) -> list[Process]:
 def stop_all(daemon: Daemon, limit_s: float) -> list[int]:
     """Stop a daemon's processes, and wait until every thread has stopped; return their ids.
 
-    Raises: TimeoutError when some do not stop.
+    Raises: TimeoutError when some do not stop within the limit, counted from the first signal.
     """
-    deadline = time.monotonic() + limit_s
+    deadline = float("inf")
     before = None
     while True:
         alive = of_daemon(daemon)
@@ -205,9 +206,10 @@ def stop_all(daemon: Daemon, limit_s: float) -> list[int]:
         if not moving and found == before:
             return found
         before = None if moving else found  # one that has just stopped may have left a child
-        if time.monotonic() > deadline:
+        if moving and time.monotonic() > deadline:
             message = f"{daemon.name}: processes {[item.pid for item in moving]} do not stop"
             raise TimeoutError(message)
+        deadline = min(deadline, time.monotonic() + limit_s)
         time.sleep(0.001)
 
 
