@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from splitbrain.cluster.inventory.attached import AttachedDaemons
 from splitbrain.cluster.packages import install_on
+from splitbrain.cluster.vagrant.cluster import Vagrant
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.system import DaemonSpec
 
@@ -52,10 +55,26 @@ def pid_at(host, port):
     ).stdout.split()
 
 
+@pytest.fixture(scope="module")
+def with_supervisor(fleet):
+    """Installs it from a thread, as a run does: downloads use the network of the main thread."""
+
+    def install():
+        cluster = Vagrant(node_count=3)
+        with cluster.entered():
+            try:
+                cluster.up()
+                install_on({"n1": cluster.host("n1")}, ["supervisor"], download=True)
+            finally:
+                cluster.down()
+
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(install).result()
+
+
 @pytest.fixture
-def host(three, patiently):
+def host(with_supervisor, three, patiently):
     host = three.host("n1")
-    install_on({"n1": host}, ["supervisor"], download=True)
     host.put(SERVER.encode(), "/opt/server", mode=0o755)
     host.put(SUPERVISORD.encode(), "/opt/supervisord.conf")
     units = [f"case-{name}.service" for name in SERVICES]
