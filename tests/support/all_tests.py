@@ -26,7 +26,7 @@ FOLDER = Path("build/test-all")
 EXAMPLE = "tests/cluster/vagrant/test_vagrant_example.py"
 BUILDS = "tests/cluster/vagrant/test_vagrant_builds.py"
 SESSIONS = (
-    # Some of the first look for what is left on this machine, so no other hosts run beside them.
+    # test-with-hosts looks for leftovers on this machine, so no other hosts run beside it.
     ("test-with-hosts", "test-without-hosts", "test-replay"),
     # Runs on hosts mostly wait. It takes these four to keep two cores busy.
     (

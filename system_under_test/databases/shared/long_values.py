@@ -16,5 +16,5 @@ def shortened(data: bytes) -> bytes:
 
 
 def shortened_text(text: str) -> str:
-    """Return a text as `shortened` returns its bytes."""
+    """Return a short text as it is, and of a long one its beginning, length and hash."""
     return shortened(text.encode()).decode(errors="backslashreplace")

@@ -57,7 +57,7 @@ def pid_at(host, port):
 
 @pytest.fixture(scope="module")
 def with_supervisor(fleet):
-    """Installs it from a thread, as a run does: downloads use the network of the main thread."""
+    """Installs supervisor from a thread, as a run does: downloads use the main thread's network."""
 
     def install():
         cluster = Vagrant(node_count=3)
