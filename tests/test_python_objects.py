@@ -91,11 +91,13 @@ class Sized(Checker):
         return Verdict.of([], size=self.size)
 
 class Own(type(catalog.system("raft", {}, seed=0))):
+    name = "own"
+
     def __init__(self, size):
         super().__init__()
 
         class Load(type(catalog.workload("register"))):
-            pass
+            name = "load"
 
         self.default_workload, self.checkers = Load, [Sized(size)]
 """
@@ -107,7 +109,7 @@ def test_what_a_system_declares_can_be_replayed_by_another_process(runner):
     Path("own.py").write_text(DECLARING)
     first = runner.run(system="own.py:Own", options={"size": 4}, **SHORT)
     again = runner.run(replay=first.result.path)
-    assert again.result.label == "Own Load"
+    assert again.result.label == "own load"
     assert again.verdicts["sized"].stats == {"size": 4}
 
 
