@@ -65,6 +65,17 @@ def test_local_classes_and_instances_reach_the_process_of_the_run(runner):
     assert {"a", "b"} <= checked.verdicts.keys()
 
 
+@pytest.mark.parametrize("cluster", ["sim", pytest.param("embedded", marks=pytest.mark.embedded)])
+def test_a_subclass_of_a_reference_system_may_have_its_own_name(cluster, tmp_path):
+    class Own(Raft):
+        name = "own"
+
+    runner = Runner(cluster=cluster, store=tmp_path, seed=3)
+    checked = runner.run(system=Own, nodes=1, nemesis=[], time_limit=3)
+    assert checked.valid, checked.explanation
+    assert checked.result.label == "own register"
+
+
 def test_an_instance_cannot_be_replayed_and_says_so(runner):
     first = runner.run(checker=Counts(held=threading.Lock()), **SHORT)
     assert "cannot be replayed" in " ".join(first.explanation.split())

@@ -207,6 +207,8 @@ class SimulatedService(SimulatedNodes):
     """The same for a reference system, whose nodes run the node program on real hosts."""
 
     is_well_behaved = True
+    node_protocol: str
+    """Which service of the node program runs. It stays if a subclass has another `name`."""
 
     @abstractmethod
     def configuration(self, node: str, topology: Topology) -> Mapping[str, Value]:
@@ -215,7 +217,7 @@ class SimulatedService(SimulatedNodes):
     def make(self, node: str, topology: Topology, records: Sequence[Json], now_ns: int) -> Service:
         """Create a node as the program does. Raises: NodeError."""
         text = json.dumps(self.configuration(node, topology)).encode()
-        return service_of(self.name, text, records, now_ns)
+        return service_of(self.node_protocol, text, records, now_ns)
 
 
 class ServiceLife:

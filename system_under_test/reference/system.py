@@ -175,10 +175,11 @@ class ReferenceSystem(SimulatedService, System, Generic[N]):
 
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         python = self._pythons.get(node, PYTHONS[0])
+        arguments = (self.node_protocol, "--config", self._config_path)
         return [
             DaemonSpec(
                 name=self.name,
-                argv=(python, "-I", PROGRAM_PATH, self.name, "--config", self._config_path),
+                argv=(python, "-I", PROGRAM_PATH, *arguments),
                 data_dirs=(self._data_path,),
                 ports=(PORT,),
                 ready_port=PORT,

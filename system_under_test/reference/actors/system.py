@@ -47,7 +47,7 @@ class ActorSystem(ReferenceSystem[Options]):
     The options are those of the nodes, see system_under_test/reference/actors/README.md.
     """
 
-    name = "actors"
+    name = node_protocol = "actors"
     default_workload = "counter"
     recovery_bound_s = 10.0
     functions = frozenset(FUNCTIONS)

@@ -37,7 +37,7 @@ class MembershipSystem(ReferenceSystem[Options]):
     The options are those of the nodes, see system_under_test/reference/membership/README.md.
     """
 
-    name = "membership"
+    name = node_protocol = "membership"
     default_workload = "membership"
     functions = frozenset(MEMBERSHIP.functions)
     checkers: Sequence[str] = ("membership",)

@@ -23,7 +23,7 @@ class PubSubSystem(ReferenceSystem[Options]):
     The options are those of the nodes, see system_under_test/reference/pubsub/README.md.
     """
 
-    name = "pubsub"
+    name = node_protocol = "pubsub"
     default_workload = "topics"
     functions = frozenset(PUBSUB.functions)
     messages_are_values = True

@@ -55,7 +55,7 @@ class RaftSystem(ReplicatedSystem[Options]):
     The options are `RaftSystemOptions` and those of the nodes, see reference/raft/README.md.
     """
 
-    name = "raft"
+    name = node_protocol = "raft"
     max_value_bytes = 5000
     """Nodes take 1 MiB, but each snapshot has all values, and may be sent in tiny chunks."""
     default_workload = "register"

@@ -36,7 +36,7 @@ class StoreSystem(ReplicatedSystem[Options]):
     The options are `StoreSystemOptions` and those of the nodes, see reference/store/README.md.
     """
 
-    name = "store"
+    name = node_protocol = "store"
     max_value_bytes = 5000
     """Nodes take 1 MiB, but they write each value to their traces."""
     default_workload = "quorum-register"
