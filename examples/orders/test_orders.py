@@ -14,7 +14,6 @@ def test_two_commits_are_caught(splitbrain: Runner) -> None:
     run = splitbrain.run(
         options={"bug": "two-commits"},
         nemesis={EndSessions: "db", "kill": "api"},
-        rate=5000,  # so that some order is always between its commits
         time_limit=8,
     )
     assert "wrong-total" in run.anomalies, run.explanation

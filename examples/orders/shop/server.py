@@ -37,6 +37,7 @@ class Service:
         if self.bug == "two-commits":
             await db.commit()
         if added.rowcount:
+            await asyncio.sleep(0.1)  # stands for a request to the warehouse
             await db.execute(
                 "INSERT INTO sales VALUES (%s, %s) "
                 "ON CONFLICT (article) DO UPDATE SET sold = sales.sold + excluded.sold",
