@@ -21,7 +21,7 @@ EVERY_FAULT = (
     *("clock", "reboot", "power", "disk", "file-crash", "file-power", "corruption"),
 )
 """The others act through what a system or its client declares."""
-MOST_HUNTS = 8
+MOST_HUNTS = len(EVERY_FAULT)
 
 # Its files lie beside the system's /data/kv, and have names that begin like it.
 NEIGHBOUR = r"""set -e
