@@ -71,7 +71,7 @@ def run_targets(file: Path) -> None:
         if interrupted.is_set() or (command in passed and not is_session):
             return
         log, began = file.with_name(f"{target.split(maxsplit=1)[0]}.log"), time.monotonic()
-        print(f"test-all: {command} >>{log}", flush=True)
+        print(f"test-all: {command} >>{log}\n", end="", flush=True)  # one write for each line
         options = [f"PYTEST_ARGS=--results={file}"] if is_session else []
         with log.open("a") as output:
             status = subprocess.call(
