@@ -79,13 +79,14 @@ def _banks(case: Case) -> Evidence:
     balances = [100] * ACCOUNTS
     texts: dict[str, int] = {}
     arguments, results = np.full(case.size, -1, np.int32), np.full(case.size, -1, np.int32)
-    for index, (reads, sender) in enumerate(
+    for index, (reads, drawn) in enumerate(
         zip(is_read.tolist(), rng.integers(0, ACCOUNTS, case.size).tolist(), strict=True)
     ):
         if reads:
             held = ",".join(f'"{name}":{balance}' for name, balance in enumerate(balances))
             results[index] = texts.setdefault(f"{{{held}}}", len(texts))
             continue
+        sender = drawn if balances[drawn] else balances.index(max(balances))  # never overdraw
         receiver = (sender + 1) % ACCOUNTS
         balances[sender] -= 1
         balances[receiver] += 1
