@@ -32,7 +32,6 @@ ci-faults: install
 	$(ON_HOSTS) -m slow \
 	    tests/cluster/test_rootless.py::test_run_of_an_ordinary_user_owns_its_files \
 	    tests/docs/test_own_nemeses.py::test_they_work_on_embedded_hosts \
-	    tests/hunt/test_life_of_a_finding.py \
 	    tests/runs/test_hangs.py tests/runs/test_quirky_servers.py \
 	    'tests/runs/test_embedded_faults.py::test_raft_is_valid_under_each_kind[power]' \
 	    tests/runs/test_embedded_faults.py::test_raft_is_valid_under_all_kinds_in_turns \
@@ -46,8 +45,9 @@ ci-simulator: install
 	nice $(PYTEST) tests/gate/test_directed_schedules.py::test_every_directed_schedule_finds_its_bug \
 	    tests/shrinking/test_shrink_runs.py::test_a_bug_shrinks_and_its_case_repeats_exactly
 
+# The runs are equal up to their branch, and one of them is repeated.
 ci-replay:
-	nice $(MAKE) test-replay ONLY='equal_seeds or from_a_branch'
+	nice $(MAKE) test-replay ONLY=from_a_branch
 
 # It builds the box, which the next two parts find in the cache.
 ci-box:

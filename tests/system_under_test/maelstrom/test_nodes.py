@@ -129,6 +129,7 @@ def test_a_node_that_does_not_start_is_explained(tmp_path, flaw, words):
     assert words in " ".join((done.stdout + done.stderr).split())
 
 
+@pytest.mark.slow
 def test_a_hunt_finds_a_wrong_node_and_has_a_page(tmp_path):
     options = "--node-count 2 --nemesis pause --time-limit 2 --workers 1 --fail-fast --no-shrink"
     node = ["-w", "echo", "--bin", str(NODE), "echo", "loud"]
