@@ -1,4 +1,4 @@
-"""Makes the checkers that see one crash agree on its signature."""
+"""Makes the checkers that see one crash agree on its signature and its message."""
 
 from __future__ import annotations
 
@@ -33,10 +33,14 @@ def with_logged_signatures(verdicts: Mapping[str, Verdict]) -> Mapping[str, Verd
 
 
 def _signed_as(crash: Anomaly, anomaly: Anomaly) -> Anomaly:
-    """Return an anomaly with the signature of a crash, and with its former one."""
+    """Return an anomaly with the message of a crash, its signature, and its former one."""
     [where] = anomaly.evidence
     assert isinstance(where, dict)
     where = {key: value for key, value in where.items() if key != FORMER_SIGNATURE}
     if former := former_signature(crash):
         where[FORMER_SIGNATURE] = former
-    return replace(anomaly, signature=crash.signature, evidence=(where,))
+    explanation = anomaly.explanation
+    if anomaly.signature != crash.signature:
+        # Both say who and when, and then quote the log after a colon.
+        explanation = f"{explanation.partition(': ')[0]}: {crash.explanation.partition(': ')[2]}"
+    return replace(anomaly, explanation=explanation, signature=crash.signature, evidence=(where,))

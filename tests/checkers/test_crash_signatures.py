@@ -163,6 +163,16 @@ def test_a_declared_line_gives_its_signature_to_the_daemon_that_stays_down():
     assert signatures(verdicts["recovery"]) == signatures(logged) == ["BOOT FAILED in step N"]
 
 
+def test_a_daemon_that_stays_down_is_explained_by_the_declared_line_and_not_the_last():
+    evidence = run_with(f"BOOT FAILED: no snapshot\naudit: disabled\n{exited()}")
+    logged = Logs(alarming=["BOOT FAILED"]).check(evidence)
+    [before] = recovery(evidence).anomalies
+    verdicts = with_logged_signatures({"logs": logged, "recovery": recovery(evidence)})
+    [after] = verdicts["recovery"].anomalies
+    what = before.explanation.removesuffix("audit: disabled")
+    assert after.explanation == f"{what}BOOT FAILED: no snapshot"
+
+
 def test_a_report_has_the_time_and_the_active_fault():
     disk = FaultEvent(
         fault="f",
