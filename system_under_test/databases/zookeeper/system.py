@@ -160,6 +160,10 @@ class ZooKeeper(Database):
         states = _states(topology, enough=_leads)
         return tuple(node for node, state in states.items() if _leads(state))
 
+    def can_change_members(self, topology: Topology) -> bool:
+        """The command `reconfig` exists from release 3.5 on."""
+        return not self._is_before_3_5()
+
     def members(self, topology: Topology) -> tuple[str, ...]:
         return members_of(topology)
 

@@ -63,6 +63,16 @@ def test_members_of_a_stream_change_only_if_each_node_has_a_replica(replicas, ca
     assert (testbed.members is not None) == can
 
 
+@pytest.mark.parametrize(("release", "can"), [("3.4.10", False), ("3.5.5", True), ("3.10.0", True)])
+def test_members_of_an_ensemble_change_only_in_releases_with_reconfig(release, can, tmp_path):
+    (tmp_path / "lib").mkdir()
+    (tmp_path / f"lib/zookeeper-{release}.jar").touch()
+    system = catalog.system("zookeeper", {}, seed=1)
+    system.home = str(tmp_path)
+    testbed = make_testbed(system, catalog.cluster("embedded", node_count=3))
+    assert (testbed.members is not None) == can
+
+
 def replica_set(*nodes, committed=True):
     connection = MagicMock()
     connection.admin.command.return_value = {
