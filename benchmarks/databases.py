@@ -63,9 +63,9 @@ class Footprint:
         self._before = {node: _measure(testbed, node) for node in testbed.nodes}
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
-        """Measure once, in the middle of the run."""
+        """Measure once, in the middle of the run. A verdict needs operations during a fault."""
         start = At(0.5 * shape.time_limit_s)
-        return [Fault(id=self.kind, kind=self.kind, start=start, duration_s=0.0, target="all")]
+        return [Fault(id=self.kind, kind=self.kind, start=start, duration_s=2.0, target="all")]
 
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Value:
         """Return the additional memory and disk of each node."""
