@@ -40,13 +40,16 @@ SESSIONS = (
     (f"test-vagrant TESTS={EXAMPLE}",),
 )
 """Targets whose cases are recorded one by one. Those of one row run side by side."""
-FIRST = ("test-packages", "lint", "lint-scripts", "site")
+FIRST = (("test-packages",), ("lint", "lint-scripts"), ("site",))
 LAST = (
-    *("demo", "test-node-python", "test-lowest", "fuzz-ci", "gate-ci", "findings-ci"),
-    *("blind-ci", "recall-ci", "vagrant-demo"),
+    ("demo", "test-node-python", "test-lowest"),
+    ("fuzz-ci", "findings-ci"),
+    # These have a time limit, or virtual machines, and need both cores.
+    *(("gate-ci",), ("blind-ci",), ("recall-ci",), ("vagrant-demo",)),
 )
 """These and FIRST pass or fail as a whole."""
-COMMANDS = [f"make {it}" for row in (FIRST, *SESSIONS, LAST) for it in row]
+ROWS = (*FIRST, *SESSIONS, *LAST)
+COMMANDS = [f"make {it}" for row in ROWS for it in row]
 OUTCOMES = ("passed", "failed", "skipped", "not run")
 NOT_RUN = Result("not run", 0.0)
 
@@ -67,7 +70,7 @@ def run_targets(file: Path) -> None:
     signal.signal(signal.SIGINT, lambda *_: interrupted.set())
 
     def make(target: str) -> None:
-        command, is_session = f"make {target}", target not in (*FIRST, *LAST)
+        command, is_session = f"make {target}", any(target in row for row in SESSIONS)
         if interrupted.is_set() or (command in passed and not is_session):
             return
         log, began = file.with_name(f"{target.split(maxsplit=1)[0]}.log"), time.monotonic()
@@ -81,7 +84,7 @@ def run_targets(file: Path) -> None:
             append_result(file, command, "failed" if status else "passed", time.monotonic() - began)
 
     with ThreadPoolExecutor() as threads:
-        for row in (*zip(FIRST), *SESSIONS, *zip(LAST)):
+        for row in ROWS:
             list(threads.map(make, row))
 
 

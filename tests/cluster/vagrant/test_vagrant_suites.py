@@ -1,4 +1,4 @@
-"""The README's `pytest system_under_test/suites --cluster vagrant`, one case of each system."""
+"""The README's `pytest system_under_test/suites --cluster vagrant`, with a few of its cases."""
 
 import subprocess
 import sys
@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.vagrant, pytest.mark.timeout(3600)]
 CASES = (
     "test_raft[list-append]",
     "test_store[quorum-register]",
-    *(f"test_messages_and_members[{system}]" for system in ("pubsub", "actors", "membership")),
+    "test_messages_and_members[membership]",
 )
 """A case takes minutes on emulated machines. All cases run on embedded hosts."""
 BUGS = ("test_linearizability[bug-stale-read]", "test_store_power_cut[bug-unsynced-ack]")
