@@ -11,6 +11,8 @@ from splitbrain.core.places import OWN
 _WITHOUT_PLACES = re.compile(
     r"^/(?:usr/(?:include|lib|local/include)|rustc|rust/deps)/"
     r"|/(?:rustlib|sysroot|include/c\+\+)/|\.pb\.(?:cc|h)$"
+    # A compiler may link its runtime with source lines into a program that has none.
+    r"|/(?:libgcc|libstdc\+\+-v3|compiler-rt|libcxx(?:abi)?|(?:glibc|musl)-\d+\.[\d.]+)/"
     r"|\.(?:[sS]|asm)$"  # a line of assembly may begin after a prefix, inside an instruction
 )
 _OF_CARGO = re.compile(

@@ -101,6 +101,21 @@ def test_without_lines_functions_are_the_places_and_the_program_says_what_it_lac
     assert (stripped.functions, "is stripped" in stripped.lack) == ((), True)
 
 
+@pytest.mark.parametrize(
+    "folder", ["gcc/libgcc", "gcc/libstdc++-v3/src", "glibc-2.17/csu", "llvm/compiler-rt/lib"]
+)
+def test_lines_of_the_compilers_runtime_are_not_taken_for_those_of_the_program(tmp_path, folder):
+    runtime = tmp_path / folder
+    runtime.mkdir(parents=True)
+    (runtime / "divide.c").write_text("int __divide(int a, int b) { return a / b; }")
+    (tmp_path / "own.c").write_text("int main(void) { return 0; }")
+    subprocess.run(["cc", "-g", "-c", "divide.c"], cwd=runtime, check=True)
+    subprocess.run(["cc", "own.c", runtime / "divide.o"], cwd=tmp_path, check=True)
+    program = read(tmp_path / "a.out")
+    assert [name for _, name in program.places()] == ["main"]
+    assert "build it with -g" in program.lack
+
+
 def test_sections_compressed_with_zstd_have_the_same_places(tmp_path):
     whole = compiled(tmp_path, "-g")
     subprocess.run(["objcopy", "--compress-debug-sections=zstd", whole, tmp_path / "z"], check=True)
