@@ -176,6 +176,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         source=f"{_JEPSEN}/postgresql-12.3", affected="12.3", repaired="13.2",
         failures=("list-append: G2-item",),
         has=("!^option isolation=.(?!serializable)",),
+        miss="It needs `list-append`, which only a few runs of a hunt have.",
     ),
     ReleasedBug(
         number=16, system="postgres", title="serializable has G2-item again",
@@ -228,8 +229,7 @@ BUGS: tuple[ReleasedBug, ...] = (
         failures=(*_DIVERGED, "leases: outlived-lease"), says="/leased|still has the items",
         has=("^workload leases", "!^nodes 1$", _no_fault(_DAMAGE)),
         miss="A follower's link must fail a second time while it catches up with a session's end. "
-        "That needs a fault that starts at a step of the protocol, and many more runs of "
-        "`leases`.",
+        "Resets of connections do make it skip a transaction, but only runs of `leases` count.",
     ),
     ReleasedBug(
         number=26, system="mongodb", title="snapshot isolation is broken",
@@ -269,6 +269,6 @@ BUGS: tuple[ReleasedBug, ...] = (
         failures=_LOSS,
         has=("^option waitaof=true", "^nodes 1$", _fault(_POWER), _no_fault(_DAMAGE)),
         miss="A single node with `waitaof` must start again after a power cut, which often "
-        "tears its log instead.",
+        "tears its log instead. A gap that only the polls of `log` show does not count.",
     ),
 )  # fmt: skip
