@@ -15,7 +15,14 @@ from splitbrain.core.workload import Floor, Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
 
-TRANSFER = Function(name="transfer", argument=Kind.PAIR, result=Kind.VALUE)
+TRANSFER = Function(
+    name="transfer",
+    argument=Kind.PAIR,
+    result=Kind.VALUE,
+    writes=True,
+    may_be_refused=True,
+    keys=(0,),
+)
 
 
 def account(bank: int, index: int) -> str:

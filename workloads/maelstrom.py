@@ -8,7 +8,7 @@ from typing import ClassVar, Literal
 import msgspec
 
 from splitbrain.core.generator import Generator, Invocation
-from splitbrain.core.operation import ADD, COUNTER, LOG, READ, Function, Kind, Vocabulary
+from splitbrain.core.operation import ADD, BROADCAST, COUNTER, LOG, READ, Function, Kind, Vocabulary
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
@@ -88,7 +88,7 @@ class Broadcast(GSet):
     """Messages that must reach every node, and reads of those that a node has."""
 
     name = "broadcast"
-    vocabulary = Vocabulary.of(Function(name="broadcast", argument=Kind.VALUE), READ, keyed=False)
+    vocabulary = Vocabulary.of(BROADCAST, READ, keyed=False)
 
 
 class GCounter(GSet):

@@ -34,6 +34,7 @@ class Accounts(HistoryChecker):
     """Number of accounts in each bank."""
 
     name = "accounts"
+    relies_on_final_reads = True
     needs = frozenset({Need.HISTORY, Need.PHASES})
     functions = frozenset({"read", "transfer"})
 

@@ -35,6 +35,7 @@ class Cart(HistoryChecker):
     """Checker for carts. Compares the last read of each cart with what was added and removed."""
 
     name = "cart"
+    relies_on_final_reads = True
     needs = frozenset({Need.HISTORY, Need.PHASES})
     functions = frozenset({"read", "add", "remove"})
 

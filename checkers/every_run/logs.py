@@ -159,6 +159,7 @@ class Logs(Checker):
     """
 
     name = "logs"
+    relies_on_final_reads = False
     needs = frozenset({Need.LOGS})
 
     def __init__(

@@ -39,6 +39,7 @@ class Deletions(DataclassChecker):
     """Checker for registers with deletes. Judges each read by itself, key by key."""
 
     name = "deletions"
+    relies_on_final_reads = True
     needs = frozenset({Need.HISTORY})
 
     def check(self, evidence: Evidence) -> Verdict:

@@ -75,6 +75,7 @@ class Linearizable(Checker):
     """
 
     name = "linearizable"
+    relies_on_final_reads = False
     needs = frozenset({Need.HISTORY})
     functions = frozenset({"read", "write", "cas", "append", DELETE})
     """Those of the models of registers, as are the shapes."""

@@ -30,6 +30,7 @@ class LinearizableWrites(Checker):
     """
 
     name = "linearizable-writes"
+    relies_on_final_reads = False
     needs = frozenset({Need.HISTORY})
 
     def __init__(

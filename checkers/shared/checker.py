@@ -23,6 +23,7 @@ class UnsupportedHistoryError(ValueError):
 class DataclassChecker(Checker):
     """A checker whose parameters are its fields."""
 
+    relies_on_final_reads = False
     choices: ClassVar[Mapping[str, Sequence[str | None]]] = {}
     """The valid values of parameters, by name."""
 

@@ -123,6 +123,7 @@ class Limited(Checker):
     def __init__(self, checker: Checker, limits: Limits) -> None:
         self.checker, self.limits = adapted(checker), limits
         self.name, self.needs = self.checker.name, self.checker.needs
+        self.relies_on_final_reads = self.checker.relies_on_final_reads
 
     def parameters(self) -> Mapping[str, Value]:
         return self.checker.parameters()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from typing import Literal
 
 from splitbrain.core.errors import ContractError
 from splitbrain.core.value import Value, same
@@ -90,12 +91,78 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Function:
-    """One function of a vocabulary."""
+    """One function of a vocabulary, and what it means: `Function(name="order", writes=True)`.
+
+    One that declares nothing means what the built-in function of its name does, if there is one.
+    Raises: ContractError for declarations that do not fit together.
+    """
 
     name: str
     """The operation's `f`."""
     argument: Kind = Kind.NONE
     result: Kind = Kind.NONE
+    reads: bool = field(default=False, compare=False)
+    """Its answer shows what is stored."""
+    writes: bool = field(default=False, compare=False)
+    """It changes what is stored."""
+    takes: bool = field(default=False, compare=False)
+    """It takes something that may not be there, such as a job or a lock, so it may wait. This
+    implies `writes` and `may_be_refused`."""
+    may_be_refused: bool = field(default=False, compare=False)
+    """A healthy system may answer `Fail` or `Ok(applied=False)`, as to a compare-and-set."""
+    removes: bool = field(default=False, compare=False)
+    """The key may not exist afterwards. This implies `writes`."""
+    keys: Literal["key", "steps", "argument"] | tuple[str | int, ...] = field(
+        default="key", compare=False
+    )
+    """The keys that it touches besides the operation's own. "key": no others. "steps": the
+    argument is a transaction, a list of [f, key, value]. "argument": it is a list of keys, or a map
+    by key. A tuple such as `("from", "to")`: these fields or positions of the argument."""
+
+    def __post_init__(self) -> None:
+        if problem := self._problem():
+            raise ContractError(f"the function {self.name!r} {problem}")
+        if self.takes or self.removes:
+            object.__setattr__(self, "writes", True)
+        if self.takes:
+            object.__setattr__(self, "may_be_refused", True)
+
+    def _problem(self) -> str | None:
+        for flag in ("reads", "writes", "takes", "may_be_refused", "removes"):
+            if not isinstance(value := getattr(self, flag), bool):
+                return f"has {flag}={value!r}: use True or False"
+        if self.keys not in ("key", "steps", "argument") and not _are_fields(self.keys):
+            return (
+                f'has keys={self.keys!r}: use "key", "steps", "argument", '
+                'or a tuple of fields such as ("from", "to")'
+            )
+        has_effect = self.reads or self.writes or self.takes or self.removes
+        if not has_effect and (self.may_be_refused or self.keys != "key"):
+            return "neither reads nor writes: add reads=True or writes=True"
+        if self.argument is Kind.INTEGER and self.keys not in ("key", "argument"):
+            return f"has keys={self.keys!r}, but an integer as its argument: change one of them"
+        return None
+
+    @property
+    def is_declared(self) -> bool:
+        """Whether it says what it does."""
+        return self.reads or self.writes
+
+    @property
+    def only_reads(self) -> bool:
+        """Whether it reads and changes nothing."""
+        return self.reads and not self.writes
+
+    @property
+    def is_transaction(self) -> bool:
+        """Whether its argument is a list of steps."""
+        return self.keys == "steps"
+
+
+def _are_fields(keys: object) -> bool:
+    return isinstance(keys, tuple | list) and all(
+        isinstance(name, str) or (type(name) is int and name >= 0) for name in keys
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -143,31 +210,36 @@ class Vocabulary:
         return iter(self.functions.values())
 
 
-READ = Function(name="read", result=Kind.VALUE)
-WRITE = Function(name="write", argument=Kind.VALUE)
-CAS = Function(name="cas", argument=Kind.PAIR)
-APPEND = Function(name="append", argument=Kind.VALUE)
-DELETE = Function(name="delete")
-ADD = Function(name="add", argument=Kind.VALUE)
-REMOVE = Function(name="remove", argument=Kind.VALUE)
-TXN = Function(name="txn", argument=Kind.LIST, result=Kind.LIST)
+READ = Function(name="read", result=Kind.VALUE, reads=True)
+WRITE = Function(name="write", argument=Kind.VALUE, writes=True)
+CAS = Function(name="cas", argument=Kind.PAIR, reads=True, writes=True, may_be_refused=True)
+APPEND = Function(name="append", argument=Kind.VALUE, writes=True)
+DELETE = Function(name="delete", removes=True, may_be_refused=True)
+ADD = Function(name="add", argument=Kind.VALUE, writes=True)
+REMOVE = Function(name="remove", argument=Kind.VALUE, writes=True, may_be_refused=True)
+TXN = Function(
+    name="txn", argument=Kind.LIST, result=Kind.LIST, reads=True, writes=True, keys="steps"
+)
 
-INCREMENT = Function(name="increment", argument=Kind.VALUE)
-DECREMENT = Function(name="decrement", argument=Kind.VALUE)
-TRANSFER = Function(name="transfer", argument=Kind.VALUE, result=Kind.VALUE)
-GENERATE = Function(name="generate", result=Kind.VALUE)
-ENQUEUE = Function(name="enqueue", argument=Kind.VALUE)
-DEQUEUE = Function(name="dequeue", result=Kind.VALUE)
-DRAIN = Function(name="drain", result=Kind.LIST)
-SEND = Function(name="send", argument=Kind.VALUE, result=Kind.VALUE)
-POLL = Function(name="poll", argument=Kind.VALUE, result=Kind.LIST)
-ACQUIRE = Function(name="acquire", result=Kind.VALUE)
-RELEASE = Function(name="release")
+INCREMENT = Function(name="increment", argument=Kind.VALUE, writes=True)
+DECREMENT = Function(name="decrement", argument=Kind.VALUE, writes=True, may_be_refused=True)
+TRANSFER = Function(
+    name="transfer", argument=Kind.VALUE, result=Kind.VALUE, writes=True, may_be_refused=True
+)
+GENERATE = Function(name="generate", result=Kind.VALUE, writes=True)
+ENQUEUE = Function(name="enqueue", argument=Kind.VALUE, writes=True)
+DEQUEUE = Function(name="dequeue", result=Kind.VALUE, reads=True, takes=True)
+DRAIN = Function(name="drain", result=Kind.LIST, reads=True, writes=True)
+SEND = Function(name="send", argument=Kind.VALUE, result=Kind.VALUE, writes=True)
+POLL = Function(name="poll", argument=Kind.VALUE, result=Kind.LIST, reads=True)
+ACQUIRE = Function(name="acquire", result=Kind.VALUE, takes=True)
+RELEASE = Function(name="release", writes=True, may_be_refused=True)
 
-PUBLISH = Function(name="publish", argument=Kind.VALUE)
-SUBSCRIBE = Function(name="subscribe")
-UNSUBSCRIBE = Function(name="unsubscribe")
-SUBSCRIBERS = Function(name="subscribers", result=Kind.LIST)
+PUBLISH = Function(name="publish", argument=Kind.VALUE, writes=True)
+BROADCAST = Function(name="broadcast", argument=Kind.VALUE, writes=True)
+SUBSCRIBE = Function(name="subscribe", writes=True, may_be_refused=True)
+UNSUBSCRIBE = Function(name="unsubscribe", writes=True, may_be_refused=True)
+SUBSCRIBERS = Function(name="subscribers", result=Kind.LIST, reads=True)
 
 REGISTER = Vocabulary.of(READ, WRITE, CAS)
 """Registers, one per key: read, write, and compare-and-set with the argument [old, new]."""
@@ -223,10 +295,12 @@ the last ones, or start at the offset given as argument.
 """
 
 WATCHES = Vocabulary.of(
-    Function(name="update", argument=Kind.LIST, result=Kind.LIST),
-    Function(name="compact", argument=Kind.INTEGER, result=Kind.INTEGER),
-    Function(name="watch", argument=Kind.VALUE, result=Kind.VALUE),
-    Function(name="receive", argument=Kind.VALUE, result=Kind.LIST),
+    Function(name="update", argument=Kind.LIST, result=Kind.LIST, writes=True),
+    Function(
+        name="compact", argument=Kind.INTEGER, result=Kind.INTEGER, writes=True, may_be_refused=True
+    ),
+    Function(name="watch", argument=Kind.VALUE, result=Kind.VALUE, reads=True, may_be_refused=True),
+    Function(name="receive", argument=Kind.VALUE, result=Kind.LIST, reads=True),
 )
 """Numbered items in a store with revisions, one collection per key, as in etcd.
 
@@ -241,8 +315,8 @@ is true.
 """
 
 LEASES = Vocabulary.of(
-    Function(name="lease", argument=Kind.PAIR, result=Kind.VALUE),
-    Function(name="leased", result=Kind.LIST),
+    Function(name="lease", argument=Kind.PAIR, result=Kind.VALUE, writes=True),
+    Function(name="leased", result=Kind.LIST, reads=True),
 )
 """Items that end with their lease or session, one collection per key.
 
@@ -266,13 +340,23 @@ value. `subscribers` returns the subscribers of a topic.
 """
 
 MEMBERSHIP = Vocabulary.of(
-    Function(name="view", result=Kind.VALUE),
-    Function(name="update", argument=Kind.VALUE),
-    Function(name="leave"),
-    Function(name="join"),
+    Function(name="view", result=Kind.VALUE, reads=True),
+    Function(name="update", argument=Kind.VALUE, writes=True),
+    Function(name="leave", writes=True, may_be_refused=True),
+    Function(name="join", writes=True, may_be_refused=True),
 )
 """Operations on a member of a cluster; the key names the member.
 
 `view` returns the members that it knows and their states, `update` changes its metadata, and after
 `leave` it is no member until it is asked to `join` again.
 """
+
+BUILT_IN: Mapping[str, Function] = {
+    function.name: function
+    for functions in (
+        *(KEYED_STORE, STORE, TRANSACTIONS, COUNTER, BANK, IDS, QUEUE, LOG),
+        *(MEMBERSHIP, WATCHES, LEASES, LOCKS, PUBSUB, Vocabulary.of(BROADCAST)),
+    )
+    for function in functions
+}
+"""What a name means where nothing else is declared, as in history files and older runs."""

@@ -262,6 +262,9 @@ class Checker(Plugin):
     needs: Annotated[Collection[Need], STRICT] = frozenset({Need.HISTORY})
     """The kinds of evidence that it reads. If one is missing, the verdict is unknown and names it.
     Default: the history."""
+    relies_on_final_reads: bool | None = None
+    """Whether it calls data lost or wrong because of the final reads, and is quick enough to be
+    asked while the nodes are still up, so that these reads can be repeated. None: not declared."""
 
     @method(required=True, duration=Duration.WHILE_COMPUTING, may_raise=True, accepts=object)
     def check(self, evidence: Evidence) -> Verdict:

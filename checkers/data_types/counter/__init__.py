@@ -76,6 +76,7 @@ class Counter(HistoryChecker):
     """"linearizable", or "eventual" if reads may lag and only the last ones must be right."""
 
     name = "counter"
+    relies_on_final_reads = True
     functions = frozenset({"read", FINAL_READ, *INCREASES, *DECREASES, "fail", "stop"})
     """An actor that fails or is stopped keeps its count if it is persistent."""
     shapes: ClassVar = {

@@ -52,6 +52,7 @@ class Log(HistoryChecker):
     and of aborted transactions."""
 
     name = "log"
+    relies_on_final_reads = True
     functions = frozenset({"send", "poll", COMMITTED})
     choices: ClassVar = {
         "offset_reset": (None, EARLIEST, LATEST),

@@ -29,6 +29,7 @@ from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.evidence import ADDED_OPERATIONS, OLD_DATA, OWN_READ, PLAN_WARNINGS, Evidence
 from splitbrain.core.fault import BRANCH, After, At, DrawContext, Fault, Schedule
 from splitbrain.core.guarantee import FACT, UNPROMISED
+from splitbrain.core.meanings import declaration_facts
 from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implemented
@@ -247,7 +248,7 @@ def _plan_facts(
     values: sizes.ValueSettings | None,
     added: Collection[str],
 ) -> Mapping[str, Value]:
-    facts: dict[str, Value] = {}
+    facts = {**declaration_facts(workload.vocabulary)}
     if added:
         facts[ADDED_OPERATIONS] = [*added]
     if values is not None:

@@ -1,0 +1,157 @@
+"""What the operations of a run mean: whether they read or write, and which keys they touch.
+
+A history has only names. Their meaning comes from the first of these that knows the name: what the
+workload declared, which a run stores as a fact; the built-in function of that name; the workload's
+`final_read`, which reads. Any other operation may do anything, so nothing is concluded from it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from splitbrain.core.evidence import OWN_READ
+from splitbrain.core.operation import BUILT_IN, Function
+from splitbrain.core.value import Value, from_canonical
+
+if TYPE_CHECKING:
+    from splitbrain.core.columns import Booleans, TransactionColumn
+    from splitbrain.core.history import History
+
+FUNCTIONS = "declared_functions"
+"""The name of the fact with a workload's declarations, where they differ from the built-in ones."""
+READING_STEPS = ("r", "read")
+"""The steps of a transaction that read. All others write."""
+_READ_ONLY, _WRITING = "read-only ", "writing "
+
+
+class _Undeclared(Function):
+    """A function of which nothing is known."""
+
+    @property
+    def is_declared(self) -> bool:
+        return False
+
+
+class Meanings:
+    """The function for each name, and for each kind of operation.
+
+    A kind is the name of a function, except that transactions are "read-only" or "writing".
+    """
+
+    def __init__(self, functions: Iterable[Function] = (), final_read: str = "read") -> None:
+        self._functions = {
+            final_read: Function(name=final_read, reads=True),
+            **BUILT_IN,
+            **{function.name: function for function in functions if function.is_declared},
+        }
+        for function in [item for item in self._functions.values() if item.is_transaction]:
+            read_only = replace(function, reads=True, writes=False, takes=False, removes=False)
+            self._functions[_READ_ONLY + function.name] = read_only
+            self._functions[_WRITING + function.name] = replace(function, writes=True)
+
+    @classmethod
+    def of(cls, facts: Mapping[str, Value]) -> Meanings:
+        """Return the meanings in a run with these facts."""
+        declared = msgspec.convert(facts.get(FUNCTIONS, []), list[Function])
+        return cls(declared, str(facts.get(OWN_READ, "read")))
+
+    def __getitem__(self, kind: str) -> Function:
+        """Return the function of a name or kind; an undeclared one may do anything."""
+        function = self._functions.get(kind)
+        if function is None:
+            function = self._functions[kind] = _Undeclared(name=kind, takes=True, removes=True)
+        return function
+
+    def kind(self, f: str, argument: Value) -> str:
+        """Return the name of an operation; for a transaction, also whether it writes."""
+        if not self[f].is_transaction:
+            return f
+        writes = any(step[0] not in READING_STEPS for step in _steps(argument))
+        return (_WRITING if writes else _READ_ONLY) + f
+
+    def keys(self, f: str, key: Value, argument: Value) -> Sequence[Value]:
+        """Return the keys that an operation touches: its own, and those in its argument."""
+        where = self[f].keys
+        if where == "key":
+            return () if key is None else (key,)
+        if where == "steps":
+            others = [step[1] for step in _steps(argument) if len(step) > 1]
+        elif where == "argument":
+            others = [*argument] if isinstance(argument, list | dict) else [argument]
+        else:
+            others = [_field(argument, name) for name in where]
+        return _distinct([key, *others])
+
+    def written_keys(self, f: str, key: Value, argument: Value) -> Sequence[Value]:
+        """Return the keys that an operation may change."""
+        function = self[f]
+        if function.is_transaction:
+            writes: list[Value] = [s for s in _steps(argument) if s[0] not in READING_STEPS]
+            return self.keys(f, key, writes) if writes else ()
+        return self.keys(f, key, argument) if function.writes else ()
+
+    def kinds(self, history: History) -> Mapping[str, Booleans]:
+        """Return the mask of the operations of each kind."""
+        kinds = {f: history.is_f(f) for f in sorted(history.functions)}
+        for f in [f for f in kinds if self[f].is_transaction]:
+            rows = kinds.pop(f)
+            writes = self._writing(history, f)
+            kinds |= {_READ_ONLY + f: rows & ~writes, _WRITING + f: rows & writes}
+        return kinds
+
+    def rows(self, history: History, matches: Callable[[Function], bool]) -> Booleans:
+        """Return the mask of the operations whose kind has a matching function."""
+        import numpy as np  # noqa: PLC0415 - heavy, and clients do not need it
+
+        found = np.zeros(len(history), np.bool_)
+        for kind, rows in self.kinds(history).items():
+            if matches(self[kind]):
+                found |= rows
+        return found
+
+    def _writing(self, history: History, f: str) -> Booleans:
+        import numpy as np  # noqa: PLC0415
+
+        from splitbrain.core.columns import TransactionColumn  # noqa: PLC0415
+
+        column, writes = history.argument, np.zeros(len(history), np.bool_)
+        if isinstance(column, TransactionColumn):
+            row_of_step = np.repeat(np.arange(len(column)), column.count)
+            writes[row_of_step[writing_steps(column)]] = True
+        else:
+            for row in np.flatnonzero(history.is_f(f)).tolist():
+                writes[row] = self.kind(f, column.value(row)) == _WRITING + f
+        return writes
+
+
+def writing_steps(column: TransactionColumn) -> Booleans:
+    """Return for each step of the transactions, in order, whether it writes."""
+    import numpy as np  # noqa: PLC0415
+
+    writes = [from_canonical(name) not in READING_STEPS for name in column.f.dictionary]
+    return np.array(writes, np.bool_)[column.f.items[column.indexes()]]
+
+
+def declaration_facts(functions: Iterable[Function]) -> Mapping[str, Value]:
+    """Return the facts from which `Meanings.of` gets these declarations back."""
+    own = [item for item in functions if item.is_declared and item is not BUILT_IN.get(item.name)]
+    return {FUNCTIONS: msgspec.json.decode(msgspec.json.encode(own))} if own else {}
+
+
+def _steps(argument: Value) -> list[list[Value]]:
+    steps = argument if isinstance(argument, list) else []
+    return [step for step in steps if isinstance(step, list) and step]
+
+
+def _field(argument: Value, name: str | int) -> Value:
+    if isinstance(name, str):
+        return argument.get(name) if isinstance(argument, dict) else None
+    return argument[name] if isinstance(argument, list) and name < len(argument) else None
+
+
+def _distinct(keys: Iterable[Value]) -> Sequence[Value]:
+    return tuple({repr(key): key for key in keys if key is not None}.values())
