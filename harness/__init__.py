@@ -25,7 +25,7 @@ _PUBLIC = {
         "ResolvedFault Schedule When",
         "splitbrain.core.guarantee": "Guarantee",
         "splitbrain.core.history": "History",
-        "splitbrain.core.operation": "Operation Outcome Vocabulary",
+        "splitbrain.core.operation": "Function Operation Outcome Vocabulary",
         "splitbrain.core.replica": "Replica",
         "splitbrain.core.roles": "Role",
         "splitbrain.core.system": "DaemonSpec LogLines System",
@@ -87,6 +87,7 @@ __all__ = [
     "FaultState",
     "FileCorruption",
     "Floor",
+    "Function",
     "Guarantee",
     "HTTPConnection",
     "HarnessError",
@@ -182,7 +183,7 @@ if TYPE_CHECKING:
     from splitbrain.core.host import Host, Topology
     from splitbrain.core.journal import FaultEvent, FaultState
     from splitbrain.core.nemesis import Nemesis, Proof
-    from splitbrain.core.operation import Operation, Outcome, Vocabulary
+    from splitbrain.core.operation import Function, Operation, Outcome, Vocabulary
     from splitbrain.core.plugin import override
     from splitbrain.core.randomness import Keyed
     from splitbrain.core.replica import Replica

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 import msgspec
 
 from splitbrain.core.generator import Context, Event, Generator, Invocation
-from splitbrain.core.operation import TXN
+from splitbrain.core.meanings import (
+    BUILT_IN_MEANINGS,
+    Meanings,
+)
 from splitbrain.core.plugin import derived
 from splitbrain.core.run import PlannedOperation
 from splitbrain.core.value import Value
@@ -85,6 +88,7 @@ class Renamed(Wrapper, frozen=True):
     """The operations of another generator with new keys; it sees events with the original keys."""
 
     names: Names
+    meanings: Meanings = BUILT_IN_MEANINGS
 
     def step(self, context: Context) -> Step:
         step, generator = self.generator.step(context)
@@ -92,19 +96,26 @@ class Renamed(Wrapper, frozen=True):
             return None, DONE
         if type(step) is Invocation:
             new = self.names.new
-            argument = _changed(step.f, step.argument, new)
+            argument = self.meanings.with_keys(step.f, step.argument, new)
             step = Invocation(step.f, new(step.key), argument, step.at_ns)
-        return step, Renamed(generator, self.names)
+        return step, Renamed(generator, self.names, self.meanings)
 
     def update(self, context: Context, event: Event) -> Generator:
         old = self.names.old
         original = msgspec.structs.replace(
             event,
             key=old(event.key),
-            argument=_changed(event.f, event.argument, old),
-            result=_changed(event.f, event.result, old),
+            argument=self.meanings.with_keys(event.f, event.argument, old),
+            result=self._old_result(event),
         )
         return super().update(context, original)
+
+    def _old_result(self, event: Event) -> Value:
+        """Return a result with the original keys, if it consists of steps or is a map by key."""
+        where = self.meanings[event.f].keys
+        if where == "steps" or (where == "argument" and isinstance(event.result, dict)):
+            return self.meanings.with_keys(event.f, event.result, self.names.old)
+        return event.result
 
 
 @dataclass
@@ -122,8 +133,8 @@ class NewKeys(Derived):
     def main(self, load: Load) -> Generator:
         main = self.original.main(self._own(load))
         if isinstance(main, TimeLimit):  # it stays outermost, where overtime removes it
-            return msgspec.structs.replace(main, generator=Renamed(main.generator, self.names))
-        return Renamed(main, self.names)
+            return msgspec.structs.replace(main, generator=self._renamed(main.generator))
+        return Renamed(main, self.names, Meanings(self.vocabulary))
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         old_keys = [self.names.old(key) for key in keys]
@@ -133,11 +144,5 @@ class NewKeys(Derived):
         return replace(load, first_unique=load.first_unique + self.names.first * VALUES_PER_KEY)
 
     def _renamed(self, generator: Generator | None) -> Generator | None:
-        return None if generator is None else Renamed(generator, self.names)
-
-
-def _changed(f: str, micro: Value, change: Callable[[Value], Value]) -> Value:
-    """Rename the keys inside a transaction; other operations have their key in a separate field."""
-    if f != TXN.name or not isinstance(micro, list):
-        return micro
-    return [[item[0], change(item[1]), *item[2:]] for item in micro if isinstance(item, list)]
+        meanings = Meanings(self.vocabulary)
+        return None if generator is None else Renamed(generator, self.names, meanings)

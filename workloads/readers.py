@@ -8,7 +8,11 @@ from dataclasses import dataclass, replace
 from msgspec import structs
 
 from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
-from splitbrain.core.operation import READ, TXN, Outcome, Vocabulary
+from splitbrain.core.meanings import (
+    Meanings,
+    is_own,
+)
+from splitbrain.core.operation import READ, Function, Outcome, Vocabulary
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
@@ -21,12 +25,14 @@ READER_HZ = 25.0
 OLD_EVERY = 8
 """One of so many reads is of any key so far."""
 _RECENT, _MOST_KEYS = 32, 4096
-_READS = (READ.name, "leased")
+_REPEATABLE = (READ.name, "leased")
+"""The other built-in reads belong to a session, as `poll` does, or show no stored data."""
 
 
 def reader_count(plan: Plan, vocabulary: Vocabulary, nodes: int) -> int:
     """Return how many workers, the last ones, only read: one a node, if that leaves it a writer."""
-    can_read = any(f in vocabulary for f in (*_READS, TXN.name))
+    meanings = Meanings(vocabulary)
+    can_read = any(_is_for_readers(meanings[f]) for f in vocabulary.functions)
     return nodes if plan.reader_timeout_s and can_read and plan.concurrency >= 2 * nodes else 0
 
 
@@ -49,6 +55,7 @@ class Readers(Wrapper, frozen=True):
     writers: int
     pause_ns: int
     rng: Keyed
+    meanings: Meanings
     due_ns: Mapping[int, int] = {}
     busy: frozenset[int] = frozenset()
     read: Invocation | None = None
@@ -59,7 +66,7 @@ class Readers(Wrapper, frozen=True):
         now, worker, read = context.time_ns, context.worker, self.read
         if worker < self.writers:
             step, generator = self.generator.step(self._inside(context))
-            if type(step) is Invocation and _only_reads(step):
+            if type(step) is Invocation and _only_reads(step, self.meanings):
                 read = step
             after = structs.replace(self, generator=generator, read=read)
             return step, DONE if step is None else after
@@ -68,6 +75,8 @@ class Readers(Wrapper, frozen=True):
         key, rng = read.key, self.rng.child(worker, now)
         if self.keys:
             key = self.key if rng.integer(OLD_EVERY) else rng.choice(self.keys, 1)
+        if key is None and is_own(self.meanings[read.f]):  # the last change had no key of its own
+            key = read.key
         due_ns = {**self.due_ns, worker: now + rng.integer(2 * self.pause_ns, 2)}
         after = structs.replace(self, due_ns=due_ns, busy=self.busy | {worker})
         return Invocation(read.f, key, read.argument), after
@@ -76,7 +85,7 @@ class Readers(Wrapper, frozen=True):
         if event.worker >= self.writers:
             return structs.replace(self, busy=self.busy - {event.worker})
         key, keys = self.key, self.keys
-        if event.outcome is Outcome.OK and event.applied and not _only_reads(event):
+        if event.outcome is Outcome.OK and event.applied and not _only_reads(event, self.meanings):
             key = event.key
             if key not in keys[-_RECENT:]:
                 keys = (*(keys if len(keys) < _MOST_KEYS else keys[::2]), key)
@@ -88,10 +97,20 @@ class Readers(Wrapper, frozen=True):
         return structs.replace(context, workers=self.writers, in_flight=in_flight)
 
 
-def _only_reads(item: Invocation | Event) -> bool:
-    if item.f == TXN.name and isinstance(item.argument, list):
-        return all(isinstance(micro, list) and micro[0] == "r" for micro in item.argument)
-    return item.f in _READS
+def _is_for_readers(function: Function) -> bool:
+    """Return whether any client may repeat a function's reads, also on another key."""
+    if function.is_transaction:
+        return function.reads
+    if is_own(function):
+        return function.only_reads and function.keys == "key"
+    return function.name in _REPEATABLE
+
+
+def _only_reads(item: Invocation | Event, meanings: Meanings) -> bool:
+    function, steps = meanings[item.f], item.argument
+    if not function.is_transaction:
+        return _is_for_readers(function)
+    return isinstance(steps, list) and all(isinstance(it, list) and it[0] == "r" for it in steps)
 
 
 @dataclass
@@ -106,7 +125,7 @@ class WithReaders(Derived):
     def main(self, load: Load) -> Generator:
         writers = load.concurrency - self.readers
         hz = min(READER_HZ, load.rate_hz / writers) if load.rate_hz else READER_HZ
-        rest = writers, int(1e9 / hz), Keyed.of(load.seed, "readers")
+        rest = writers, int(1e9 / hz), Keyed.of(load.seed, "readers"), Meanings(self.vocabulary)
         main = self.original.main(replace(load, concurrency=writers))
         if isinstance(main, TimeLimit):  # it stays outermost, where overtime removes it
             return structs.replace(main, generator=Readers(main.generator, *rest))

@@ -11,11 +11,9 @@ from splitbrain.core.evidence import ADDED_OPERATIONS, Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.gaps import GapKind
 from splitbrain.core.history import FAIL_CODE, OK_CODE, History
+from splitbrain.core.meanings import Meanings
 from splitbrain.core.rules import Rule
 from splitbrain.core.system import recovery_bound_s
-
-CONDITIONAL = frozenset({"cas", "acquire", "release", "dequeue", "transfer"})
-"""A healthy system refuses these whenever their condition does not hold."""
 
 
 def failing_operations(
@@ -29,13 +27,15 @@ def failing_operations(
         rule = Rule.FAILING_OPERATION
         return tried >= rule["tried"] and succeeded < min(rule["enough"], rule["share"] * tried)
 
+    meanings = Meanings.of(evidence.facts)
     added = evidence.facts.get(ADDED_OPERATIONS)
     for f in sorted(history.functions):
         # Added ones are few, and the workload is a whole test without them.
         is_added = isinstance(added, list | tuple) and f in added
         failing = GapKind.HINDERED_OPERATION if is_added else GapKind.FAILING_OPERATION
         every = history.is_f(f)
-        rows = every & load & ~((history.outcome == FAIL_CODE) & (f in CONDITIONAL))
+        has_condition = meanings[f].is_declared and meanings[f].may_be_refused
+        rows = every & load & ~((history.outcome == FAIL_CODE) & has_condition)
         if not (ok & every).any():
             yield failing, f"no {f} ever succeeded", every
         elif is_rare(rows):

@@ -4,7 +4,7 @@ A key is read back if a read of it began after all of its acknowledged writes ha
 could have been stale if it began after any of them had ended. Whether these reads returned the
 right values is for the workload's checkers to say.
 
-Operations are understood by their names, so a history with any other name has no figures. A read
+A history has no figures if an operation is undeclared, or takes out what was written. A read
 may also cover other keys than its own, as a scan does. So a load counts as one that does not read
 its writes only if its reads have returned no data either.
 """
@@ -17,16 +17,23 @@ import numpy as np
 
 from splitbrain.checkers.registers.linearizability.clusters import key_numbers
 from splitbrain.checkers.shared.phrases import shown
-from splitbrain.core.columns import Booleans, Column, Integers, TransactionColumn
+from splitbrain.core.columns import Booleans, Column, Integers, TransactionColumn, build
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import OK_CODE, OPEN, History
+from splitbrain.core.meanings import (
+    READING_STEPS,
+    Meanings,
+    is_own,
+    writing_steps,
+)
+from splitbrain.core.operation import IDS, MEMBERSHIP, PUBSUB, QUEUE, Function
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Verdict
-from splitbrain.service.kinds import MICRO_READS
 
-_WRITES = frozenset({"write", "cas", "append", "delete", "add", "remove", "increment", "decrement"})
-_MICRO_WRITES = ("w", "write", "append")
+_NOT_READ_BACK = (IDS, MEMBERSHIP, PUBSUB, QUEUE)
+"""What these write does not stay under its key for a read to find."""
+_KNOWN_STEPS = (*READING_STEPS, "w", "write", "append")
 _CHECKERS_OF_READS = frozenset(
     {
         *("linearizable", "sequential", "causal", "regular", "staleness", "deletions"),
@@ -39,7 +46,7 @@ _CHECKERS_OF_READS = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Accesses:
-    """The uses of keys: one for each operation, or for each step of a transaction."""
+    """The uses of keys: one for each key of an operation, or for each step of a transaction."""
 
     row: Integers | slice
     """Their rows in the history."""
@@ -57,7 +64,7 @@ def with_read_back(
 
     load: the operations of the main phase. during: those that ran while a fault was active.
     """
-    used = _accesses(history)
+    used = _accesses(history, Meanings.of(evidence.facts))
     if used is None or not used.is_write.any():
         return verdict
     keys, key_count = key_numbers(used.key)
@@ -77,7 +84,7 @@ def with_read_back(
         could_be_stale = (starts > first_end[read]) & during[used.row][used.is_read]
         figures["reads_of_writes_during_faults"] = int(could_be_stale.sum())
     verdict = replace(verdict, stats={**verdict.stats, **figures})
-    why = _why_unread(history, used, is_written[keys], load, evidence.facts.get("initial"))
+    why = _why_unread(history, used, is_written[keys], load, evidence)
     if why is None:
         return verdict
     checkers = evidence.expected.checkers if evidence.expected else ()
@@ -85,31 +92,47 @@ def with_read_back(
     return (Rule.UNREAD_WRITES if needs_reads else Rule.UNCONFIRMED_WRITES).apply(verdict, why)
 
 
-def _accesses(history: History) -> _Accesses | None:
+def _accesses(history: History, meanings: Meanings) -> _Accesses | None:
     """Return the reads and writes of a history; None if it has other operations."""
-    ok, asked, functions = history.outcome == OK_CODE, history.argument, history.functions
-    if functions == ("txn",) and isinstance(asked, TransactionColumn):
-        names = [from_canonical(name) for name in asked.f.dictionary]
-        if any(name not in (*MICRO_READS, *_MICRO_WRITES) for name in names):
-            return None
-        rows, steps = np.repeat(np.arange(len(history)), asked.count), asked.indexes()
-        reads = np.array([name in MICRO_READS for name in names], np.bool_)[asked.f.items[steps]]
-        done = history.took_effect[rows]
-        key = asked.key.take(steps)
-        return _Accesses(row=rows, key=key, is_read=reads & done, is_write=~reads & done)
-    if not {*functions} <= {"read", *_WRITES}:
+    functions = [meanings[f] for f in history.functions]
+    if not all(map(_is_countable, functions)):
         return None
-    reads = history.is_f("read")
-    return _Accesses(
-        row=slice(None),
-        key=history.key,
-        is_read=ok & (reads | history.is_f("cas")),
-        is_write=history.took_effect & ~reads,
-    )
+    if any(function.is_transaction for function in functions):
+        return _of_steps(history) if all(item.is_transaction for item in functions) else None
+    is_read = meanings.rows(history, lambda it: it.reads) & (history.outcome == OK_CODE)
+    is_write = meanings.rows(history, lambda it: it.writes) & history.took_effect
+    if all(function.keys == "key" for function in functions):
+        return _Accesses(row=slice(None), key=history.key, is_read=is_read, is_write=is_write)
+    keys = [meanings.keys(one.f, one.key, one.argument) or (None,) for one in history]
+    rows = np.repeat(np.arange(len(history)), [len(own) for own in keys])
+    column = build([key for own in keys for key in own])
+    return _Accesses(row=rows, key=column, is_read=is_read[rows], is_write=is_write[rows])
+
+
+def _is_countable(function: Function) -> bool:
+    if not function.is_declared or function.takes:
+        return False
+    return is_own(function) or not any(function.name in names for names in _NOT_READ_BACK)
+
+
+def _of_steps(history: History) -> _Accesses | None:
+    asked = history.argument
+    if not isinstance(asked, TransactionColumn):
+        return None
+    if any(from_canonical(name) not in _KNOWN_STEPS for name in asked.f.dictionary):
+        return None
+    rows = np.repeat(np.arange(len(history)), asked.count)
+    writes, done = writing_steps(asked), history.took_effect[rows]
+    key = asked.key.take(asked.indexes())
+    return _Accesses(row=rows, key=key, is_read=~writes & done, is_write=writes & done)
 
 
 def _why_unread(
-    history: History, used: _Accesses, is_on_written_key: Booleans, load: Booleans, initial: Value
+    history: History,
+    used: _Accesses,
+    is_on_written_key: Booleans,
+    load: Booleans,
+    evidence: Evidence,
 ) -> str | None:
     """Return a line if no read can have seen a write; None if one can, or there are too few."""
     least = Rule.UNREAD_WRITES["operations"]
@@ -119,7 +142,8 @@ def _why_unread(
     if used.is_write.sum() < least or (reads & is_on_written_key).any():
         return None
     rows = np.arange(len(history))[used.row]
-    if any(_has_data(history, int(row), initial) for row in rows[reads]):
+    meanings, initial = Meanings.of(evidence.facts), evidence.facts.get("initial")
+    if any(_has_data(history, int(row), meanings, initial) for row in rows[reads]):
         return None
     written = shown(used.key.value(int(used.is_write.argmax())))
     if reads.any():
@@ -135,10 +159,10 @@ def _why_unread(
     return f"no write was ever read, so a lost one cannot show: read keys such as {written}"
 
 
-def _has_data(history: History, row: int, initial: Value) -> bool:
+def _has_data(history: History, row: int, meanings: Meanings, initial: Value) -> bool:
     """Return whether a read returned more than an unused key has."""
     values = [result := history.result.value(row)]
-    if history.f.value(row) == "txn" and isinstance(result, list):
+    if meanings[str(history.f.value(row))].is_transaction and isinstance(result, list):
         steps = (step for step in result if isinstance(step, list) and step)
-        values = [step[-1] for step in steps if step[0] in MICRO_READS]
+        values = [step[-1] for step in steps if step[0] in READING_STEPS]
     return any(value and value != initial for value in values)

@@ -10,14 +10,20 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from splitbrain.core.client import ABSENT, READS
+from splitbrain.core.client import ABSENT
 from splitbrain.core.history import OK_CODE, History
+from splitbrain.core.meanings import (
+    BUILT_IN_MEANINGS,
+    Meanings,
+)
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Anomaly
 
 
-def total_losses(history: History, from_ns: int) -> Iterator[Anomaly]:
+def total_losses(
+    history: History, from_ns: int, meanings: Meanings = BUILT_IN_MEANINGS
+) -> Iterator[Anomaly]:
     """Yield an anomaly for each key that every node has called absent since its last success.
 
     from_ns: before it a node may only lag, so its answer does not count.
@@ -33,7 +39,7 @@ def total_losses(history: History, from_ns: int) -> Iterator[Anomaly]:
         after_ns = max(from_ns, own.end_ns.items[is_ok].max(initial=from_ns))
         late = own.take(own.start_ns >= after_ns)
         answers = {one.node: one for one in late if (one.error or "").startswith(ABSENT)}
-        write = next(filter(_writes, own.take(own.took_effect)), None)
+        write = next((one for one in own.take(own.took_effect) if _writes(one, meanings)), None)
         if write is not None and len(answers) == len(np.unique(history.node.items)):
             what = "the data" if key is None else f"the key {canonical(key)}"
             yield Anomaly(
@@ -46,7 +52,8 @@ def total_losses(history: History, from_ns: int) -> Iterator[Anomaly]:
             )
 
 
-def _writes(operation: Operation) -> bool:
-    if operation.f == "txn" and isinstance(operation.argument, list):
-        return any(isinstance(step, list) and step[:1] != ["r"] for step in operation.argument)
-    return operation.f not in READS
+def _writes(operation: Operation, meanings: Meanings) -> bool:
+    if meanings[operation.f].is_declared:
+        return meanings.stores(operation.f, operation.argument)
+    # Its success shows that the key existed. In streams, `fetch` succeeds without that.
+    return operation.f != "fetch"

@@ -18,6 +18,9 @@ from splitbrain.checkers.shared.effects import Effects
 from splitbrain.checkers.shared.findings import MINIMUM_OK
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.history import History
+from splitbrain.core.meanings import (
+    READING_STEPS,
+)
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly, Checker, Status
@@ -210,7 +213,7 @@ def _changes(item: Operation) -> Iterator[Change]:
 
 
 def _is_read(f: Value) -> bool:
-    return f in ("r", "read")
+    return f in READING_STEPS
 
 
 def _micro_operations(value: Value) -> Iterator[tuple[Value, Value, Value]]:

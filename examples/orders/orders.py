@@ -23,6 +23,7 @@ class Client(sb.ConnectedClient[Shop]):
 class Checkout(sb.Workload):
     """Customers send each order again, with the same token, until it is confirmed."""
 
+    vocabulary = sb.Vocabulary.of(sb.Function(name="order", writes=True), "audit")
     final_read = "audit"
 
     async def process(self, client: sb.Process) -> None:

@@ -94,6 +94,29 @@ class Meanings:
             return self.keys(f, key, writes) if writes else ()
         return self.keys(f, key, argument) if function.writes else ()
 
+    def with_keys(self, f: str, argument: Value, change: Callable[[Value], Value]) -> Value:
+        """Return an argument with each key in it changed."""
+        where = self[f].keys
+        if where == "key":
+            return argument
+        if where == "steps":
+            if not isinstance(argument, list):
+                return argument
+            return [[step[0], *map(change, step[1:2]), *step[2:]] for step in _steps(argument)]
+        if where == "argument":
+            if isinstance(argument, dict):
+                return {str(change(key)): value for key, value in argument.items()}
+            return [*map(change, argument)] if isinstance(argument, list) else change(argument)
+        return _with_fields(argument, where, change)
+
+    def stores(self, f: str, argument: Value) -> bool:
+        """Return whether an operation is known to leave something behind that could be lost.
+
+        One that returns data and is given none, such as `drain`, only takes data out.
+        """
+        function = self[self.kind(f, argument)]
+        return function.writes and not function.takes and not (function.reads and argument is None)
+
     def kinds(self, history: History) -> Mapping[str, Booleans]:
         """Return the mask of the operations of each kind."""
         kinds = {f: history.is_f(f) for f in sorted(history.functions)}
@@ -128,6 +151,15 @@ class Meanings:
         return writes
 
 
+BUILT_IN_MEANINGS = Meanings()
+"""Those of a workload that declares nothing."""
+
+
+def is_own(function: Function) -> bool:
+    """Return whether a function has its meaning from a workload, not from a built-in name."""
+    return function.is_declared and function is not BUILT_IN.get(function.name)
+
+
 def writing_steps(column: TransactionColumn) -> Booleans:
     """Return for each step of the transactions, in order, whether it writes."""
     import numpy as np  # noqa: PLC0415
@@ -138,7 +170,7 @@ def writing_steps(column: TransactionColumn) -> Booleans:
 
 def declaration_facts(functions: Iterable[Function]) -> Mapping[str, Value]:
     """Return the facts from which `Meanings.of` gets these declarations back."""
-    own = [item for item in functions if item.is_declared and item is not BUILT_IN.get(item.name)]
+    own = [item for item in functions if is_own(item)]
     return {FUNCTIONS: msgspec.json.decode(msgspec.json.encode(own))} if own else {}
 
 
@@ -151,6 +183,16 @@ def _field(argument: Value, name: str | int) -> Value:
     if isinstance(name, str):
         return argument.get(name) if isinstance(argument, dict) else None
     return argument[name] if isinstance(argument, list) and name < len(argument) else None
+
+
+def _with_fields(
+    argument: Value, names: Sequence[str | int], change: Callable[[Value], Value]
+) -> Value:
+    if isinstance(argument, dict):
+        return {name: change(item) if name in names else item for name, item in argument.items()}
+    if isinstance(argument, list):
+        return [change(item) if at in names else item for at, item in enumerate(argument)]
+    return argument
 
 
 def _distinct(keys: Iterable[Value]) -> Sequence[Value]:

@@ -7,6 +7,9 @@ from collections.abc import Mapping
 import numpy as np
 
 from splitbrain.core.history import OK_CODE, OUTCOMES, History
+from splitbrain.core.meanings import (
+    READING_STEPS,
+)
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import from_canonical
 from splitbrain.report.glyphs import Glyphs
@@ -47,7 +50,7 @@ def transaction_text(operation: Operation, glyphs: Glyphs, cells: int) -> str:
     for item in micro:
         match item:
             case [f, key, value]:
-                arrow = glyphs.right if f in ("r", "read") else glyphs.left
+                arrow = glyphs.right if f in READING_STEPS else glyphs.left
                 shown = "?" if f == "r" and operation.result is None else value
                 words.append(f"{glyphs.key(key, KEY_LIMIT)} {arrow} {glyphs.value(shown, share)}")
     if operation.outcome is not Outcome.OK:

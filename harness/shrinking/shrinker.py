@@ -10,6 +10,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from splitbrain.core.fault import At, Fault
+from splitbrain.core.meanings import Meanings
 from splitbrain.core.operation import Operation
 from splitbrain.core.run import LIMITS, Plan, PlannedOperation, RunResult, planned_of
 from splitbrain.core.value import Value, canonical
@@ -173,10 +174,11 @@ class Shrinker:
             if operation.invoke_index in indexes
         }
         keys = {canonical(item.key) for item in shown}
+        meanings = Meanings.of(self.result.evidence.facts)
         writes = [
             item
             for item in self._operations
-            if _identity(item) in proof or (canonical(item.key) in keys and item.f != "read")
+            if _identity(item) in proof or (canonical(item.key) in keys and meanings[item.f].writes)
         ]
         alone = [item for item in self._operations if _identity(item) in proof]
         same_keys = [item for item in self._operations if canonical(item.key) in keys]

@@ -4,6 +4,7 @@ from splitbrain import Checker, Linearizable, Load, Process, Vocabulary, Workloa
 
 
 class Example(Workload):
+    # Declare what operations with other names do, as in `Function(name="order", writes=True)`.
     vocabulary = Vocabulary.of("read", "write")
 
     @override

@@ -22,6 +22,7 @@ from splitbrain.analysis.suspects import is_loss, likeliest
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife, by_beginning, fault_lives
+from splitbrain.core.meanings import Meanings
 from splitbrain.core.operation import Operation
 from splitbrain.core.places import Pause, pauses_in
 from splitbrain.core.verdict import Anomaly
@@ -68,6 +69,11 @@ class Account:
     def origin_ns(self) -> int:
         """The zero of all times in reports: the beginning of the load."""
         return self.evidence.origin_ns or 0
+
+    @cached_property
+    def meanings(self) -> Meanings:
+        """What the operations mean."""
+        return Meanings.of(self.evidence.facts)
 
     def moment(self, time_ns: int) -> str:
         """Return a time of the run's clock as reports show it, such as "3.342 s"."""
@@ -181,12 +187,15 @@ class Account:
         if not is_loss(anomaly) or (written := self._written) is None:
             return None
         rows = disappearance(written, anomaly)
-        return None if rows is None else Loss(*(written.history[row] for row in rows))
+        history = self.evidence.history  # with the names that the workload uses
+        return None if rows is None else Loss(*(history[row] for row in rows))
 
     @cached_property
     def _written(self) -> Written | None:
         history = self.evidence.history
-        return writes_of(history) if self.held and history and not is_long(history) else None
+        if not self.held or not history or is_long(history):
+            return None
+        return writes_of(history, self.meanings)
 
 
 def _logged(name: str, line: LogLine, span: Span | None) -> Event | None:

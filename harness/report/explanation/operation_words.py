@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from splitbrain.core.meanings import (
+    BUILT_IN_MEANINGS,
+    Meanings,
+)
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.values.result_text import result_text
 
-TRANSACTION = "txn"
 VALUE_LIMIT = 32
 ERROR_LIMIT = 60
 _PREPOSITIONS = {
@@ -17,18 +20,26 @@ _PREPOSITIONS = {
 """Of the functions whose names can be used as nouns. Others are written like calls."""
 
 
-def is_change(operation: Operation) -> bool:
+def is_change(operation: Operation, meanings: Meanings) -> bool:
     """Return whether an operation is a write of any kind, other than a transaction."""
-    has_argument = operation.argument is not None and operation.f not in (TRANSACTION, "read")
-    return has_argument or operation.f == "delete"
+    function = meanings[operation.f]
+    if not function.is_declared:
+        return operation.argument is not None
+    return not function.is_transaction and meanings.stores(operation.f, operation.argument)
 
 
-def operation_sentence(operation: Operation, server: str | None, name: str | None = None) -> str:
+def operation_sentence(
+    operation: Operation,
+    server: str | None,
+    name: str | None = None,
+    meanings: Meanings = BUILT_IN_MEANINGS,
+) -> str:
     """Return "n2 answered the read with 5", or "the read by a client of n2 returned 5".
 
     server: who answered, if that is known. name: instead of its function and its key.
     """
-    name = name or _name(operation)
+    function = meanings[operation.f]
+    name = name or ("a transaction" if function.is_transaction else _name(operation))
     subject = f"{name} by a client of {operation.node}" if operation.node else name
     if operation.outcome is not Outcome.OK:
         error = f": {UNICODE.text(operation.error, ERROR_LIMIT)}" if operation.error else ""
@@ -36,12 +47,12 @@ def operation_sentence(operation: Operation, server: str | None, name: str | Non
         return f"{subject} {ending}{error}"
     if not operation.applied:
         return f"{server} did not apply {name}" if server else f"{subject} was not applied"
-    if operation.f != TRANSACTION and (operation.result is not None or operation.f == "read"):
+    if not function.is_transaction and (operation.result is not None or function.only_reads):
         result = result_text(operation, value_text(operation.result))
         return (
             f"{server} answered {name} with {result}" if server else f"{subject} returned {result}"
         )
-    done = "committed" if operation.f == TRANSACTION else "acknowledged"
+    done = "committed" if function.is_transaction else "acknowledged"
     return f"{server} {done} {name}" if server else f"{subject} was {done}"
 
 
@@ -57,8 +68,6 @@ def _name(operation: Operation) -> str:
     """Return "the write of 5 to key 2", "the read of key 2" or "confirm(34) on key seat8"."""
     f, preposition = operation.f, _PREPOSITIONS.get(operation.f, "on")
     match f, operation.argument:
-        case "txn", _:
-            return "a transaction"
         case "leased", None:
             return "the read of the leased items"
         case "lease", [item, bool(is_revoked)]:

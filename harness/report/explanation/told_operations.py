@@ -15,6 +15,7 @@ import numpy as np
 from splitbrain.core.columns import Integers
 from splitbrain.core.findings import OUTAGES
 from splitbrain.core.history import INFO_CODE, OK_CODE, History
+from splitbrain.core.meanings import Meanings
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical, same
 from splitbrain.core.verdict import Anomaly, Severity, severity_of
@@ -52,7 +53,7 @@ def operation_events(account: Account, anomaly: Anomaly) -> Iterator[Event]:
             earliest_ns=item.start_ns,
             latest_ns=end_ns,
             kind=EventKind.PROOF,
-            text=operation_sentence(item, server, name) + remark,
+            text=operation_sentence(item, server, name, account.meanings) + remark,
             node=node,
             operation=item,
         )
@@ -78,7 +79,7 @@ def told_operations(account: Account, anomaly: Anomaly) -> Sequence[Told]:
             for at, why in anomaly.cycle[:MOST_TOLD]
         ]
     is_missing = severity_of(anomaly.name)[0] in (Severity.LOST, Severity.STALE)
-    if is_missing and (pair := _missed_change(operations)):
+    if is_missing and (pair := _missed_change(operations, account.meanings)):
         return pair
     is_numbered = re.search(r"\bT1\b", anomaly.explanation) is not None
     shown = {*range(min(len(operations), MOST_TOLD) - 1), len(operations) - 1}
@@ -153,11 +154,11 @@ def _earlier_alike(history: History, outage: Anomaly, operation: Operation) -> I
     return rows
 
 
-def _missed_change(operations: Sequence[Operation]) -> Sequence[Told]:
+def _missed_change(operations: Sequence[Operation], meanings: Meanings) -> Sequence[Told]:
     """Return the last acknowledged change that a later read misses, and the first such read."""
     sure = [item for item in operations if item.took_effect and item.complete_index is not None]
     sure.sort(key=lambda item: item.invoke_index)
-    changes = [item for item in sure if is_change(item)]
+    changes = [item for item in sure if is_change(item, meanings)]
     for change in changes[::-1][:CHANGES_COMPARED]:
         for read in sure:
             is_later = read.invoke_index > (change.complete_index or 0)

@@ -163,7 +163,9 @@ class _Context:
         self._suspects = account.suspects(anomaly)
         self._pauses = account.suspect_pauses(anomaly)
         last = proof[-1].operation if proof else None
-        is_open = not proof or (is_loss(anomaly) and last is not None and is_change(last))
+        is_open = not proof or (
+            is_loss(anomaly) and last is not None and is_change(last, account.meanings)
+        )
         ends_ns = [*(it.latest_ns for it in proof), *(it.earliest_ns for it in self._suspects)]
         self._until_ns: float = inf if is_open else max(ends_ns)
         """When the anomaly was complete. A write may have been lost at any later time."""
@@ -270,7 +272,7 @@ class _Context:
             for step in self._proof
             if step.operation is not None
             and step.operation.took_effect
-            and is_change(step.operation)
+            and is_change(step.operation, self._account.meanings)
             and step.latest_ns < term.beginning.earliest_ns
         ]
         if term.last_index is None or len(versions) != 1 or versions[0] is None:

@@ -160,7 +160,10 @@ def _operations(
 
 def _operation(item: Operation, scene: Scene) -> Mapping[str, object]:
     node = "" if item.node is None else f" {scene.glyphs.text(item.node, 20)}"
-    kind = "read" if item.argument is None else "change"
+    meanings = scene.account.meanings
+    function = meanings[meanings.kind(item.f, item.argument)]
+    changes = function.writes if function.is_declared else item.argument is not None
+    kind = "change" if changes else "read"
     return {
         "text": operation_text(item, scene.glyphs, TEXT_CELLS),
         "owner": f"p{item.process}{node}",

@@ -30,8 +30,14 @@ from splitbrain.core.columns import (
     stacked,
 )
 from splitbrain.core.history import FAIL_CODE, OK_CODE, History
+from splitbrain.core.meanings import (
+    BUILT_IN_MEANINGS,
+    READING_STEPS,
+    Meanings,
+)
+from splitbrain.core.operation import BUILT_IN, DEQUEUE, READ, WRITE, Function
 from splitbrain.core.run import RunResult
-from splitbrain.core.value import Value, from_canonical
+from splitbrain.core.value import Value, canonical, from_canonical
 from splitbrain.core.verdict import Verdict
 from splitbrain.report.page.excerpt import is_long
 from splitbrain.report.page.losses import Written, counted_elements, lost
@@ -40,7 +46,6 @@ WRITES = ("write", "cas", "add", "broadcast", "append", "enqueue", "send")
 EXTENDING = ("add", "broadcast", "append")
 """Writes that extend a value: only if that is a list, reads show each of them."""
 MICRO_WRITES = ("append", "w", "write")
-MICRO_READS = ("r", "read")
 EDN_SET = "#set"
 """How an EDN set is written in JSON: see docs/guides/histories.md."""
 _LARGEST = 2**40
@@ -76,13 +81,16 @@ class Values:
 
 
 def fates(
-    history: History, verdicts: Mapping[str, Verdict], final: int = 0
+    history: History,
+    verdicts: Mapping[str, Verdict],
+    final: int = 0,
+    meanings: Meanings = BUILT_IN_MEANINGS,
 ) -> NDArray[np.int8] | None:
     """Return the fate of each operation; None if nothing was written that is read in any way.
 
     final: as in `Written`.
     """
-    found = writes_of(history)
+    found = writes_of(history, meanings)
     if found is None:
         return None
     outcome, is_seen = history.outcome[found.row], found.first >= 0
@@ -106,7 +114,7 @@ def fates_of(result: RunResult) -> NDArray[np.int8] | None:
     final = next((index for index, phase in phases if phase.name == "final"), 0)
     if not history or is_long(history):
         return None
-    return fates(history, result.verdicts, final)
+    return fates(history, result.verdicts, final, Meanings.of(result.evidence.facts))
 
 
 def loss_text(result: RunResult) -> str | None:
@@ -130,11 +138,29 @@ def loss_text(result: RunResult) -> str | None:
     return "; ".join(parts) or None
 
 
-def writes_of(history: History) -> Written | None:
+def writes_of(history: History, meanings: Meanings) -> Written | None:
     """Return the writes of a history with the operations that returned them, if there are any."""
+    names = [str(from_canonical(text)) for text in history.f.dictionary]
+    usual = [_usual_name(meanings[name]) for name in names]
+    history = replace(history, f=replace(history.f, dictionary=tuple(map(canonical, usual))))
     are_transactions = isinstance(history.argument, TransactionColumn)
     values = (_of_transactions if are_transactions else _of_operations)(history)
-    return None if values is None or not len(values[0].row) else _matched(history, *values)
+    if values is None or not len(values[0].row):
+        return None
+    written = _matched(history, *values)
+    # A user's reads may return the values in a form of their own, in which none is recognized.
+    return written if usual == names or len(written.reader) else None
+
+
+def _usual_name(function: Function) -> str:
+    """Return the built-in function whose argument and result are most like those of this one."""
+    if function.name in BUILT_IN or not function.is_declared or function.keys != "key":
+        return function.name
+    if function.only_reads:
+        return READ.name
+    if function.takes:
+        return DEQUEUE.name
+    return function.name if function.reads or function.removes else WRITE.name
 
 
 def _matched(history: History, written: Values, returned: Values) -> Written:
@@ -223,7 +249,7 @@ def _of_transactions(history: History) -> tuple[Values, Values] | None:
     writes = np.flatnonzero(_is_any(column.f, MICRO_WRITES) & ~column.is_list)
     returned = []
     for part, is_list in ((column.scalar, False), (column.listed, True)):
-        is_read = _is_any(column.f, MICRO_READS) & (column.is_list == is_list)
+        is_read = _is_any(column.f, READING_STEPS) & (column.is_list == is_list)
         reads = np.flatnonzero(is_read & is_known[row])
         index, found = _picked(part.take(reads), _elements if is_list else None)
         returned.append(Values(row[reads[index]], key[reads[index]], found))

@@ -197,7 +197,6 @@ def _skipped(written: Written, anomaly: Anomaly) -> Booleans:
 
 def _rows(history: History, anomaly: Anomaly, functions: Sequence[str] = ()) -> list[int]:
     """Return the rows of an anomaly's operations. functions: only those with one of these names."""
-    chosen = [item for item in anomaly.operations if not functions or item.f in functions]
-    indexes = [item.invoke_index for item in chosen]
+    indexes = [item.invoke_index for item in anomaly.operations]
     rows: list[int] = np.flatnonzero(np.isin(history.invoke_index, indexes)).tolist()
-    return rows
+    return [row for row in rows if not functions or history.f.value(row) in functions]

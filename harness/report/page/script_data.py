@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from splitbrain.analysis.node_time import NodeTime
-from splitbrain.core.columns import Integers
+from splitbrain.core.columns import Booleans, Integers, present_in
 from splitbrain.core.evidence import Evidence, Message
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.history import OPEN, History
@@ -100,11 +100,19 @@ class ScriptData:
                 "process": self._packed.numbers(history.process[order]),
                 "outcome": self._packed.numbers(history.outcome[order]),
                 "applied": self._packed.numbers(history.applied[order]),
+                "changes": self._packed.numbers(self._changes(history)[order]),
                 **columns,
                 "fates": None if found is None else self._packed.numbers(found[order]),
             },
             "anomalies": [self._anomaly(anomaly, rows) for anomaly in anomalies],
         }
+
+    def _changes(self, history: History) -> Booleans:
+        """Return which operations are drawn as changes; undeclared ones if they have arguments."""
+        meanings = self._account.meanings
+        is_declared = meanings.rows(history, lambda function: function.is_declared)
+        writes = meanings.rows(history, lambda function: function.writes)
+        return np.where(is_declared, writes, present_in(history.argument))
 
     def _times(self, history: History) -> tuple[Integers, Integers]:
         """Return when operations began and how long they took, -1 if they never completed."""

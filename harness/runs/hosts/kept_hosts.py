@@ -27,8 +27,9 @@ from splitbrain.core.cluster import Cluster, daemons_of
 from splitbrain.core.effects import TRANSIENT
 from splitbrain.core.errors import HarnessError, InterruptedRunError
 from splitbrain.core.evidence import OLD_DATA, Evidence
+from splitbrain.core.meanings import Meanings
 from splitbrain.core.observed import observed_in
-from splitbrain.core.operation import TXN, Vocabulary
+from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
@@ -209,7 +210,8 @@ def release_hosts() -> None:
 
 def has_keys(vocabulary: Vocabulary) -> bool:
     """Return whether operations have keys, so that another run can use new ones."""
-    return vocabulary.keyed or TXN.name in vocabulary
+    meanings = Meanings(vocabulary)
+    return vocabulary.keyed or any(meanings[f].keys != "key" for f in vocabulary.functions)
 
 
 def _is_lasting(cluster: Cluster) -> bool:

@@ -12,7 +12,7 @@ class Operations {
     this.clients = clients
     this.roles = new Map(roles) // the role of each node, role by role
     this.measure()
-    this.kind = Uint8Array.from(this.outcome, (outcome, i) => (outcome ? CHANGE + outcome : this.argument.has(i) ? CHANGE : READ))
+    this.kind = Uint8Array.from(this.outcome, (outcome, i) => (outcome ? CHANGE + outcome : this.changes[i] ? CHANGE : READ))
     this.shown = new Uint8Array(this.count).fill(1)
   }
 
