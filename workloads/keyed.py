@@ -51,6 +51,7 @@ _OF_LEVEL: Mapping[str, tuple[str, Mapping[str, Any]]] = {
 WITH_LINEARIZABLE_WRITES = {"linearizable-writes": "eventual", "ordered-sequential": "sequential"}
 """Levels at which writes are linearizable, each with the level of its reads."""
 
+_EVENTUAL = "splitbrain.checkers.registers.eventual:Eventual"
 _SESSION_GUARANTEES = (
     "splitbrain.checkers.registers.session_guarantees:ReadYourWrites",
     "splitbrain.checkers.registers.session_guarantees:MonotonicReads",
@@ -144,7 +145,7 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         """Return a read of every key, the last used first."""
         reads = (Invocation("read", key) for key in reversed(keys))
-        is_all = self.read_everywhere and load.reads_all_everywhere
+        is_all = self.read_everywhere and (load.reads_all_everywhere or self._must_converge(load))
         return final_reads(load, reads, everywhere=len(keys) if is_all else self.read_everywhere)
 
     def checkers(self, load: Load) -> Sequence[Checker]:
@@ -154,8 +155,13 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
         floor = self.floor
         return [
             *self.judges(self.read_parameters(load)),
+            *([imported(_EVENTUAL)] if self._must_converge(load) else []),
             Stats(floor_during=floor.during, floor_after=floor.after),
         ]
+
+    def _must_converge(self, load: Load) -> bool:
+        """Return whether the keys are eventual registers."""
+        return load.checks_convergence and self.checker is None and self.level(load) == "eventual"
 
     def level(self, load: Load) -> str | None:
         if self.level_parameter is None:

@@ -86,9 +86,10 @@ class RegisterParameters(KeyParameters, frozen=True, kw_only=True):
         "linearizable-writes",
         "eventual",
     ] = "linearizable"
-    """The level to check for. With "eventual" a read may return any value that was written before.
-    "linearizable-writes" adds to that, and "ordered-sequential" adds to "sequential", that writes
-    and compare-and-sets are linearizable among themselves."""
+    """The level to check for. With "eventual" a read may return any value that was written before,
+    but the nodes must agree in the end. "linearizable-writes" allows such reads too, and
+    "ordered-sequential" those of "sequential"; with both, writes and compare-and-sets are
+    linearizable among themselves."""
 
     def __post_init__(self) -> None:
         if not self.reads + self.writes:

@@ -38,7 +38,7 @@ _CHECKERS_OF_READS = frozenset(
     {
         *("linearizable", "sequential", "causal", "regular", "staleness", "deletions"),
         *("read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads"),
-        *("list-append", "rw-register", "long-fork", "set", "counter"),
+        *("list-append", "rw-register", "long-fork", "set", "counter", "eventual"),
     }
 )
 """They learn of a write only by reading it. Other checkers may look at dumps, traces or logs."""

@@ -276,6 +276,8 @@ CHECKERS = _entries(
     ("staleness", "registers.staleness:Staleness",
      "how stale reads are, in time and in versions; judges by bounds delta_ms and k (Golab, Li"
      " & Shah 2011; Golab, Hurwitz & Li 2013)"),
+    ("eventual", "registers.eventual:Eventual",
+     "in the end all nodes agree on each register, and none that was written is empty"),
     ("deletions", "registers.deletions:Deletions",
      "deleted values do not come back: regularity with deletes as writes of null (Lamport "
      "1986; Shao et al. 2011)"),

@@ -10,6 +10,9 @@ from splitbrain.core.value import Value
 
 FACT = "guarantee"
 """The name of the fact that stores it with a run."""
+KEEPS_WRITES = "keeps_writes"
+"""The fact that is false if eventual registers may lose acknowledged writes."""
+
 ANY_VERSION = 10**9
 """Staleness bound with which a read may return any value that was written before."""
 UNPROMISED = "unpromised"

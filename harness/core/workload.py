@@ -52,11 +52,17 @@ class Load:
         """Whether built-in workloads return to keys that they have used before."""
         return self.edition >= 2
 
+    @property
+    def checks_convergence(self) -> bool:
+        """Whether the nodes must agree on eventual registers in the end."""
+        return self.edition >= 3
 
-LOAD_EDITION = 2
+
+LOAD_EDITION = 3
 """The edition of the load in new runs. Raise it when a seed would give other operations.
 
-1: integers, on keys that are used once. 2: values of all sizes, and old keys are used again."""
+1: integers, on keys that are used once. 2: values of all sizes, and old keys are used again.
+3: eventual registers are read at every node until they agree."""
 
 MOST_CONTENDERS = 18
 """Contention puts no more workers on one key: the search for a linearization grows exponentially

@@ -14,7 +14,7 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 
 REGISTERS = (
-    *("linearizable", "sequential", "causal", "regular", "staleness", "deletions"),
+    *("linearizable", "sequential", "causal", "regular", "staleness", "eventual", "deletions"),
     *("read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads"),
 )
 FUNCTIONS = {

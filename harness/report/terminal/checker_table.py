@@ -33,7 +33,7 @@ FIGURES_FOR_ALL: Mapping[str, Sequence[str]] = {
     "linearizable-writes": ("keys",),
     **dict.fromkeys(("read-your-writes", "monotonic-reads"), ("sessions",)),
     **dict.fromkeys(("monotonic-writes", "writes-follow-reads"), ("sessions",)),
-    **dict.fromkeys(("durability", "siblings", "vector-clocks"), ("keys",)),
+    **dict.fromkeys(("eventual", "durability", "siblings", "vector-clocks"), ("keys",)),
     "convergence": ("keys", "replicas"),
     **dict.fromkeys(("quorum", "ring", "faults", "logs", "values"), ()),
     "staleness": ("stale_reads", "delta_ms"),

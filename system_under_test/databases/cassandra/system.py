@@ -17,7 +17,9 @@ from cassandra.query import SimpleStatement
 
 from splitbrain.core.client import Ok
 from splitbrain.core.errors import SetupError, UsageError
+from splitbrain.core.guarantee import KEEPS_WRITES
 from splitbrain.core.host import Host, Topology
+from splitbrain.core.plugin import promises_of
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
 from splitbrain.releases.conda import CondaPackage
@@ -271,6 +273,11 @@ class Cassandra(Database):
         if kind is Registers:
             options["lightweight_transactions"] = self.lightweight_transactions
         return options
+
+    @property
+    def facts(self) -> Mapping[str, Value]:  # type: ignore[override]
+        """With weaker settings, a write is acknowledged before it is on disk."""
+        return {**promises_of(self), KEEPS_WRITES: self.commitlog_sync == "batch"}
 
     def weaker_levels(self, topology: Topology) -> LevelsBySetting:
         replicas = self._replicas(topology)

@@ -12,8 +12,10 @@ from msgspec import Meta
 from pymongo.errors import ConnectionFailure, OperationFailure
 
 from splitbrain.core.errors import SetupError, UsageError
+from splitbrain.core.guarantee import KEEPS_WRITES
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import OPENING_BALANCES, Vocabulary
+from splitbrain.core.plugin import promises_of
 from splitbrain.core.replica import Replica
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
@@ -165,6 +167,11 @@ class MongoDb(Database):
         concerns = {"w": self.w, "journal": self.journal, "readConcernLevel": self.read}
         shared = connections(topology, retries=self.retries, **concerns)
         return {"shared": shared, "retries": self.retries}
+
+    @property
+    def facts(self) -> Mapping[str, Value]:  # type: ignore[override]
+        """With weaker settings, a write may be rolled back, or lost in a crash."""
+        return {**promises_of(self), KEEPS_WRITES: self.w == "majority" and self.journal}
 
     def weaker_levels(self, topology: Topology) -> LevelsBySetting:
         """Return the levels of transactions, and of reads that a deposed primary may answer."""

@@ -1,0 +1,220 @@
+"""Eventual registers: in the end all nodes agree, and a key that was written is not empty.
+
+Which write wins is not checked. With last-write-wins and skewed clocks it may be any of them, and
+any delete may win over a later write.
+
+A node's *answer* for a key is its last successful final read that began after all writes of the
+key had ended. A wrong answer may only be late, so it proves something only once it is *due*: the
+recovery bound has passed since the last fault and the key's last write. A write of unknown outcome
+may take effect at any time, even between the reads of two nodes. If an answer has its value, the
+bound therefore starts no earlier than the first read of that value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from splitbrain.checkers.registers.linearizability.clusters import key_numbers
+from splitbrain.checkers.registers.register_keys import select_registers
+from splitbrain.checkers.shared.checker import DataclassChecker
+from splitbrain.checkers.shared.findings import (
+    Description,
+    Violations,
+    final_phase,
+    has_settled,
+    nothing_seen,
+    verdict_of,
+)
+from splitbrain.checkers.shared.numbering import number
+from splitbrain.checkers.shared.phrases import Phrases, counted, listed
+from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.effects import Effect
+from splitbrain.core.evidence import Evidence, Need
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.guarantee import KEEPS_WRITES
+from splitbrain.core.history import INFO_CODE, OPEN, History
+from splitbrain.core.system import recovery_bound_s
+from splitbrain.core.value import Value
+from splitbrain.core.verdict import Verdict, figures
+
+_FUNCTIONS = frozenset({"read", "write", "cas", "delete"})
+_NULL = 0
+"""The number that `number` gives to null."""
+_BEFORE_ALL = np.iinfo(np.int64).min
+
+
+class Eventual(DataclassChecker):
+    """Checker for the final reads of registers that may be stale until then."""
+
+    name = "eventual"
+    relies_on_final_reads = True
+    needs = frozenset({Need.HISTORY})
+
+    def check(self, evidence: Evidence) -> Verdict:
+        if not _promises_convergence(evidence):
+            return figures()
+        ending = _Ending(evidence)
+        if not len(ending.answers) and not ending.unchecked:
+            return nothing_seen(evidence, "no key was read at the end, after its last write")
+        due = ending.due_answers()
+        lost = ending.lost_keys() & ending.has(due)
+        diverged = ending.diverged_keys(due) & ~lost
+        reasons = [*ending.unchecked]
+        if unproved := int((ending.wrong_keys() & ~lost & ~diverged).sum()):
+            reasons.append(
+                f"the last reads of {counted(unproved, 'key')} differ between nodes or miss all "
+                "writes, but the system may not have had the time to converge"
+            )
+        violations = [
+            Violations("lost-write", np.flatnonzero(lost), ending.describe_loss),
+            Violations("diverged-replicas", np.flatnonzero(diverged), ending.describe_divergence),
+        ]
+        return verdict_of(violations, {"keys": int(ending.has(ending.answers).sum())}, reasons)
+
+    def keys_to_read_again(self, evidence: Evidence) -> Sequence[Value]:
+        """Return the keys whose answers are wrong so far, whether or not they are due."""
+        if not _promises_convergence(evidence):
+            return []
+        ending = _Ending(evidence)
+        return ending.names_of(ending.wrong_keys())
+
+
+def _promises_convergence(evidence: Evidence) -> bool:
+    return evidence.facts.get("mends") is not False
+
+
+class _Ending:
+    """How the registers of a history end. Operations are rows, and sets of keys are masks."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        initial = evidence.facts.get("initial")
+        registers = select_registers(
+            evidence.history, _FUNCTIONS, initial, needs_pairs=True, why="registers have no"
+        )
+        history = registers.history
+        self._evidence, self._history = evidence, history
+        self._phrases = Phrases(evidence.origin_ns or 0)
+        self._key, self._key_count = key_numbers(history.key)
+        self._reads = np.flatnonzero(history.is_f("read") & history.took_effect)
+        self._writes = np.flatnonzero(~history.is_f("read") & history.may_take_effect)
+        self._value, self._is_empty = _values(history, self._reads, self._writes, initial)
+        self.unchecked = registers.reasons
+        """Why some keys are left out."""
+        self.answers = self._last_reads()
+
+    def has(self, rows: Integers) -> Booleans:
+        """Return the keys of these operations."""
+        found = np.zeros(self._key_count, np.bool_)
+        found[self._key[rows]] = True
+        return found
+
+    def names_of(self, keys: Booleans) -> Sequence[Value]:
+        rows = self._greatest(self.answers, self.answers)[keys]
+        return [self._history.key.value(row) for row in rows.tolist()]
+
+    def wrong_keys(self) -> Booleans:
+        return self.lost_keys() | self.diverged_keys(self.answers)
+
+    def diverged_keys(self, answers: Integers) -> Booleans:
+        values = self._value[answers]
+        return self.has(answers[values != self._greatest(answers, values)[self._key[answers]]])
+
+    def lost_keys(self) -> Booleans:
+        """Return the keys that are empty in all answers, although they must have a value."""
+        answers, writes = self.answers, self._writes
+        is_empty = self.has(answers) & ~self.has(answers[~self._is_empty[answers]])
+        may_be_deleted = self.has(writes[self._is_empty[writes]])
+        return is_empty & ~may_be_deleted & self.has(self._durable_writes())
+
+    def due_answers(self) -> Integers:
+        history, answers, writes = self._history, self.answers, self._writes
+        if final_phase(self._evidence) is None:  # a file, which has no bound
+            return answers if has_settled(self._evidence) else answers[:0]
+        ended_ns = np.where(history.end_ns.present, history.end_ns.items, history.start_ns)
+        changes = np.concatenate([writes, self._sightings_of_unknown_writes()])
+        faults_ns = [event.time_ns for _, event in self._evidence.faults or ()]
+        quiet_ns = np.maximum(self._greatest(changes, ended_ns[changes]), max(faults_ns, default=0))
+        due_ns = quiet_ns + round(recovery_bound_s(self._evidence.facts) * 1e9)
+        return answers[history.start_ns[answers] >= due_ns[self._key[answers]]]
+
+    def describe_loss(self, key: int) -> Description:
+        write = self._history[int(self._of_key(self._durable_writes(), key)[-1])]
+        answers, reads = self._describe_answers(key)
+        written = self._phrases.describe(write) + self._phrases.at(write)
+        return f"{written} and nothing deleted the key, but in the end {answers}", [write, *reads]
+
+    def describe_divergence(self, key: int) -> Description:
+        answers, reads = self._describe_answers(key)
+        return f"the nodes did not converge after the last write: {answers}", reads
+
+    def _describe_answers(self, key: int) -> Description:
+        reads = [self._history[row] for row in self._of_key(self.answers, key).tolist()]
+        texts = [self._phrases.describe(read) + self._phrases.at(read) for read in reads]
+        return listed(texts), reads
+
+    def _of_key(self, rows: Integers, key: int) -> Integers:
+        found: Integers = rows[self._key[rows] == key]
+        return found
+
+    def _greatest(self, rows: Integers, numbers: Integers) -> Integers:
+        """Return for each key the greatest number among its rows."""
+        found = np.full(self._key_count, _BEFORE_ALL)
+        np.maximum.at(found, self._key[rows], numbers)
+        return found
+
+    def _last_reads(self) -> Integers:
+        history, reads, writes = self._history, self._reads, self._writes
+        is_open = history.complete_index == OPEN
+        ended = np.where(is_open, history.invoke_index, history.complete_index)
+        since = self._greatest(writes, ended[writes])
+        if final := final_phase(self._evidence):
+            since = np.maximum(since, final[0])
+        latest_first = reads[history.invoke_index[reads] > since[self._key[reads]]][::-1]
+        places = self._with_key(latest_first, history.node.items[latest_first].astype(np.int64))
+        return np.sort(latest_first[np.unique(places, return_index=True)[1]])
+
+    def _with_key(self, rows: Integers, numbers: Integers) -> Integers:
+        """Return one number for each pair of a row's key and its number."""
+        return numbers * self._key_count + self._key[rows]
+
+    def _durable_writes(self) -> Integers:
+        """Return the acknowledged writes, unless a fault may have erased their only copy."""
+        if self._evidence.facts.get(KEEPS_WRITES) is False:
+            return self._writes[:0]
+        writes = self._writes[self._history.took_effect[self._writes]]
+        for fault in fault_lives(self._evidence.faults):
+            if fault.hit(Effect.LOSES_ALL_DATA, Effect.DAMAGES_FILES):
+                writes = writes[self._history.start_ns[writes] > (fault.healed_ns or fault.at_ns)]
+        return writes
+
+    def _sightings_of_unknown_writes(self) -> Integers:
+        """Return reads by whose end the unknown writes that answers show had taken effect.
+
+        That is the first read of the value. If the value has another source too, as null has,
+        earlier reads show nothing, and it is the answer itself.
+        """
+        answers, reads, writes = self.answers, self._reads, self._writes
+        version = self._with_key(np.arange(len(self._value)), self._value)
+        unknown = writes[self._history.outcome[writes] == INFO_CODE]
+        answers = answers[np.isin(version[answers], version[unknown])]
+        reads = reads[np.isin(version[reads], version[answers])]
+        first_reads = reads[np.unique(version[reads], return_index=True)[1]]
+        written, times = np.unique(version[writes], return_counts=True)
+        is_ambiguous = self._is_empty[answers] | np.isin(version[answers], written[times > 1])
+        return np.concatenate([first_reads, answers[is_ambiguous]])
+
+
+def _values(
+    history: History, reads: Integers, writes: Integers, initial: Value
+) -> tuple[Integers, Booleans]:
+    """Return for each row the number of the value read or written, and if it is null or initial."""
+    is_swap = history.is_f("cas")[writes]
+    plain, swaps = writes[~is_swap], writes[is_swap]
+    singles = [history.result.take(reads), history.argument.take(plain)]
+    numbered = number(singles, history.argument.take(swaps), initial)
+    values = np.zeros(len(history), np.int64)
+    values[reads], values[plain] = numbered.singles
+    values[swaps] = numbered.new
+    return values, (values == _NULL) | (values == numbered.initial)
