@@ -6,9 +6,9 @@ first method that can decide a key is used:
 - `clusters`: registers and compare-and-set where each observed value was written once. Exact, and
   one pass over all keys (Gibbons & Korach 1997);
 - `versions`: the version order that replies reported. Decides a key if it explains every operation;
-- `porcupine`: the search (Wing & Gong 1993, Lowe 2017), in a separate process with limits on time
-  and memory. A key that exceeds them is unknown, reported with the length of the prefix that was
-  checked.
+- `search`, and for hard keys `porcupine`: searches (Wing & Gong 1993, Lowe 2017) with limits on
+  time and memory. A key that exceeds them is unknown, reported with the length of the prefix that
+  was checked.
 
 Other objects, and those with a user's own specification (`models.Specification`), are searched
 here.
@@ -28,6 +28,7 @@ import numpy as np
 from splitbrain.checkers.registers.linearizability.encoding import UNSEEN, Encoded, Encoder
 from splitbrain.checkers.registers.linearizability.findings import DecidedKeys, Searched, Totals
 from splitbrain.checkers.registers.linearizability.register_route import Judgement, judge
+from splitbrain.checkers.registers.linearizability.searches import search_keys
 from splitbrain.checkers.registers.models import (
     MODELS,
     SPECIFICATIONS,
@@ -40,7 +41,7 @@ from splitbrain.checkers.registers.models import (
     model_named,
     name_of,
 )
-from splitbrain.checkers.registers.porcupine.process import REFUSED, Request, ask
+from splitbrain.checkers.registers.porcupine.process import REFUSED, Request
 from splitbrain.checkers.registers.register_keys import (
     DELETE,
     required_operations,
@@ -115,8 +116,7 @@ class Linearizable(Checker):
     def check(self, evidence: Evidence) -> Verdict:
         """Check the history.
 
-        Raises: CheckerError if the Porcupine helper is needed and missing, UsageError for an
-        unknown model.
+        Raises: UsageError for an unknown model.
         """
         history, initial = evidence.history, evidence.facts.get("initial")
         if history is None:
@@ -211,9 +211,9 @@ class Linearizable(Checker):
             whole = self._search(again.values(), model, initial, (), left_s - searched.seconds)
             searched = Searched(
                 keys=[*(item for item in searched.keys if id(item) not in again), *whole.keys],
-                answers=[
-                    *(one for one in searched.answers if id(one[0]) not in again),
-                    *whole.answers,
+                results=[
+                    *(one for one in searched.results if id(one[0]) not in again),
+                    *whole.results,
                 ],
                 seconds=searched.seconds + whole.seconds,
             )
@@ -227,7 +227,7 @@ class Linearizable(Checker):
         unseen: Container[int],
         left_s: float,
     ) -> Searched:
-        """Check keys with Porcupine. unseen: as in `Encoder.encode`."""
+        """Search keys. unseen: as in `Encoder.encode`."""
         encoder = Encoder(model)
         keys = [encoder.encode(key, part, initial, unseen) for key, part in parts]
         valid = [item for item in keys if item.problem is None]
@@ -237,20 +237,24 @@ class Linearizable(Checker):
             partitions=[item.partition for item in valid],
             tokens=encoder.tokens,
         )
-        answers = ask(request)
-        pairs = list(zip(valid, answers.partitions, strict=True))
-        return Searched(keys=keys, answers=pairs, seconds=answers.seconds)
+        results, seconds = search_keys(request)
+        pairs = list(zip(valid, results, strict=True))
+        return Searched(keys=keys, results=pairs, seconds=seconds)
 
     def _undecided(self, results: DecidedKeys) -> Sequence[str]:
         """Return, for each undecided key, the reason and how far it was checked."""
         searched = results.searched
         lines = [f"{_name(item)}: {item.problem}" for item in searched.keys if item.problem]
-        for encoded, answer in searched.answers:
+        for encoded, result in searched.results:
+            answer = result.answer
             if answer.answer == "unknown":
                 why = _REASONS.get(answer.reason, answer.reason).format(
                     time_limit_s=self._time_limit_s, memory_mb=self._memory_mb
                 )
-                lines.append(f"{_name(encoded)}: {why}; {results.progress(encoded, answer)}")
+                line = f"{_name(encoded)}: {why}; {results.progress(encoded, answer)}"
+                if result.helper_problem is not None:
+                    line += f". Porcupine may get further, but {result.helper_problem}"
+                lines.append(line)
         return lines
 
 

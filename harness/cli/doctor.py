@@ -61,14 +61,13 @@ def packages_of(systems: Sequence[str]) -> Mapping[str, Sequence[str]]:
 
 def examine(needed: Mapping[str, Sequence[str]]) -> Sequence[Diagnosis]:
     """Check every kind of cluster, the helpers, and the packages that systems need."""
-    helper = helper_status()
     found = [
         *(
             Diagnosis(*line, is_cluster=True)
             for name, kind in _without_source().items()
             for line in kind.examine(name)
         ),
-        _diagnosis("porcupine", () if helper is None else (("the Porcupine helper", helper),)),
+        _porcupine(),
     ]
     for name, packages in needed.items():
         advice = f"splitbrain doctor --fix --system {name}"
@@ -77,6 +76,13 @@ def examine(needed: Mapping[str, Sequence[str]]) -> Sequence[Diagnosis]:
             missing += other_users_lack()
         found.append(_diagnosis(name, missing))
     return [_with_sudo(diagnosis) for diagnosis in found]
+
+
+def _porcupine() -> Diagnosis:
+    problem = helper_status()
+    if problem is None:
+        return Diagnosis("porcupine", "OK")
+    return Diagnosis("porcupine", "DEGRADED", [("an optional search for hard histories", problem)])
 
 
 def _without_source() -> Mapping[str, ClusterKind]:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.checkers.registers.linearizability import searches
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Need, from_history
@@ -228,6 +229,11 @@ def test_invalid_parameters_are_rejected():
         check(operation(0, "read", 0, 1), checker=Linearizable(model="stack"))
 
 
+@pytest.fixture
+def only_porcupine(monkeypatch):
+    monkeypatch.setattr(searches, "_SHORT_ROUNDS", ())
+
+
 # A history that a search cannot finish: many writes at once, all of them read, then one takes a
 # value that was never there. A value that was read is written a second time, so that clusters do
 # not decide it.
@@ -254,21 +260,34 @@ def hard(key, processes=26):
     ]
 
 
+@pytest.mark.parametrize(
+    ("limit", "why"),
+    [({"time_limit_s": 0.1}, "time limit of 0.1 s"), ({"memory_mb": 1}, "memory limit of 1 MB")],
+)
+def test_without_the_helper_a_hard_key_is_unknown(monkeypatch, tmp_path, limit, why):
+    monkeypatch.setenv("SPLITBRAIN_PORCUPINE", str(tmp_path / "none"))
+    verdict = check(*hard(1), checker=Linearizable(**limit))
+    assert verdict.status is Status.UNKNOWN
+    assert verdict.reasons[0].startswith(f"key 1: the {why} ran out; the first ")
+    assert "Porcupine may get further, but SPLITBRAIN_PORCUPINE is" in verdict.reasons[0]
+
+
 def test_timeout_is_unknown_and_reports_the_checked_prefix():
     verdict = check(*hard(1), checker=Linearizable(time_limit_s=0.5))
     assert verdict.status is Status.UNKNOWN
     assert verdict.reasons[0].startswith("key 1: the time limit of 0.5 s ran out; the first ")
     assert verdict.reasons[0].endswith(" of 55 completed operations are linearizable")
+    assert verdict.stats["route"] == "porcupine"
 
 
 @pytest.mark.thorough
-def test_out_of_memory_is_unknown():
+def test_out_of_memory_is_unknown(only_porcupine):
     verdict = check(*hard(1), checker=Linearizable(time_limit_s=30, memory_mb=24))
     assert verdict.status is Status.UNKNOWN
     assert verdict.reasons[0].startswith("key 1: the memory limit of 24 MB ran out; ")
 
 
-def test_key_that_exceeds_the_memory_limit_is_rejected_immediately():
+def test_key_that_exceeds_the_memory_limit_is_rejected_immediately(only_porcupine):
     rows = [operation(0, "write", 2 * i, 2 * i + 1, i % 9) for i in range(8000)]
     rows.append(operation(0, "read", 20_000, 20_001, result=7999 % 9))
     verdict = check(*rows, checker=Linearizable(memory_mb=6))
@@ -290,7 +309,7 @@ def test_illegal_key_is_reported_together_with_unknown_keys():
     assert verdict.stats["keys_unknown"] == 2
 
 
-def test_crashed_helper_makes_the_verdict_unknown(tmp_path, monkeypatch):
+def test_crashed_helper_makes_the_verdict_unknown(only_porcupine, tmp_path, monkeypatch):
     program = tmp_path / "porcupine"
     program.write_text(
         f"#!{sys.executable}\n"
@@ -334,7 +353,7 @@ def test_malformed_failed_cas_does_not_hide_violations(argument):
     assert [anomaly.name for anomaly in verdict.anomalies] == ["thin-air-read"]
 
 
-@pytest.mark.parametrize("route", ["clusters", "porcupine"])
+@pytest.mark.parametrize("route", ["clusters", "search"])
 def test_failed_explanation_keeps_the_verdict(monkeypatch, route):
     def fail(*_arguments, **_more):
         raise RuntimeError("no words")
@@ -343,7 +362,7 @@ def test_failed_explanation_keeps_the_verdict(monkeypatch, route):
     monkeypatch.setattr(f"{found}.anomaly", fail)
     monkeypatch.setattr(f"{found}.Witness.anomaly", fail)
     rows = [operation(1, "read", 2, 3, result=9)]
-    if route == "porcupine":
+    if route == "search":
         rows += [operation(i, "write", 2 * i, 2 * i + 1, 9) for i in (5, 6)]
     verdict = check(*rows)
     assert verdict.status is Status.INVALID

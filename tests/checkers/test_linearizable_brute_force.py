@@ -1,9 +1,10 @@
-"""Porcupine and the search in Python agree with a brute force written from the definition."""
+"""Porcupine and the searches in Python agree with a brute force written from the definition."""
 
 from __future__ import annotations
 
 import random
 from collections.abc import Iterator, Sequence
+from math import inf
 from typing import Any
 
 import pytest
@@ -15,6 +16,9 @@ from scaling import scaled
 from splitbrain.checkers.registers.linearizability.anomaly import anomaly
 from splitbrain.checkers.registers.linearizability.encoding import Encoder
 from splitbrain.checkers.registers.linearizability.linearization_search import Budget, linearizable
+from splitbrain.checkers.registers.linearizability.longest_order import of_register
+from splitbrain.checkers.registers.linearizability.register_search import Allowance
+from splitbrain.checkers.registers.linearizability.searches import own_answer
 from splitbrain.checkers.registers.models import model_named
 from splitbrain.checkers.registers.porcupine.process import Answer, Request, ask
 from splitbrain.checkers.shared.phrases import Phrases
@@ -110,10 +114,10 @@ def batches(functions: tuple[str, ...], initial: Any) -> st.SearchStrategy[list[
     return st.tuples(*(histories(functions, key, initial) for key in range(12))).map(list)
 
 
-def porcupine(
+def both_searches(
     batch: Sequence[Sequence[Operation]], initial: Any, model_name: str
 ) -> Iterator[tuple[Any, Answer]]:
-    """Yield each key of the batch with its answer."""
+    """Yield each key of the batch with the answer on which Porcupine and our search agree."""
     history = History.of(operation for rows in batch for operation in rows)
     model = model_named(model_name, history, initial)
     encoder = Encoder(model)
@@ -125,7 +129,15 @@ def porcupine(
         partitions=[item.partition for item in keys],
         tokens=encoder.tokens,
     )
-    return zip(keys, ask(request).partitions, strict=True)
+    for key, theirs in zip(keys, ask(request).partitions, strict=True):
+        own = own_answer(key.partition, encoder.tokens, Allowance(until_s=inf, memory_bytes=2**30))
+        for field in ("answer", "culprit", "checked"):
+            assert getattr(own, field) == getattr(theirs, field), list(key.history)
+        if own.answer == "illegal":
+            *order, culprit = (key.history[key.rows[row]] for row in (*own.linearized, own.culprit))
+            legal = of_register(order, culprit, key.model, initial)
+            assert legal.earlier + len(legal.steps) == len(order) >= own.checked
+        yield key, own
 
 
 MODELS = [
@@ -143,13 +155,13 @@ MODELS = [
 
 @pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("model_name", "functions", "initial"), MODELS)
-def test_porcupine_agrees_with_brute_force(explained, model_name, functions, initial):
+def test_both_searches_agree_with_brute_force(explained, model_name, functions, initial):
     seen = set()
 
     @given(batches(functions, initial))
     def agree(batch):
         expected = [explained(rows, initial) for rows in batch]
-        answers = [answer.answer for _, answer in porcupine(*odd(batch, initial), model_name)]
+        answers = [answer.answer for _, answer in both_searches(*odd(batch, initial), model_name)]
         assert answers == ["ok" if legal else "illegal" for legal in expected]
         seen.update(expected)
 
@@ -178,7 +190,7 @@ def test_operations_of_an_anomaly_have_no_linearization(explained, model_name, f
     @given(batches(functions, initial))
     def proves(batch):
         changed, start = odd(batch, initial)
-        answers = porcupine(changed, start, model_name)
+        answers = both_searches(changed, start, model_name)
         for rows, (encoded, answer) in zip(batch, answers, strict=True):
             if answer.answer == "illegal":
                 found = anomaly(encoded, answer, start, Phrases())
@@ -193,7 +205,7 @@ def test_operations_of_an_anomaly_have_no_linearization(explained, model_name, f
 def test_culprit_ends_the_shortest_illegal_prefix(explained):
     @given(batches(("read", "write", "cas"), None))
     def ends(batch):
-        for encoded, answer in porcupine(batch, None, "cas-register"):
+        for encoded, answer in both_searches(batch, None, "cas-register"):
             if answer.answer != "illegal":
                 continue
             culprit = encoded.history[encoded.rows[answer.culprit]]
@@ -275,7 +287,7 @@ def drawn(seed: int, functions: tuple[str, ...], initial: Any) -> list[Operation
 def test_many_histories_of_few_values(model_name, functions, initial):
     batch = [drawn(seed, functions, initial) for seed in range(scaled(2000))]
     names = set()
-    answers = porcupine(batch, initial, model_name)
+    answers = both_searches(batch, initial, model_name)
     for rows, (encoded, answer) in zip(batch, answers, strict=True):
         legal = linearizable(rows, encoded.model, initial, Budget(100_000))
         assert answer.answer == ("ok" if legal else "illegal"), encoded.key

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.checkers.registers.linearizability import searches
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checkers.registers.porcupine import helper, process
 from splitbrain.checkers.registers.porcupine.helper import ensure_helper, helper_status
@@ -65,7 +66,7 @@ def test_helper_is_compiled_once(empty_cache):
     assert answer.linearized == (0, 1)
 
 
-def test_missing_go_is_reported_with_advice(empty_cache, monkeypatch, tmp_path):
+def test_without_go_there_is_advice_and_still_a_verdict(empty_cache, monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     expected = (
@@ -88,9 +89,10 @@ def test_missing_go_is_reported_with_advice(empty_cache, monkeypatch, tmp_path):
         )
         for number, (f, argument, result) in enumerate(steps)
     ]
-    with pytest.raises(CheckerError) as caught:
-        Linearizable().check(from_history(History.of(operations)))
-    assert str(caught.value) == expected
+    monkeypatch.setattr(searches, "_SHORT_ROUNDS", ())  # every key is hard
+    verdict = Linearizable().check(from_history(History.of(operations)))
+    assert verdict.valid
+    assert verdict.stats["route"] == "search"
 
 
 def test_go_next_to_the_interpreter_comes_before_that_on_the_path(
@@ -126,6 +128,9 @@ def test_failed_build_leaves_no_files_and_reports_the_last_line(empty_cache, mon
     with pytest.raises(CheckerError, match="cannot compile the Porcupine helper: module: lookup"):
         ensure_helper()
     assert not [path for path in empty_cache.rglob("*") if path.is_file()]
+    script(tmp_path / "go", "import sys\nsys.exit('tried again')")
+    with pytest.raises(CheckerError, match="module: lookup"):
+        ensure_helper()
 
 
 def test_without_home_go_uses_our_cache(empty_cache, monkeypatch):

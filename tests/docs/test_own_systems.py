@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shlex
@@ -43,20 +44,26 @@ def test_the_page_quotes_the_files_that_are_written(repository: Path, folder: Pa
     assert written.endswith(system)
 
 
+@pytest.mark.wheel
 @pytest.mark.embedded
-def test_the_lost_write_of_the_tutorial_is_found_and_fixed(repository: Path, folder: Path) -> None:
+def test_the_lost_write_of_the_tutorial_is_found_and_fixed(repository: Path, plain_project) -> None:
+    def splitbrain(command: str, *more: str, status: int = VALID) -> str:
+        return plain_project.run("splitbrain", *shlex.split(command), *more, status=status).stdout
+
     page = page_of(repository, "start/your-own-system.md")
     new, calm, hunt, kill, again = COMMAND.findall(page[: page.index("## 5.")])
-    assert run_command(shlex.split(new)) == VALID
-    assert run_command([*shlex.split(calm), "--time-limit", "3"]) == VALID
+    splitbrain(new)
+    splitbrain(calm, "--time-limit", "5")
+    checkers = json.loads(splitbrain("show --json"))["checkers"]
+    assert "search" in checkers["linearizable"]["stats"]["routes"]  # keys with deletes
     narrow = ["--workload", "register", "--nemesis", "kill", "--nodes", "1", "--rate", "100"]
-    assert run_command([*shlex.split(hunt), *narrow, "--no-shrink"]) == INVALID
-    assert run_command([*shlex.split(kill), *SHORT]) == INVALID
-    service = folder / "kv_server.py"
+    splitbrain(hunt, *narrow, "--no-shrink", status=INVALID)
+    splitbrain(kill, *SHORT, status=INVALID)
+    service = plain_project.folder / "kv_server.py"
     flawed, mended = LISTING.findall(page[page.index("## 4.") : page.index("## 5.")])
     assert flawed in service.read_text()
     service.write_text(service.read_text().replace(flawed, mended))
-    assert run_command(shlex.split(again)) == VALID
+    splitbrain(again)
 
 
 FORGETFUL = """#!/usr/bin/python3

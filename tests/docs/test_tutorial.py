@@ -1,10 +1,8 @@
-"""The tutorial's code works as it is printed."""
+"""The tutorial's code works as it is printed, after a plain `pip install`."""
 
 from __future__ import annotations
 
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -16,17 +14,17 @@ SUITE = re.compile(r"## 6\..*?```python\n(.*?)```", re.DOTALL)
 
 
 @pytest.fixture
-def project(tmp_path: Path, repository: Path) -> Path:
+def project(plain_project, repository: Path):
     text = (repository / "docs/start/tutorial.md").read_text()
     files = dict(BLOCK.findall(text))
     assert set(files) == {"checkers/rising.py", "nemeses/reboot.py"}
     for name, code in files.items():
-        file = tmp_path / name
+        file = plain_project.folder / name
         file.parent.mkdir()
         file.write_text(code)
     (suite,) = SUITE.findall(text)
-    (tmp_path / "test_suite.py").write_text(suite)
-    return tmp_path
+    (plain_project.folder / "test_suite.py").write_text(suite)
+    return plain_project
 
 
 def test_the_commands_of_the_tutorial_exist(repository: Path) -> None:
@@ -40,28 +38,22 @@ def test_the_commands_of_the_tutorial_exist(repository: Path) -> None:
         assert run_command([command, "--help"]) == 0
 
 
+@pytest.mark.wheel
 @pytest.mark.embedded
-def test_the_checker_and_the_nemesis_of_the_tutorial_work_in_a_suite(project: Path) -> None:
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_suite.py"],
-        cwd=project,
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=180,
-    )
-    assert done.returncode == 0, done.stdout
-
-
-@pytest.mark.embedded
-def test_the_checker_of_the_tutorial_judges_a_new_and_a_stored_run(
-    project: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.chdir(project)
+def test_the_tutorial_needs_neither_go_nor_extras(project) -> None:
+    project.run("python", "-c", "import matplotlib", status=1)
+    diagnoses = project.run("splitbrain", "doctor").stdout
+    assert re.search(r"embedded +OK", diagnoses)
+    assert re.search(r"porcupine +DEGRADED", diagnoses)
     arguments = ["run", "--nodes", "3", "--nemesis", "none", "--time-limit", "3", "--seed", "1"]
     checker = ["--checker", "checkers/rising.py:RisingIndex"]
-    assert run_command([*arguments, *checker]) == 0
-    assert run_command(["check", "store/latest", *checker]) == 0
+    project.run("splitbrain", *arguments, *checker)
+    assert (project.folder / "store/latest/report.html").is_file()
+    project.run("splitbrain", "show")
+    project.run("splitbrain", "check", "store/latest", *checker)
+    bug = ["run", "--bug", "stale-read", "--seed", "7", "--cluster", "sim"]
+    assert "INVALID  stale-read" in project.run("splitbrain", *bug, status=1).stdout
+    project.run("pytest", "--cluster", "embedded")
 
 
 @pytest.mark.thorough

@@ -8,6 +8,7 @@
 
 The wheel is built once in a session. Its dependencies are those of the tests' environment, so
 nothing is downloaded. A test that is marked `vagrant` needs no mark `wheel`.
+`plain_project` has only what `pip install "splitbrain[pytest]"` gives to a new user without Go.
 """
 
 from __future__ import annotations
@@ -18,11 +19,13 @@ import subprocess
 import sys
 import sysconfig
 import venv
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from importlib import metadata
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
 
 REPOSITORY = Path(__file__).parents[2]
 _SOURCES = ("harness", "checkers", "nemeses", "system_under_test", "tools", "workloads", "vagrant")
@@ -38,12 +41,14 @@ class Project:
 
     folder: Path
     environment: Path
+    shell: Mapping[str, str] = field(default_factory=lambda: os.environ)
+    """The variables before the environment is activated."""
 
     @property
     def variables(self) -> dict[str, str]:
         """The variables of a shell that has activated the environment."""
-        variables = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-        variables["PATH"] = f"{self.environment / 'bin'}{os.pathsep}{os.environ['PATH']}"
+        variables = {name: value for name, value in self.shell.items() if name != "PYTHONPATH"}
+        variables["PATH"] = f"{self.environment / 'bin'}{os.pathsep}{self.shell['PATH']}"
         variables["VIRTUAL_ENV"] = str(self.environment)
         return variables
 
@@ -97,6 +102,47 @@ def wheel_project(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Proj
         script.write_text(f'#!/bin/sh\nexec "{python}" -P -m {name} "$@"\n')
         script.chmod(0o755)
     return Project(tmp_path_factory.mktemp("project"), environment)
+
+
+@pytest.fixture
+def plain_project(wheel_project: Project, tmp_path_factory: pytest.TempPathFactory) -> Project:
+    """An empty project with no extra but pytest, no Go, and an empty cache."""
+    (packages,) = wheel_project.environment.glob("lib/python*/site-packages")
+    (packages / "dependencies.pth").unlink()
+    (installed,) = metadata.distributions(path=[str(packages)])
+    _link_requirements(installed, {"pytest"}, packages)
+    folders = [Path(one) for one in os.get_exec_path() if Path(one) != Path(sys.executable).parent]
+    path = os.pathsep.join(str(_without_go(folder, tmp_path_factory)) for folder in folders)
+    shell = {name: value for name, value in os.environ.items() if name != "SPLITBRAIN_PORCUPINE"}
+    shell |= {"PATH": path, "XDG_CACHE_HOME": str(tmp_path_factory.mktemp("cache"))}
+    return Project(wheel_project.folder, wheel_project.environment, shell)
+
+
+def _without_go(folder: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a folder with the same programs, except for Go."""
+    if not shutil.which("go", path=folder):
+        return folder
+    others = tmp_path_factory.mktemp("programs")
+    for program in folder.iterdir():
+        if program.name != "go":
+            _link(program, others)
+    return others
+
+
+def _link_requirements(of: metadata.Distribution, extras: set[str], packages: Path) -> None:
+    """Link all that a distribution requires from the tests' environment into a folder."""
+    for requirement in map(Requirement, of.requires or ()):
+        marker = requirement.marker
+        if marker is None or any(marker.evaluate({"extra": extra}) for extra in ("", *extras)):
+            required = metadata.distribution(requirement.name)
+            for name in {file.parts[0] for file in required.files} - {"..", "__pycache__"}:
+                _link(Path(required.locate_file(name)), packages)
+            _link_requirements(required, requirement.extras, packages)
+
+
+def _link(target: Path, folder: Path) -> None:
+    if not os.path.lexists(folder / target.name):
+        (folder / target.name).symlink_to(target)
 
 
 @pytest.fixture

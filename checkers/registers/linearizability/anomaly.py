@@ -62,7 +62,7 @@ def by_clusters(
 
 
 def by_search(encoded: Encoded, answer: Answer, initial: Value, phrases: Phrases) -> Anomaly:
-    """Return the anomaly of a key that Porcupine found not linearizable."""
+    """Return the anomaly of a key that a search found not linearizable."""
     return _explained(lambda: anomaly(encoded, answer, initial, phrases), lambda: encoded.used)
 
 
@@ -166,7 +166,7 @@ class _Explanation:
         )
 
     def _unnamed_many(self, culprit: Operation | None) -> Anomaly:
-        """Describe how far Porcupine came if the search for few operations took too long."""
+        """Describe how far the search came, if finding few operations took too long."""
         if culprit is None:
             why = "time ran out before fewer were found that prove it"
             return _unexplained(self.encoded.used, why)
@@ -175,8 +175,8 @@ class _Explanation:
         return Anomaly(
             name="nonlinearizable",
             explanation=f"{self.phrases.describe(culprit)}{self.phrases.at(culprit)}, and no order "
-            f"of the operations up to there explains it: at most {len(self.answer.linearized)} of "
-            "them fit into one order; the operations around it are shown",
+            f"of the operations up to there explains it: {len(self.answer.linearized)} of them "
+            "fit into one order; the operations around it are shown",
             operations=around(culprit, map(without_end, used), _OPERATIONS_SHOWN),
             order=longest_order.of_register(linearized, culprit, self.model, self.initial),
         )

@@ -1,4 +1,4 @@
-"""Encode the operations of one key as the columns that the Porcupine helper reads."""
+"""Encode the operations of one key as the columns that the searches read."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _KINDS = {"read": READ, "write": WRITE, "cas": CAS, "append": APPEND}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Encoded:
-    """One key as a partition for Porcupine."""
+    """One key as a partition for a search."""
 
     key: Value
     history: History

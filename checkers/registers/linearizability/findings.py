@@ -11,6 +11,7 @@ import numpy as np
 
 from splitbrain.checkers.registers.linearizability.encoding import UNSEEN, Encoded
 from splitbrain.checkers.registers.linearizability.register_route import Judged, Judgement
+from splitbrain.checkers.registers.linearizability.searches import OWN_SEARCH, PORCUPINE, KeyResult
 from splitbrain.checkers.registers.models import Model
 from splitbrain.checkers.registers.porcupine.process import PENDING, REFUSED, Answer
 from splitbrain.checkers.registers.version_order import stale_by_version
@@ -25,18 +26,22 @@ from splitbrain.core.verdict import LOST_WRITES, Anomaly
 
 _ANOMALY_LIMIT = 10
 _NO_SUCCESS = "no operation succeeded, so that none can contradict another"
-_ROUTES = ("clusters", "versions", "porcupine")
+_ROUTES = ("clusters", "versions", OWN_SEARCH, PORCUPINE)
 _REFUSED = "refused compare-and-sets"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Searched:
-    """Porcupine's input and answers."""
+    """The keys that needed a search, and their results."""
 
     keys: Sequence[Encoded]
-    """Includes those with a problem, which were not sent."""
-    answers: Sequence[tuple[Encoded, Answer]]
+    """Includes those with a problem, which were not searched."""
+    results: Sequence[tuple[Encoded, KeyResult]]
     seconds: float
+
+    @property
+    def answers(self) -> Sequence[tuple[Encoded, Answer]]:
+        return [(encoded, result.answer) for encoded, result in self.results]
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +123,7 @@ class DecidedKeys:
         return (_NO_SUCCESS,)
 
     def progress(self, encoded: Encoded, answer: Answer) -> str:
-        """Return what is known of a key that Porcupine did not decide."""
+        """Return what is known of a key that no search decided."""
         if self.judged.judgement[self._number_of(encoded)] == Judgement.REFUSALS:
             number = encoded.partition.kind.count(REFUSED)
             return f"all but its {number} {_REFUSED} is linearizable"
@@ -144,12 +149,13 @@ class DecidedKeys:
         """Count keys and operations by the method that decided them."""
         sizes = np.bincount(self.judged.parts.key, minlength=len(self.judged.judgement))
         by_clusters = self._by_clusters_alone()
-        searched = [len(item.history) for item, _ in self.searched.answers]
         counts = {
             "clusters": (int(by_clusters.sum()), int(sizes[by_clusters].sum())),
             "versions": (len(self.confirmed), int(sizes[self.confirmed].sum())),
-            "porcupine": (len(searched), sum(searched)),
         }
+        for route in (OWN_SEARCH, PORCUPINE):
+            own = [len(key.history) for key, one in self.searched.results if one.route == route]
+            counts[route] = len(own), sum(own)
         return {
             name: {"keys": keys, "operations": operations}
             for name, (keys, operations) in counts.items()

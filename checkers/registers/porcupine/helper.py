@@ -28,6 +28,9 @@ _BUILD = ("build", "-trimpath", "-buildvcs=false", "-o")
 _BUILD_TIMEOUT_S = 300.0
 _PROBE_TIMEOUT_S = 30.0
 
+_failed_builds: dict[Path, str] = {}
+"""Why a program could not be compiled. Without a network, each attempt may take minutes."""
+
 
 def ensure_helper() -> Path:
     """Return the path of the helper; compile it if necessary (about 10 seconds, once).
@@ -100,6 +103,8 @@ def _go() -> Path:
 
 
 def _compile(sources: Mapping[str, bytes], program: Path) -> None:
+    if program in _failed_builds:
+        raise CheckerError(_failed_builds[program], advice=ADVICE)
     go = _go()
     _say("compiling the Porcupine helper; this happens once, and may take a minute")
     try:
@@ -113,6 +118,7 @@ def _compile(sources: Mapping[str, bytes], program: Path) -> None:
             problem = _run([str(go), *_BUILD, str(made), "."], work, _BUILD_TIMEOUT_S)
             if problem is not None:
                 message = f"{go} cannot compile the Porcupine helper: {problem}"
+                _failed_builds[program] = message
                 raise CheckerError(message, advice=ADVICE)
             made.replace(program)
     except OSError as error:

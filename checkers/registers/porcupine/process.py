@@ -69,7 +69,7 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     culprit: int = -1
     """The row whose completion first made the history illegal, -1 if that was not found."""
     linearized: tuple[int, ...] = ()
-    """Rows of the longest partial linearization of the history up to there."""
+    """Rows of a legal order that the culprit cannot follow."""
 
 
 class _Line(Answer, frozen=True, kw_only=True):

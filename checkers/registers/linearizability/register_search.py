@@ -1,0 +1,220 @@
+"""Search for a linearization of one register, whose values may repeat or be appended to.
+
+The search is depth-first, and visits no configuration twice (Wing & Gong 1993, Lowe 2017). Since it
+knows what the operations of a register do, it can skip most orders without missing a legal one:
+
+- An operation that changes nothing is placed as soon as it fits.
+- Of equal updates, only the one that completes first is tried.
+- An update of unknown outcome is tried only if an operation in progress can need it.
+- A value is not replaced if an operation still needs it, and nothing can bring it back in time.
+
+Operations are numbered in the order of their completions, those of unknown outcome last. These
+numbers also serve as the clock: at time n, operation n is the next to complete.
+"""
+
+from __future__ import annotations
+
+import time
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from math import inf
+from typing import NamedTuple
+
+from splitbrain.checkers.registers.porcupine.process import (
+    APPEND,
+    CAS,
+    PENDING,
+    READ,
+    REFUSED,
+    WRITE,
+    Partition,
+)
+
+_ENTRY_BYTES = 250
+_LEVEL_BYTES = 700
+_ITEM_BYTES = 8
+"""Approximate memory of a configuration, of a level of the stack, and of an item of a tuple."""
+
+Content = tuple[int, ...]
+"""The tokens of a value, or just its code if nothing is appended."""
+
+
+class LimitReachedError(Exception):
+    """The search was given up. The message is the `reason` of an `Answer`."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Allowance:
+    """What the searches of one key may still use."""
+
+    until_s: float
+    """On the monotonic clock."""
+    memory_bytes: int
+    steps: float = inf
+
+    def spend_step(self, used_bytes: int) -> None:
+        """Count a step. Raises: LimitReachedError."""
+        self.steps -= 1
+        if used_bytes > self.memory_bytes:
+            raise LimitReachedError("memory")
+        if self.steps < 0 or time.monotonic() > self.until_s:
+            raise LimitReachedError("time")
+
+
+class _Configuration(NamedTuple):
+    now: int
+    """The first operation that is not placed."""
+    waiting: tuple[int, ...]
+    """The operations that have begun and are not placed, in ascending order."""
+    state: Content
+
+
+class RegisterSearch:
+    """The search in a partition, as it was known after some completions (by default, all).
+
+    rows: by the number of an operation, its row in the partition.
+    checked: number of completions in the longest prefix that was found linearizable.
+    """
+
+    def __init__(
+        self,
+        partition: Partition,
+        tokens: Sequence[Sequence[int]] | None,
+        completions: int | None = None,
+    ) -> None:
+        self._has_appends = APPEND in partition.kind
+
+        def content(code: int) -> Content:
+            return tuple(tokens[code]) if tokens and self._has_appends else (code,)
+
+        returns = [inf if end == PENDING else end for end in partition.return_]
+        self.rows = sorted(range(len(returns)), key=returns.__getitem__)
+        ends = sorted(end for end in returns if end != inf)[:completions]
+        self.completions, self.checked = len(ends), 0
+        self._initial = content(partition.initial)
+        self._kind = [partition.kind[row] for row in self.rows]
+        self._value = [content(partition.value[row]) for row in self.rows]
+        self._begin = [bisect_left(ends, partition.call[row]) for row in self.rows]
+        self._needs: dict[int, Content] = {}
+        """The value that a read or a compare-and-set must find."""
+        self._beginning: dict[int, list[int]] = defaultdict(list)
+        self._setters: dict[Content, list[int]] = defaultdict(list)
+        self._finders: dict[Content, list[int]] = defaultdict(list)
+        """By `_family`, the operations that set a value and those that found it, as they begin."""
+        for number in sorted(range(len(returns)), key=self._begin.__getitem__):
+            self._add(number, content(partition.expected[self.rows[number]]))
+
+    def _add(self, number: int, expected: Content) -> None:
+        kind, value = self._kind[number], self._value[number]
+        is_complete = number < self.completions
+        if kind in (READ, REFUSED) and not is_complete:
+            return
+        self._beginning[self._begin[number]].append(number)
+        if kind in (WRITE, CAS):
+            self._setters[self._family(value)].append(number)
+        if kind in (READ, CAS):
+            self._needs[number] = value if kind == READ else expected
+            if is_complete:
+                self._finders[self._family(self._needs[number])].append(number)
+
+    def _family(self, value: Content) -> Content:
+        """Return a name for the values that appends may turn into each other."""
+        return () if self._has_appends else value
+
+    def order(self, allowance: Allowance) -> list[int] | None:
+        """Return the rows of a linearization, None if there is none.
+
+        Raises: LimitReachedError.
+        """
+        start, placed = self._advanced(0, self._beginning[0], self._initial)
+        stack = [(placed, self._successors(start))]
+        known, known_bytes = {start}, 0
+        self.checked = start.now
+        while stack and self.checked < self.completions:
+            allowance.spend_step(known_bytes + len(stack) * _LEVEL_BYTES)
+            for reached, placed in stack[-1][1]:
+                if reached not in known:
+                    known.add(reached)
+                    items = len(reached.waiting) + len(reached.state)
+                    known_bytes += _ENTRY_BYTES + items * _ITEM_BYTES
+                    self.checked = max(self.checked, reached.now)
+                    stack.append((placed, self._successors(reached)))
+                    break
+            else:
+                stack.pop()
+        return [self.rows[number] for placed, _ in stack for number in placed] if stack else None
+
+    def _advanced(
+        self, now: int, begun: Sequence[int], state: Content
+    ) -> tuple[_Configuration, list[int]]:
+        """Let time pass until an update must be placed. Also return the observers that fitted."""
+        waiting, placed = set(), []
+        while now < self.completions:
+            for number in begun:
+                if self._kind[number] == (READ if self._value[number] == state else REFUSED):
+                    placed.append(number)
+                else:
+                    waiting.add(number)
+            if now in waiting:
+                break
+            now += 1
+            begun = self._beginning.get(now, ())
+        return _Configuration(now, tuple(sorted(waiting)), state), placed
+
+    def _successors(self, at: _Configuration) -> Iterator[tuple[_Configuration, list[int]]]:
+        """Yield the configuration after each update, with the operations that this places."""
+        now, waiting, state = at
+        demands = self._demands(at)
+        for number in self._updates(at):
+            after = self._value[number]
+            if self._kind[number] == APPEND:
+                after = state + after
+            if all(number == one or _leads_to(after, self._needs[one]) for one in demands):
+                rest = [other for other in waiting if other != number]
+                reached, observers = self._advanced(now, rest, after)
+                yield reached, [number, *observers]
+
+    def _updates(self, at: _Configuration) -> list[int]:
+        """Return the updates that are worth trying; first those that are needed first."""
+        suppliers = defaultdict(list)
+        for number in at.waiting:
+            if self._kind[number] in (WRITE, CAS):
+                suppliers[self._value[number]].append(number)
+        may_need_any = self._has_appends or any(self._kind[one] == REFUSED for one in at.waiting)
+        first_of_equals: dict[tuple[int, Content], int] = {}
+        for due in at.waiting:
+            if due >= self.completions and not may_need_any:
+                break
+            wanted = [due]
+            for number in wanted:  # grows by what must come before them
+                kind, needed = self._kind[number], self._needs.get(number, at.state)
+                if needed != at.state:
+                    wanted += suppliers.pop(needed, ())
+                elif kind != REFUSED:
+                    first_of_equals.setdefault((kind, self._value[number]), number)
+        return [*first_of_equals.values()]
+
+    def _demands(self, at: _Configuration) -> list[int]:
+        """Return operations that can get their value only from the current state."""
+        family, begin = self._family(at.state), self._begin.__getitem__
+        finders, setters = self._finders.get(family, []), self._setters.get(family, [])
+        next_finder = bisect_right(finders, at.now, key=begin)
+        next_setter = bisect_right(setters, at.now, key=begin)
+        in_progress = [one for one in at.waiting if self._kind[one] in (WRITE, CAS)]
+        demands = []
+        for number in (*at.waiting, *finders[next_finder : next_finder + 1]):
+            needed = self._needs.get(number)
+            if needed is None or number >= self.completions or self._family(needed) != family:
+                continue
+            in_time = setters[next_setter : bisect_right(setters, number, key=begin)]
+            if not any(_leads_to(self._value[one], needed) for one in chain(in_time, in_progress)):
+                demands.append(number)
+        return demands
+
+
+def _leads_to(value: Content, needed: Content) -> bool:
+    """Return whether a value is the needed one, or appends can turn it into that."""
+    return needed[: len(value)] == value
