@@ -113,7 +113,7 @@ def pytest_after_initial_conftests(
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """The result of a run in a test."""
+    """The result of a run in a test. It is true only if it is valid."""
 
     result: RunResult
     """Of several runs, the first one with the verdict that `require` gives to all of them."""
@@ -126,6 +126,9 @@ class Checked:
     def valid(self) -> bool:
         """Whether all checkers returned valid."""
         return self.result.valid
+
+    def __bool__(self) -> bool:
+        return self.valid
 
     @property
     def status(self) -> Status:
@@ -175,7 +178,7 @@ class Checked:
 
 @dataclass(frozen=True, slots=True)
 class Hunted:
-    """The result of a hunt in a test."""
+    """The result of a hunt in a test. It is true only if it is valid."""
 
     summary: HuntSummary
     """Has the fields of `hunt --json`."""
@@ -187,6 +190,9 @@ class Hunted:
     def valid(self) -> bool:
         """Whether `splitbrain hunt` would exit with 0."""
         return self.summary.exit_code == VALID
+
+    def __bool__(self) -> bool:
+        return self.valid
 
     @property
     def findings(self) -> tuple[HuntedFailure, ...]:

@@ -172,7 +172,7 @@ class MatchedFinding:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunResult:
-    """The result of a run, or of checking a history again."""
+    """The result of a run, or of checking a history again. It is true only if it is valid."""
 
     label: str
     """A name for people: `raft register`, or a file's name."""
@@ -219,6 +219,9 @@ class RunResult:
     def valid(self) -> bool:
         """True if every verdict is valid and the harness did not fail."""
         return self.status is Status.VALID and self.failure is None
+
+    def __bool__(self) -> bool:
+        return self.valid
 
     def bare(self) -> RunResult:
         """Return the result without its large fields, so that thousands can be kept."""

@@ -277,7 +277,7 @@ class Hunt(Search):
         if result.status is not Status.UNKNOWN:
             self.operations += result.operations
             self.faults.update(result.faults)
-            verdicts = result.run.verdicts if result.run else {}
+            verdicts = result.run.verdicts if result.run is not None else {}
             self.passed.update(name for name, it in verdicts.items() if it.judges and it.valid)
         self.chooser.learn(result, len(self.coverage.add(result.plan.seed, result.coverage)))
         self.interrupted |= result.interrupted and not self.stops_runs()
@@ -305,14 +305,14 @@ class Hunt(Search):
         if is_cut:
             self.cut_short += 1
             return ()
-        error = result.run and result.run.failure
+        error = None if result.run is None else result.run.failure
         if error and result.overloaded and self.operations:  # other runs show that it can work
             reason = UnknownReason("", f"on an overloaded machine: {error}")
             if result.status is Status.UNKNOWN:
                 result = replace(
                     result, failures=(), incidents=(), unknown_reason=reason, mistake=None
                 )
-        elif result.run and result.run.refused and not result.mistake:
+        elif result.run is not None and result.run.refused and not result.mistake:
             result = self._not_started(result)
         self.count(result)
         self._rules.update(result.rules)

@@ -120,7 +120,7 @@ class TrialResult:
     @property
     def rules(self) -> Sequence[str]:
         """The names of the rules that applied to the run."""
-        return sorted({record.rule for record in self.run.rules}) if self.run else ()
+        return sorted({record.rule for record in self.run.rules}) if self.run is not None else ()
 
 
 def try_plan(

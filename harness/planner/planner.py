@@ -189,7 +189,7 @@ class Planner:
         workload = result.plan.workload
         self._knowledge.add(result, self._situation_by_name)
         self._costs.add(result)
-        unfit = unfit_reason(result.run.verdicts) if result.run else None
+        unfit = unfit_reason(result.run.verdicts) if result.run is not None else None
         if unfit is not None and workload not in self._judged_workloads:
             self._turns.unfit[workload] = unfit
         if result.status is not Status.UNKNOWN:

@@ -45,7 +45,7 @@ class Presence(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recheck:
-    """The result of looking for a finding again."""
+    """The result of looking for a finding again. It is true only if it has `passed`."""
 
     presence: Presence
     tally: Tally
@@ -67,6 +67,9 @@ class Recheck:
     def passed(self) -> bool:
         """Whether the finding is gone, and nothing else failed."""
         return self.presence is Presence.GONE and not (self.other_failures or self.unfit_service)
+
+    def __bool__(self) -> bool:
+        return self.passed
 
     @property
     def explanation(self) -> str:

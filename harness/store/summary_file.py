@@ -138,7 +138,7 @@ class CampaignSummary(Summary, frozen=True, kw_only=True):
 
 
 class HuntSummary(Summary, frozen=True, kw_only=True):
-    """The summary of a hunt; `hunt.Hunt` explains the fields."""
+    """The summary of a hunt, which is true only if it is valid; `hunt.Hunt` explains the fields."""
 
     failures: Sequence[HuntedFailure]
     ended: str | None
@@ -168,6 +168,9 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
         if any(finding.checker and finding.accepted is None for finding in self.failures):
             return Status.INVALID
         return Status.VALID if self.exit_code == VALID and self.ended else Status.UNKNOWN
+
+    def __bool__(self) -> bool:
+        return self.status is Status.VALID
 
     @property
     def ended_text(self) -> str:

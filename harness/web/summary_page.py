@@ -80,36 +80,43 @@ def campaign_page(file: Path, *, is_served: bool = True) -> str:
         for group in (*summary.failures, *unknown)
     ]
     hunt = summary if isinstance(summary, HuntSummary) else None
-    system = (hunt and hunt.system) or plan.get("system")
+    system, tested = plan.get("system"), None
+    about = [*summary_rule_lines(summary.rules, () if hunt is None else hunt.hunt_rules)]
+    if hunt is not None:
+        system, tested = hunt.system or system, hunt.tested
+        about = [tested_text(hunt), *design_lines(hunt), *about]
     workload = str(plan.get("workload")).rpartition(":")[2]
     label, coverage = f"{system} {workload}", summary.coverage
-    tested = hunt.tested if hunt else None
-    about = [tested_text(hunt), *design_lines(hunt)] if hunt else []
-    about += summary_rule_lines(summary.rules, hunt.hunt_rules if hunt else ())
     return html(
         asset(_RUN_PAGE, "card.html") + asset(__package__, "assets/campaign.html"),
         style=asset(_RUN_PAGE, "style.css", "cards.css") + asset(__package__, "assets/store.css"),
         is_served=is_served,
         label=UNICODE.text(label, NAME_LIMIT),
-        headline=findings_text(hunt) if hunt else "",
+        headline=findings_text(hunt) if hunt is not None else "",
         about=[UNICODE.text(line, REASON_LIMIT) for line in about],
-        status=hunt.status.value if hunt else "",
-        runs=UNICODE.text(runs_text(hunt), REASON_LIMIT) if hunt else "",
+        status=hunt.status.value if hunt is not None else "",
+        runs=UNICODE.text(runs_text(hunt), REASON_LIMIT) if hunt is not None else "",
         held=[
             (UNICODE.text(name, NAME_LIMIT), count_text(count, "run"), _what_it_checks(name))
-            for name, count in (hunt.held if hunt else {}).items()
+            for name, count in (hunt.held if hunt is not None else {}).items()
         ],
         groups=shown,
-        counts={} if hunt else summary.counts,
+        counts={} if hunt is not None else summary.counts,
         pace=pace_text(coverage) if coverage.behaviours and not tested else "",
-        doubts=[UNICODE.text(doubt, REASON_LIMIT) for doubt in hunt.all_doubts] if hunt else (),
-        warnings=[UNICODE.text(line, LINE_LIMIT) for line in warning_lines(hunt)] if hunt else (),
-        errors=[UNICODE.text(line, LINE_LIMIT) for line in rare_error_lines(hunt)] if hunt else (),
+        doubts=[UNICODE.text(doubt, REASON_LIMIT) for doubt in hunt.all_doubts]
+        if hunt is not None
+        else (),
+        warnings=[UNICODE.text(line, LINE_LIMIT) for line in warning_lines(hunt)]
+        if hunt is not None
+        else (),
+        errors=[UNICODE.text(line, LINE_LIMIT) for line in rare_error_lines(hunt)]
+        if hunt is not None
+        else (),
         rechecked=[
             (status, UNICODE.text(line, TEXT_LIMIT))
-            for status, line in (recheck_lines(hunt) if hunt else ())
+            for status, line in (recheck_lines(hunt) if hunt is not None else ())
         ],
-        tables=_tested_tables(tested, hunt.code) if hunt and tested else (),
+        tables=_tested_tables(tested, hunt.code) if hunt is not None and tested else (),
         goals=[
             (UNICODE.text(goal.goal, NAME_LIMIT), reached_text(goal)) for goal in coverage.goals
         ],

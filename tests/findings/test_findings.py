@@ -174,6 +174,7 @@ def test_the_fixture_hunts(splitbrain):
         **small,
     )
     assert not hunt.valid
+    assert not hunt
     assert hunt.findings[0].name in hunt.explanation
 
 
