@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from math import inf
 from typing import Any
 
@@ -226,8 +227,6 @@ def test_culprit_ends_the_shortest_illegal_prefix(explained):
 
 def known_at(history: History, end: int) -> list[Operation]:
     """Return the history as it was known at an index."""
-    from dataclasses import replace
-
     cut = []
     for o in history:
         if o.invoke_index >= end:
@@ -297,3 +296,19 @@ def test_many_histories_of_few_values(model_name, functions, initial):
             assert proof is False, found
             names.add(found.name)
     assert len(names) > 1
+
+
+@pytest.mark.thorough(after=2)
+@pytest.mark.parametrize(("model_name", "functions", "initial"), MODELS)
+def test_both_searches_agree_if_many_operations_overlap(model_name, functions, initial):
+    rng = random.Random(1)
+
+    def slower(item):
+        if item.complete_index is None:
+            return item
+        delay = 100 * rng.choice([0, 1, 3, 6]) + 15 + item.process % 100
+        return replace(item, complete_index=item.complete_index + delay)
+
+    batch = [[*map(slower, drawn(seed, functions, initial))] for seed in range(scaled(400))]
+    answers = {answer.answer for _, answer in both_searches(batch, initial, model_name)}
+    assert answers == {"ok", "illegal"}

@@ -56,4 +56,4 @@ def test_deletes_of_100_clients_with_timeouts_need_no_porcupine(options):
     assert any(item.f == "delete" and item.outcome is Outcome.INFO for item in history)
     verdict = judge(history, Linearizable())
     assert verdict.valid, verdict.reasons
-    assert verdict.stats["route"] == "clusters, search"
+    assert verdict.stats["routes"].keys() - {"clusters"} == {"search"}
