@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Literal
 
-from splitbrain.core.generator import Generator
+from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import COUNTER
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.workload import Load
@@ -59,3 +60,8 @@ class Counters(KeyedWorkload[CounterParameters]):
             parameters.keys,
             lambda own, number: makers[number % 2](own, number),
         )
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        return [operation]

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Literal
 
-from splitbrain.core.generator import Generator
+from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import DELETE, READ, WRITE, Vocabulary
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.workload import Load
 from splitbrain.values.shapes import OF_REGISTERS
 from splitbrain.workloads.final_reads import EVERYWHERE
 from splitbrain.workloads.keyed import KeyedWorkload, KeyParameters, Positive, key_by_key
+from splitbrain.workloads.retry_steps import of_register
 
 
 class DeletionsParameters(KeyParameters, frozen=True, kw_only=True):
@@ -53,3 +55,8 @@ class Deletions(KeyedWorkload[DeletionsParameters]):
         return key_by_key(
             load, rng, "key", parameters.keys, weights, prefix=prefix, are_registers=True
         )
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        return of_register(operation, number)

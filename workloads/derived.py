@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 import msgspec
@@ -46,6 +46,11 @@ class Derived(Workload):
 
     def checkers(self, load: Load) -> Sequence[Checker]:
         return self.original.checkers(load)
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        return self.original.retry_steps(load, operation, number)
 
 
 @dataclass
@@ -139,6 +144,21 @@ class NewKeys(Derived):
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         old_keys = [self.names.old(key) for key in keys]
         return self._renamed(self.original.final(self._own(load), old_keys))
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        meanings = Meanings(self.vocabulary)
+
+        def renamed(step: Invocation, name: Callable[[Value], Value]) -> Invocation:
+            return Invocation(
+                step.f, name(step.key), meanings.with_keys(step.f, step.argument, name)
+            )
+
+        steps = self.original.retry_steps(
+            self._own(load), renamed(operation, self.names.old), number
+        )
+        return steps and [renamed(step, self.names.new) for step in steps]
 
     def _own(self, load: Load) -> Load:
         return replace(load, first_unique=load.first_unique + self.names.first * VALUES_PER_KEY)

@@ -41,6 +41,7 @@ class Leases(KeyedWorkload[LeasesParameters]):
     """Items whose leases are revoked or expire, and reads; at the end no node may have any."""
 
     name = "leases"
+    can_resume = False  # the final reads would wait again for all leases to expire
     vocabulary = LEASES
     parameters = LeasesParameters
     checker = "splitbrain.checkers.data_types.leases:Leases"

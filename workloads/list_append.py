@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import Any
 
@@ -89,15 +89,24 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
         return at_rate(Numbered(operation), load, rng)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
-        """Return a transaction for each set of keys that may have been used, the last one first.
-
-        A `txn` operation has no key to tell which sets were used, so the number is estimated from
-        the rate and the time limit.
-        """
+        """Return a transaction for each set that has one of the keys, the last one first."""
         parameters = self.read_parameters(load)
-        rate_hz = load.rate_hz or WORKER_RATE_HZ * load.concurrency
-        sets = math.ceil(SPARE * rate_hz * load.time_limit_s / parameters.txns_per_set) + 1
+        sets: Iterable[int] = {key // parameters.keys for key in keys if isinstance(key, int)}
+        if not keys:  # plans of releases up to 0.7.0 do not record the keys of transactions
+            rate_hz = load.rate_hz or WORKER_RATE_HZ * load.concurrency
+            transactions = SPARE * rate_hz * load.time_limit_s
+            sets = range(math.ceil(transactions / parameters.txns_per_set) + 1)
         reads: list[Any] = [
-            [["r", key, None] for key in keys_of(number, parameters)] for number in range(sets)
+            [["r", key, None] for key in keys_of(number, parameters)] for number in sorted(sets)
         ]
         return final_reads(load, (Invocation("txn", None, micro) for micro in reversed(reads)))
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        steps = msgspec.convert(operation.argument, list[tuple[str, int, int | None]])
+        first = number * self.read_parameters(load).length
+        renewed: list[Value] = [
+            [f, key, None if f == "r" else first + index] for index, (f, key, _) in enumerate(steps)
+        ]
+        return [Invocation(operation.f, None, renewed)]

@@ -16,6 +16,7 @@ from splitbrain.generators.base import DONE, Step
 from splitbrain.values.shapes import OF_LOGS
 from splitbrain.workloads.final_reads import FINAL_TRIES
 from splitbrain.workloads.keyed import KeyedWorkload, KeyParameters, Positive, key_by_key
+from splitbrain.workloads.retry_steps import with_new_value
 
 
 class ReadThrough(msgspec.Struct, frozen=True):
@@ -78,3 +79,9 @@ class Logs(KeyedWorkload[LogParameters]):
         """Return polls of every log from beginning to end at each node, the last used first."""
         readers = min(load.concurrency, len(load.nodes))
         return reserve((readers, each_worker(ReadThrough(tuple(reversed(keys))))), rest=DONE)
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        """Leave polls to the load, since they continue a session."""
+        return with_new_value(operation, number) if operation.f == "send" else []

@@ -68,6 +68,7 @@ class MembershipWorkload(KeyedWorkload[MembershipParameters]):
     """
 
     name = "membership"
+    can_resume = False  # members would leave again
     vocabulary = MEMBERSHIP
     parameters = MembershipParameters
     needs_contention = False  # views are compared with the faults

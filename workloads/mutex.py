@@ -87,3 +87,9 @@ class Mutexes(KeyedWorkload[MutexParameters]):
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         """Acquire a lock that was not used before, so no process can still hold it."""
         return final_reads(load, [Invocation("acquire", "lock/last")])
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        """Use a new lock, since the last holder of an old one may never release it."""
+        return [Invocation(f, f"lock/{number}") for f in ("acquire", "release")]

@@ -59,3 +59,9 @@ class Queues(KeyedWorkload[QueueParameters]):
         f = "drain" if drains else "dequeue"
         invocations = (Invocation(f, key) for key in reversed(keys))
         return final_reads(load, invocations, until_empty=not drains)
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        enqueue = Invocation("enqueue", operation.key, number)
+        return [enqueue] if operation.f == "enqueue" else [enqueue, operation]

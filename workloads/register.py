@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Literal
 
 import msgspec
@@ -15,6 +16,7 @@ from splitbrain.generators.base import Step
 from splitbrain.values.shapes import OF_REGISTERS
 from splitbrain.workloads.final_reads import EVERYWHERE
 from splitbrain.workloads.keyed import Count, KeyedWorkload, KeyParameters, is_brief, key_by_key
+from splitbrain.workloads.retry_steps import of_register
 
 RECENT = 3
 
@@ -129,3 +131,8 @@ class Register(KeyedWorkload[RegisterParameters]):
         return key_by_key(
             load, rng, "key", parameters.keys, register, prefix="", are_registers=True
         )
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        return of_register(operation, number)

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Literal
 
-from splitbrain.core.generator import Generator
+from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import SET
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.workload import Load
 from splitbrain.values.shapes import OF_SETS
 from splitbrain.workloads.keyed import Count, KeyedWorkload, KeyParameters, Positive, key_by_key
+from splitbrain.workloads.retry_steps import with_new_value
 
 
 class SetParameters(KeyParameters, frozen=True, kw_only=True):
@@ -44,3 +46,8 @@ class Sets(KeyedWorkload[SetParameters]):
     def operations(self, load: Load, parameters: SetParameters, rng: Keyed) -> Generator:
         weights = {"add": parameters.adds, "read": parameters.reads}
         return key_by_key(load, rng, "set", parameters.keys, weights, unknown_limit=None)
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        return with_new_value(operation, number)

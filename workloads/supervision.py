@@ -41,6 +41,7 @@ class Supervision(KeyedWorkload[SupervisionParameters]):
     """Volatile counters whose actors fail on purpose."""
 
     name = "supervision"
+    can_resume = False  # it stops actors on purpose, so that some operations must fail
     vocabulary = Vocabulary.of(READ, INCREMENT, FAIL, STOP)
     parameters = SupervisionParameters
     checker = "splitbrain.checkers.data_types.counter:Counter"

@@ -42,3 +42,8 @@ class UniqueIds(KeyedWorkload[UniqueIdsParameters]):
         from splitbrain.checkers.data_types.unique_ids import UniqueIds as Judge  # noqa: PLC0415
 
         return [Judge(), *([Monotonic()] if parameters.timestamps else [])]
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        return [operation]

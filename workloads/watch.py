@@ -109,3 +109,9 @@ class Watches(KeyedWorkload[WatchParameters]):
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         """Delete an item, which shows that the system serves again."""
         return final_reads(load, [Invocation("update", KEY, [[0, None]])])
+
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        """Return none: even the reads belong to a client's streams."""
+        return []

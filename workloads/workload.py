@@ -49,6 +49,9 @@ class Workload(Plugin):
     {"result": "value"}}`. It is not inherited from a built-in workload."""
     final_read: str = "read"
     """The operation that reads each key once all faults are healed."""
+    can_resume: bool = True
+    """Whether the load may go on for a moment after the final reads, to prove that all operations
+    work again."""
     rate_hz: float = 200.0
     """Operations a second of all clients together, unless the run has a rate."""
     floor: Floor = Floor()
@@ -103,6 +106,17 @@ class Workload(Plugin):
         """
         latest_first = reversed(keys or [None])
         return final_reads(load, (Invocation(self.final_read, key) for key in latest_first))
+
+    @method(only_inherited=True, only_own=True)
+    def retry_steps(
+        self, load: Load, operation: Invocation, number: int
+    ) -> Sequence[Invocation] | None:
+        """Return operations that show that one like this works again, on the same key.
+
+        One client performs them in order, and a healthy system applies each. number: it and the
+        next are unused, for new values. None repeats a read, and resumes the load for a write.
+        """
+        return None
 
     def clients(self, load: Load, cluster: Cluster) -> AbstractContextManager[ClientFactory]:
         """Provide clients in place of the system's, from when the hosts are up until the run ends.

@@ -21,6 +21,7 @@ class UniqueIds(HistoryChecker):
     """Checker for the results of `generate`, which may be any values."""
 
     name = "unique-ids"
+    judges_retries = True
     functions = frozenset({"generate"})
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:

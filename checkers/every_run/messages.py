@@ -22,6 +22,7 @@ class Messages(HistoryChecker):
     """Counts the recorded messages, without those from and to clients; it judges nothing."""
 
     name = "messages"
+    judges_retries = True
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
         if not len(history):

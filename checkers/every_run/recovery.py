@@ -2,9 +2,9 @@
 
 A system that stays down after a partition is as broken as one that returns wrong results. But
 "nothing succeeded" proves it only if healing is certain, operations were still tried, and the time
-limit has passed. This module judges the system as a whole. Others judge its keys, its kinds of
-operation, its nodes and its daemons, each by itself and from the same model of service. One outage
-shows in several of these ways, so only the first that proves it is reported.
+limit has passed. This module judges the system as a whole. If that serves, `service/checklist.py`
+has what is left: its kinds of operation, its nodes and its keys. One outage shows in several of
+these ways, so only the first that proves it is reported.
 
 Operations count as tried if at least three that began after the time limit failed, or if they were
 tried throughout it. A run without faults is measured from the start of its load. If nothing ever
@@ -14,18 +14,16 @@ either a fault was healed or Raft traces prove that there was no leader.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import chain
 
 import numpy as np
 
 from splitbrain.checkers.every_run.down_daemons import judge_daemons
-from splitbrain.checkers.every_run.outages import NO_RECOVERY, judge_kinds, judge_nodes
-from splitbrain.checkers.every_run.refusals import failed_disks, prompt_refusals, restart_hint
+from splitbrain.checkers.every_run.outages import NO_RECOVERY, judge_items, judge_time
+from splitbrain.checkers.every_run.refusals import prompt_refusals
 from splitbrain.checkers.every_run.stats import most_frequent_error
 from splitbrain.checkers.every_run.total_loss import total_losses
-from splitbrain.checkers.every_run.unavailable_keys import judge_keys
 from splitbrain.checkers.protocols.raft_traces.leaderless import last_votes, leaderless
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import final_phase
@@ -38,6 +36,8 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.system import has_default_recovery_bound, recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict, figures, invalid, valid, worst
+from splitbrain.service.checklist import Checklist
+from splitbrain.service.excuses import failed_disks, restart_hint
 from splitbrain.service.kinds import ATTEMPTS
 from splitbrain.service.model import NS, Service, client_errors
 
@@ -53,6 +53,7 @@ class Recovery(HistoryChecker):
     """Time limit; None takes the system's own, or the default."""
 
     name = "recovery"
+    judges_retries = True
     needs = frozenset({Need.HISTORY, Need.FAULTS, Need.PHASES})
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
@@ -60,35 +61,20 @@ class Recovery(HistoryChecker):
         bound_s = recovery_bound_s(evidence.facts) if self.bound_s is None else self.bound_s
         service = Service(history, evidence, bound_s)
         if (reason := _unproved_healing(service.faults)) is not None:
-            return Rule.UNPROVED_HEALING.apply(valid(), reason)
+            return Rule.UNCERTAIN_HEALING.apply(valid(), reason)
         if evidence.facts.get(OWN_CLIENTS):
             return judge_daemons(history, evidence)
         by_default = self.bound_s is None and has_default_recovery_bound(evidence.facts)
         whole = _judge_system(service, by_default=by_default)
-        # If all reads fail, so do those of each key. But a system's own report says the most.
-        first, second = (
-            (judge_keys, judge_kinds) if _reports_keys(service) else (judge_kinds, judge_keys)
-        )
-        parts = _until_invalid(chain([whole], first(service), second(service)))
+        parts, checklist = [whole], Checklist(service)
+        items = checklist.items if service.has_served_again and not whole.anomalies else ()
+        parts += judge_items(service, [it for it in items if it.outage.node is None])
         serves = _together(parts).stats.get("recovery_s", 0) is not None
         parts.insert(0, judge_daemons(history, evidence, others_serve=serves))
         if not any(part.anomalies for part in parts):
-            parts += _until_invalid(judge_nodes(service))
+            parts += judge_items(service, [it for it in items if it.outage.node is not None])
+            parts += judge_time(service)
         return _together(parts)
-
-
-def _reports_keys(service: Service) -> bool:
-    """Return whether the system reports a problem, although some final operations succeed."""
-    return bool(service.unsettled and service.ok[service.started >= service.final_ns].any())
-
-
-def _until_invalid(parts: Iterator[Verdict]) -> list[Verdict]:
-    taken = []
-    for part in parts:
-        taken.append(part)
-        if part.anomalies:
-            break
-    return taken
 
 
 def _together(parts: Sequence[Verdict]) -> Verdict:
@@ -169,7 +155,7 @@ def _judge_system(service: Service, *, by_default: bool) -> Verdict:
     }
     late_ns, final = service.healed_ns + service.bound_ns, final_phase(service.evidence)
     sure_ns = min(late_ns, final[1].time_ns) if final and final[1].settled else late_ns
-    if losses := [*total_losses(service.history, sure_ns)]:
+    if losses := [*total_losses(service.history, sure_ns, service.meanings)]:
         return invalid(losses[:SHOWN], **stats, found={"total-loss": len(losses)})
     is_in_time = window.recovery_s is not None and window.recovery_s <= bound_s
     if is_in_time and not window.only_late_failures:
@@ -188,7 +174,7 @@ def _judge_failures(service: Service, window: _Window, *, by_default: bool) -> V
     is_known = not by_default and (service.had_faults or leaderless(service.evidence))
     if not is_known and not service.ok.any():
         reason = "nothing ever succeeded: the client may be at fault as well as the system"
-        return Rule.NEVER_SERVED.apply(valid(), reason)
+        return Rule.UNPROVED_OUTAGE.apply(valid(), reason)
     if window.did_not_recover:
         return invalid([_anomaly(service, window, by_default=by_default)])
     return Rule.UNPROVED_OUTAGE.apply(valid(), *_too_little(service, window))
@@ -205,7 +191,7 @@ def _unless_excused(verdict: Verdict, service: Service) -> Verdict:
             f"{slow} operations succeeded after healing, but only after their timeout: the "
             "system or this machine is slow; raise --operation-timeout, or lower the load"
         )
-        return Rule.SLOW_SUCCESSES.withdraw(verdict, reason)
+        return Rule.UNPROVED_OUTAGE.withdraw(verdict, reason)
     after = client_errors(service.history) & (service.started >= from_ns)
     error = most_frequent_error(service.history, after)
     # Traces that prove that there was no leader do not depend on clients.
@@ -214,7 +200,7 @@ def _unless_excused(verdict: Verdict, service: Service) -> Verdict:
     reason = (
         f"{error[0]}: this error in the client ended {int(after.sum())} operations after healing"
     )
-    rule = Rule.CLIENT_ERROR
+    rule = Rule.UNPROVED_OUTAGE
     return rule.withdraw(verdict, reason) if verdict.anomalies else rule.apply(verdict, reason)
 
 
@@ -231,8 +217,8 @@ def _anomaly(service: Service, window: _Window, *, by_default: bool) -> Anomaly:
         text += f"; the first success came {window.recovery_s:.1f} s after it"
     elif not service.ok.any():
         text += "; nothing had succeeded before that either"
-    else:
-        text += restart_hint(failed_disks(service))
+    elif hint := restart_hint(failed_disks(service)):
+        text += f"; {hint}"
     rows = window.late if window.only_late_failures else window.within
     return Anomaly(
         name="no-leader" if proof else NO_RECOVERY,

@@ -8,26 +8,18 @@ overload does not excuse one that has them.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
 
 from splitbrain.checkers.every_run.stats import ERROR_SHOWN, most_frequent_error
-from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.columns import Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
 from splitbrain.core.rules import Rule
-from splitbrain.service.model import NEVER, NS, Service
+from splitbrain.service.model import NS, Service
 
 _TIMEOUT = re.compile(r"timed?[ _-]?out|deadline|no reply", re.IGNORECASE)
 """A short timeout is prompt too, but it is no answer."""
 _NOT_LISTENING = re.compile(r"connection ?refused|no connection|cannot open", re.IGNORECASE)
 """The kernel answers so for a daemon that is still starting, however long that takes."""
-_NOT_CONNECTED = re.compile(r"no connection", re.IGNORECASE)
-
-
-def answered_errors(service: Service) -> Booleans:
-    """Return the operations with an error that a slow machine or client would not cause."""
-    has_error: Booleans = service.history.error.items >= 0
-    return has_error & ~service.has_error(_TIMEOUT) & ~service.has_error(_NOT_CONNECTED)
 
 
 def prompt_refusals(service: Service, rows: Integers) -> int:
@@ -48,22 +40,3 @@ def error_text(service: Service, rows: Integers) -> str:
     """Return a clause with the most frequent error of these operations, if they have any."""
     error = most_frequent_error(service.history, rows)
     return f"; {error[1]:,} ended with: {error[0][:ERROR_SHOWN]}" if error else ""
-
-
-def failed_disks(service: Service, at_ns: int = NEVER) -> Collection[str]:
-    """Return the nodes that had a disk error before a time, and that no fault restarted since."""
-    healed = [life for life in service.faults if (life.healed_ns or NEVER) <= at_ns]
-    nodes: set[str] = set()
-    for life in sorted(healed, key=lambda life: life.healed_ns or 0):
-        nodes = (nodes - life.hit(Effect.ENDS_PROCESS)) | life.hit(Effect.DENIES_WRITES)
-    return nodes
-
-
-def restart_hint(nodes: Collection[str]) -> str:
-    """Return a clause about `to_restart` for nodes that had a disk error, if there are any."""
-    if not nodes:
-        return ""
-    return (
-        f"; {', '.join(sorted(nodes))} had a disk error: if the system needs a restart after that "
-        "by design, return its daemon from `to_restart`"
-    )

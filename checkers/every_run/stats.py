@@ -57,6 +57,7 @@ class Stats(HistoryChecker):
     floor_after: int = 1
 
     name = "stats"
+    judges_retries = True
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
         """Compute statistics. Return unknown if too little succeeded for a meaningful verdict."""

@@ -33,6 +33,7 @@ class Values(HistoryChecker):
     """Checker that no value was cut, mixed with other bytes, or returned for another key."""
 
     name = "values"
+    judges_retries = True
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
         if not len(history):

@@ -94,6 +94,8 @@ class Linearizable(Checker):
         own = SPECIFICATIONS.get(model) if isinstance(model, str) else None
         self._specification = _specification(model if own is None else own())
         self._model = model
+        # The state of another model, such as a lock, may end with its client's session.
+        self.judges_retries = self._specification is None
         self._time_limit_s = time_limit_s
         self._memory_mb = memory_mb
 

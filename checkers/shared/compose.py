@@ -47,7 +47,7 @@ def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
         if missing:
             reasons = (f"there is no evidence of the kind {need.value!r}" for need in missing)
             return Rule.NOT_CHECKED.apply(valid(), *reasons)
-        verdict: object = _checked(checker, evidence)
+        verdict: object = _checked(checker, _view(checker, evidence))
     except CheckerError as error:
         return Rule.NOT_CHECKED.apply(valid(), str(error))
     except BaseException as error:  # also sys.exit and pytest.fail: other checkers still run
@@ -60,6 +60,14 @@ def judge_one(checker: Checker, evidence: Evidence) -> Verdict:
         calls = [f"{at.filename}:{at.lineno} in {at.name}: {at.line}" for at in own_frames(error)]
         return _failed(checker, f"the checker crashed: {located_error(error)}", *reversed(calls))
     return _accepted(checker, verdict, evidence)
+
+
+def _view(checker: Checker, evidence: Evidence) -> Evidence:
+    if not evidence.phases:  # a history file
+        return evidence
+    from splitbrain.checkers.shared.final_view import evidence_for  # noqa: PLC0415 - slow to import
+
+    return evidence_for(unlimited(checker), evidence)
 
 
 def _accepted(checker: Checker, verdict: object, evidence: Evidence) -> Verdict:

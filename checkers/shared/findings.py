@@ -8,6 +8,8 @@ from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from typing import Any, TypeVar
 
+from msgspec import structs
+
 from splitbrain.checkers.shared.observations import in_order
 from splitbrain.core.columns import Integers
 from splitbrain.core.evidence import Evidence
@@ -150,7 +152,13 @@ def nothing_seen(evidence: Evidence, why: str) -> Verdict:
 def final_phase(evidence: Evidence) -> tuple[int, Phase] | None:
     """Return the final phase of a run and its index in the journal; None if there was none."""
     finals = [item for item in evidence.phases or () if item[1].name == "final"]
-    return finals[-1] if finals else None
+    if not finals:
+        return None
+    index, final = finals[-1]
+    for _, later in evidence.phases or ():
+        if later.name == "settle" and later.settled is False:  # after the retries
+            final = structs.replace(final, settled=False, reason=later.reason)
+    return index, final
 
 
 def has_settled(evidence: Evidence) -> bool:

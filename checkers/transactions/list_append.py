@@ -39,6 +39,7 @@ class ListAppend(LevelChecker):
     """
 
     name = "list-append"
+    judges_retries = True
     shapes: ClassVar = {EVERY: Shape(argument=micro_operations(*READ, *APPEND))}
     unchecked = "anomalies of predicates, such as phantoms"
 

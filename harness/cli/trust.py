@@ -55,7 +55,9 @@ def _of_cluster(options: Mapping[str, object]) -> Iterator[str]:
 _HARMLESS: Mapping[str, Callable[[Any], Iterable[str]]] = {
     **dict.fromkeys((*LIMITS, "seed", "drawing", "overtime", "bug", "release"), _unless_plain),
     **dict.fromkeys(("package_edition", "observes", "data_dirs", "failover_s"), _unless_plain),
-    **dict.fromkeys(("patient_timeout_s", "reader_timeout_s", "awaits_recovery"), _unless_plain),
+    **dict.fromkeys(
+        ("patient_timeout_s", "reader_timeout_s", "awaits_recovery", "retries"), _unless_plain
+    ),
     **dict.fromkeys(("contended", "load_edition", "fill_bytes"), _unless_plain),
     **dict.fromkeys(("system", "workload", "checkers", "cluster"), _unless_plain),
     "nemeses": lambda names: _unless_plain([name.removesuffix("?") for name in names]),

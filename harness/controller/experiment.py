@@ -9,7 +9,6 @@ from splitbrain.controller.faults.episode_player import Overtime
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import Schedule
-from splitbrain.core.generator import Invocation
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.roles import Roles
@@ -22,24 +21,13 @@ from splitbrain.workloads.workload import Workload
 
 
 @dataclass(frozen=True, slots=True)
-class Probe:
-    """How to find out whether the nodes that fail at the end of a run serve again."""
+class MissingData:
+    """What a checker misses in the final reads so far."""
 
-    read: Invocation
-    deadlines_s: Mapping[str, float]
-    """By node, when its recovery bound ends."""
-
-
-@dataclass(frozen=True, slots=True)
-class UnreadKeys:
-    """The keys whose final reads have only failed so far."""
-
-    keys: Sequence[Value]
-    """Empty if they are those of transactions."""
-    deadline_s: float
-    """When the recovery bound of the last one ends."""
-    is_decided: bool
-    """Whether one has failed for so long that asking again is of no use."""
+    keys: Sequence[Value] = ()
+    """Empty if it may be any."""
+    is_users: bool = False
+    """Whether the checker is not built in."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,12 +66,8 @@ class Experiment:
     """By worker, the timeouts that replace the plan's during the load."""
     overtime: Overtime | None = None
     """None if the load ends at its time limit in any case."""
-    missing_keys: Callable[[Evidence, Sequence[Value]], Sequence[Value]] | None = None
-    """Returns those of the keys whose data the checkers would call lost."""
-    probe: Callable[[Evidence, float], Probe | None] | None = None
-    """Gets the evidence so far, and the recovery bound."""
-    unread_keys: Callable[[Evidence, float], UnreadKeys | None] | None = None
-    """Gets the same."""
+    missing_data: Callable[[Evidence], MissingData | None] | None = None
+    """Gets the evidence so far."""
     patience_s: float | None = None
     """Limits the wait for a system that does not settle, though not below its recovery bound. Its
     final phase is shorter then."""

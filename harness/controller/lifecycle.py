@@ -36,11 +36,11 @@ from splitbrain.controller.faults.pacer import Pacer
 from splitbrain.controller.faults.scenario_player import ScenarioPlayer
 from splitbrain.controller.faults.testbed import left_out, make_testbed
 from splitbrain.controller.fill_room import within_room
+from splitbrain.controller.final.settler import Settler
 from splitbrain.controller.hosts import CleanEnd, FreshHosts, RunHosts, Specs
 from splitbrain.controller.plugin_failures import PluginFailures
 from splitbrain.controller.progress import ProgressReporter
 from splitbrain.controller.run_journal import RunJournal
-from splitbrain.controller.settler import Settler
 from splitbrain.controller.start_up import StartUp
 from splitbrain.controller.stuck_agents import StuckAgents
 from splitbrain.controller.timing import Workers, timing_of
@@ -69,13 +69,14 @@ from splitbrain.core.journal import (
     INTERRUPTED,
     Phase,
 )
+from splitbrain.core.meanings import Meanings
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.observed import OBSERVED
 from splitbrain.core.plugin import Rules, implemented
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.scenario import PLAYED, Played
 from splitbrain.core.schedule_validation import without_kinds
-from splitbrain.core.system import needed_packages, recovery_bound_s
+from splitbrain.core.system import compares_replicas, needed_packages, recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load, known_facts
 from splitbrain.coverage.traced_messages import traced_messages
@@ -160,6 +161,7 @@ class Lifecycle:
         self._threads = ThreadWatch(experiment.plan, experiment.cluster, run)
         self._fetcher = Fetcher(experiment.cluster, experiment.system, run.path)
         self._own_logs = OwnLogs(experiment.cluster)
+        self._replicas: Mapping[str, Value] = {}
         self._specs: Specs = {}
         self._failure: HarnessError | None = None
         self._nemeses: Mapping[str, Nemesis] = {}
@@ -367,8 +369,8 @@ class Lifecycle:
         )
         self._phase("setup", limit_s=SETUP_LIMIT_S, expected=expected.to_value())
         self._interpreter = self._timing.workers(self._experiment, self._journal, self._clients)
-        self._measured[CLIENTS] = self._interpreter.placement
-        self._run.write_json("facts.json", self._facts())
+        self._interpreter.meanings = Meanings.of(self._experiment.facts)
+        self._record_fact(CLIENTS, self._interpreter.placement)
         self._settler().settle("the system has not come up")
         self._record_version()
         self._plugins.check()
@@ -400,19 +402,32 @@ class Lifecycle:
         assert self._scheduler is not None
         if self._daemons.after_healing(fault_lives(enumerate(self._scheduler.events))):
             self._healed_s = self._now_s()
-        settler = self._settler()
-        self._phase("settle", limit_s=settler.settle_limit_s())
-        is_settled, reason = settler.settle("it did not settle")
-        self._is_sound &= is_settled
-        self._control.check()
-        limit_s = settler.final_limit_s(load, is_settled=is_settled)
-        self._phase("final", limit_s=limit_s, settled=is_settled, reason=reason)
-        self._is_sound &= settler.finish(
-            self._interpreter, load, limit_s, healed_s=self._healed_s, is_sound=self._is_sound
-        )
-        self._is_sound &= settler.read_failed_keys_again(self._interpreter, load, limit_s)
-        settler.ask_failing_nodes(self._interpreter, limit_s, healed_s=self._healed_s)
-        settler.read_missing_again(self._interpreter, load, limit_s, healed_s=self._healed_s)
+        is_fit = self._final_phase(self._interpreter, load)
+        self._is_sound &= is_fit
+
+    def _final_phase(self, workers: Workers, load: Load) -> bool:
+        from splitbrain.controller.final.final_phase import FinalPhase  # noqa: PLC0415 - slow
+
+        return FinalPhase(
+            settler=self._settler(),
+            workers=workers,
+            load=load,
+            healed_s=self._healed_s,
+            evidence=lambda: replace(self._run.read_evidence(), facts=self._facts()),
+            enter=self._phase,
+            record=self._record_fact,
+            before_writes=self._compare_replicas,
+        ).perform()
+
+    def _record_fact(self, name: str, value: Value) -> None:
+        self._measured[name] = value
+        self._run.write_json("facts.json", self._facts())
+
+    def _compare_replicas(self) -> None:
+        """Read the replicas now, since a retried write may overwrite what differs."""
+        if compares_replicas(self._system, self._cluster.topology):
+            with self._surviving():
+                self._replicas = self._read_replicas()
 
     def _has_down_daemon(self) -> bool:
         return self._daemons is not None and bool(self._daemons.down())
@@ -437,8 +452,7 @@ class Lifecycle:
         except ESCAPES:
             logger.info("the system does not report its version", exc_info=True)
         else:
-            self._measured[VERSION] = version
-            self._run.write_json("facts.json", self._facts())
+            self._record_fact(VERSION, version)
 
     def _counts(self) -> Mapping[str, int]:
         return {} if self._interpreter is None else self._interpreter.counts()
@@ -510,7 +524,11 @@ class Lifecycle:
         overtime = self._experiment.overtime
         groups = needed_groups(self._cluster.topology.client_nodes, self._experiment.roles)
         pacer = Pacer(
-            service=ServiceWatch(self._run.follow_journal(), groups=groups),
+            service=ServiceWatch(
+                self._run.follow_journal(),
+                groups=groups,
+                meanings=Meanings.of(self._experiment.facts),
+            ),
             time_limit_s=load.time_limit_s,
             pace=self._cluster.topology.pace,
             recovery_bound_s=self._recovery_bound_s(),
@@ -530,7 +548,7 @@ class Lifecycle:
             succeeded=lambda: self._counts()["ok"],
         )
         awaits = self._plan.awaits_recovery and self._experiment.own_clients is None
-        pacer.follow(player, awaits_stalled_kind=awaits)
+        pacer.follow(player, awaits_kinds=awaits, awaits_stalled_kind=not self._plan.retries)
         return pacer
 
     def _scenario_player(self, pacer: Pacer, played: Played) -> ScenarioPlayer:
@@ -597,7 +615,6 @@ class Lifecycle:
             bound_s=self._recovery_bound_s(),
             now_s=self._now_s,
             has_down_daemon=self._has_down_daemon,
-            evidence=lambda: replace(self._run.read_evidence(), facts=self._facts()),
             wait_for=self._progress.wait_for,
             warn=partial(self._records.note, "warning"),
         )
@@ -631,8 +648,7 @@ class Lifecycle:
     def _require_no_leftover(self) -> None:
         """Fail a run whose daemons had old data; its anomalies then accuse nobody."""
         if leftover := self._cluster.leftover():
-            self._measured[LEFTOVER] = leftover
-            self._run.write_json("facts.json", self._facts())
+            self._record_fact(LEFTOVER, leftover)
             self._failure = UsageError(leftover)  # the cause of any failure so far
             raise self._failure
 
@@ -650,8 +666,7 @@ class Lifecycle:
                 self._measured |= paused
                 self._run.write_json("facts.json", self._facts())
             if not self._control.abandoned and (observed := self._observer.end()):
-                self._measured[OBSERVED] = json.decode(json.encode(observed))
-                self._run.write_json("facts.json", self._facts())
+                self._record_fact(OBSERVED, json.decode(json.encode(observed)))
         ended_early = self._control.stopped and self._interpreter is None
         if self._control.abandoned or ended_early or not self._specs:
             return Evidence()
@@ -672,7 +687,7 @@ class Lifecycle:
             fetcher=self._fetcher,
             own_logs=self._own_logs,
             record_gap=self._records.gap,
-            read_replicas=self._read_replicas,
+            read_replicas=lambda: self._replicas or self._read_replicas(),
             keep_trace=self._run.keep_trace,
             keep_log=self._run.keep_log,
             has_started=self._interpreter is not None,

@@ -50,8 +50,6 @@ class Info:
 
 Reply = Ok | Fail | Info
 ABSENT = "does not exist: "
-READS = frozenset({"read", "poll", "fetch", "dequeue", "drain"})
-"""Operations that leave nothing behind which could be lost."""
 
 
 class Client(Protocol):

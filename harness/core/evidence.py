@@ -59,6 +59,15 @@ OWN_CLIENTS = "own_clients"
 """The name of the fact that operations may succeed without the system, as commands do."""
 OWN_READ = "own_read"
 """The name of the fact that has a workload's `final_read`, if that is not "read"."""
+RETRIES = "retries"
+"""The name of the fact that a run retries what has not worked since healing. It has the
+`timeout_s` of operations."""
+LAST_ROUND, REREAD = "last_retries_ns", "last_reads_ns"
+"""The names of the facts with the start of the last round of retries, and of repeated reads."""
+UNREAD_KEYS = "unread_keys"
+"""The name of the fact with the numbers of unread and of written keys, if time ran out."""
+DRAINING = "draining"
+"""The name of the fact that background work was still going on when the run stopped waiting."""
 MACHINE = "machine"
 """The name of the fact that identifies the emulated machine of a run: the hashes of its image and
 of splitbrain's sources in it, and when it was made."""
@@ -161,6 +170,13 @@ class Evidence:
     def phase_start_ns(self, name: str) -> int | None:
         """Return when a phase began, on the controller's monotonic clock; None if it never did."""
         return next((phase.time_ns for _, phase in self.phases or () if phase.name == name), None)
+
+    @property
+    def settled(self) -> bool:
+        """Whether the system had finished its background work, as far as the run could see."""
+        said = [phase.settled for _, phase in self.phases or () if phase.settled is not None]
+        has_settled = all(said) if said else self.facts.get("settled") is True
+        return has_settled and DRAINING not in self.facts
 
     @property
     def origin_ns(self) -> int | None:

@@ -187,91 +187,34 @@ class Rule(Enum):
     ENDED_DAEMON = Row(Stage.CHECKER, Action.WARN, "A daemon had exited, and is not judged for it.")
 
     # Recovery:
-    UNPROVED_HEALING = Row(
-        Stage.CHECKER,
-        Action.DOUBT,
-        "A fault was not healed, or a node healed itself, so recovery cannot be judged.",
-    )
-    NEVER_SERVED = Row(
-        Stage.CHECKER,
-        Action.DOUBT,
-        "Nothing ever succeeded, so the client may be at fault. A system that declares its "
-        "recovery bound is accused all the same after a fault.",
-    )
     UNPROVED_OUTAGE = Row(
         Stage.CHECKER,
         Action.DOUBT,
-        "Operations failed, but fewer than {attempts} (of a kind, fewer than {failures} in a row). "
-        "Or they did not reach every node, left a gap of over "
-        "{gap_share:.0%} of the recovery bound, or only timed out on a key. Failures of a kind or "
-        "a node must also be less likely than {chance:g} by chance; at a node they are ignored "
-        "above {unlikely:g}.",
+        "Something did not work again, but the system may not be to blame; the report says why. A "
+        "proof needs {attempts} failures after the recovery bound, or attempts with no gap of "
+        "{gap_share:.0%} of it. Failures during the load must be less likely than {chance:g} by "
+        "chance.",
         attempts=3,
-        failures=10,
         gap_share=1 / 3,
         chance=1e-9,  # a hunt looks at millions of series
-        unlikely=1e-3,
     )
-    SLOW_SUCCESSES = Row(
+    EXPLAINED_OUTAGE = Row(
         Stage.CHECKER,
-        Action.WITHDRAW,
-        "Operations did succeed within the recovery bound, but after their timeout.",
+        Action.EXCUSE,
+        "A node no longer serves, but it was removed or damaged, or others have taken over. Or a "
+        "daemon was down, which is judged by itself.",
     )
-    CLIENT_ERROR = Row(
-        Stage.CHECKER,
-        Action.WITHDRAW,
-        "A programming error in the client ended operations after healing.",
-    )
-    DAMAGED_KEYS = Row(
+    EXCUSED_KEYS = Row(
         Stage.CHECKER,
         Action.WARN,
-        "Keys could not be read, but a fault had damaged or erased files, or a daemon is down.",
-    )
-    ERROR_AS_ANSWER = Row(
-        Stage.CHECKER,
-        Action.WARN,
-        "Final reads returned `Fail`, but their key may have been deleted, or they are operations "
-        "of your own that also fail on a healthy system.",
-    )
-    UNCLEAR_FAILURE = Row(
-        Stage.CHECKER,
-        Action.DOUBT,
-        "Final operations of your own returned `Fail` beyond the recovery bound. That may be an "
-        "answer, unless they are the workload's `final_read`, or the client returns "
-        "`Ok(applied=False)` for such answers. The same holds for reads of deleted keys.",
+        "Keys are not served, but a fault damaged or erased files, a daemon is down, or the client "
+        "was seen to return `Fail` where there is no data.",
     )
     OUTAGE_AT_END = Row(
         Stage.CHECKER,
         Action.WARN,
-        "A kind of operation, a node or a key still failed when the run ended, but not yet for "
-        "the recovery bound.",
-    )
-    OUTAGE_AFTER_DISK_ERROR = Row(
-        Stage.CHECKER,
-        Action.DOUBT,
-        "A node or a key was not served after a disk error, which may be by design.",
-    )
-    OUTAGE_AFTER_EXIT = Row(
-        Stage.CHECKER,
-        Action.EXCUSE,
-        "A daemon had exited, as it may under a fault, and during the load only another fault "
-        "restarts it. The exit is judged by itself.",
-    )
-    REPLACED_NODE = Row(
-        Stage.CHECKER,
-        Action.EXCUSE,
-        "A node no longer serves, but it sends clients on to a leader, or others have taken over.",
-    )
-    REMOVED_NODE = Row(
-        Stage.CHECKER,
-        Action.EXCUSE,
-        "A node no longer serves, but it was removed, a fault damaged its files, or its daemon is "
-        "reported as down.",
-    )
-    LATE_NODE = Row(
-        Stage.CHECKER,
-        Action.DOUBT,
-        "One node served again by itself, but only after the recovery bound.",
+        "An operation was only refused at the end, as for an item that is sold out. Or the run "
+        "could not retry it, or had no time to read some of the keys.",
     )
     DOWN_DAEMON = Row(Stage.CHECKER, Action.DOUBT, "A daemon stays down, and may not be to blame.")
 
@@ -346,6 +289,13 @@ class Rule(Enum):
         "This machine was overloaded for {share:.0%} of the recovery bound, and the system did "
         "not report that it had settled.",
         share=0.25,
+    )
+    STILL_DRAINING = Row(
+        Stage.VERDICT,
+        Action.WITHDRAW,
+        "A checker rejects the final reads, but the system was still working off a backlog after "
+        "{bounds} more recovery bounds.",
+        bounds=4,
     )
     UNFIT_CLIENT = Row(
         Stage.VERDICT,

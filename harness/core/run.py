@@ -74,6 +74,9 @@ class Plan:
     """Whether missing data is read again until the recovery bound, and overtime also waits for a
     kind of operation that fails. False in stored plans from before that, which replay as they ran.
     """
+    retries: bool = True
+    """Whether the final phase retries what has not worked since healing, also writes. False in
+    stored plans from before that, whose load goes on instead while a kind of operation fails."""
     operation_timeout_s: float = 2.0
     """Time after which the outcome of an operation is unknown, on plain hardware."""
     plugin_timeout_s: float | None = None
@@ -287,7 +290,7 @@ class Shrunk:
     interrupted: bool = False
 
 
-PHASES = ("setup", "main", "final")
+PHASES = ("setup", "main", "final", "retry")
 """The phases of a run in which clients send operations."""
 
 _Phase = Annotated[str, msgspec.Meta(pattern=f"^({'|'.join(PHASES)})$")]

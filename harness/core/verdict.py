@@ -263,8 +263,11 @@ class Checker(Plugin):
     """The kinds of evidence that it reads. If one is missing, the verdict is unknown and names it.
     Default: the history."""
     relies_on_final_reads: bool | None = None
-    """Whether it calls data lost or wrong because of the final reads, and is quick enough to be
-    asked while the nodes are still up, so that these reads can be repeated. None: not declared."""
+    """Whether it calls data lost or wrong because of the final reads. They are then repeated while
+    it rejects them, up to the recovery bound. None: they are if its anomalies may rest on them."""
+    judges_retries: bool = False
+    """Whether its history includes the writes with which a run ends, after the final reads. Those
+    who need dumps, traces or logs always get them."""
 
     @method(required=True, duration=Duration.WHILE_COMPUTING, may_raise=True, accepts=object)
     def check(self, evidence: Evidence) -> Verdict:

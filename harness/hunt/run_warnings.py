@@ -12,7 +12,7 @@ from splitbrain.store.summary_file import RARE_ERROR, WarningGroup
 
 _RULES = (
     *(Rule.REPORTED_DAMAGE, Rule.RESTARTED_DAEMON, Rule.ENDED_DAEMON, Rule.SURVIVED_TRACE),
-    *(Rule.DAMAGED_KEYS, Rule.ERROR_AS_ANSWER),
+    Rule.EXCUSED_KEYS,
     *(Rule.UNCONFIRMED_WRITES, Rule.UNREACHED_NODE, Rule.UNWATCHED_PARTITION),
 )
 """The gravest first. Other warnings say that one run tested little, which the next makes up for."""

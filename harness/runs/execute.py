@@ -24,6 +24,7 @@ from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.errors import HarnessError, StoreError, UsageError
 from splitbrain.core.evidence import MACHINE, Evidence
 from splitbrain.core.journal import INTERRUPTED, Phase
+from splitbrain.core.meanings import Meanings
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.core.system import recovery_bound_s
@@ -206,7 +207,8 @@ def _may_stop_late(experiment: Experiment, run: RunDirectory) -> Callable[[], bo
         pace = experiment.cluster.topology.pace
         return recovery_bound_s({**experiment.system.facts, **experiment.facts, "pace": pace})
 
-    return LateStop(run.follow_journal(), bound_s).is_due
+    meanings = Meanings.of(experiment.facts)
+    return LateStop(run.follow_journal(), bound_s, meanings=meanings).is_due
 
 
 def _wait(

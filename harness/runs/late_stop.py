@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 
 from splitbrain.core.journal import JournalSource
+from splitbrain.core.meanings import BUILT_IN_MEANINGS, Meanings
 from splitbrain.service.watch import ServiceWatch
 from splitbrain.verdicts.undecided import SUSPICIOUS_SHARE
 
@@ -29,8 +30,9 @@ class LateStop:
         source: JournalSource,
         recovery_bound_s: Callable[[], float],
         clock: Callable[[], float] = time.monotonic,
+        meanings: Meanings = BUILT_IN_MEANINGS,
     ) -> None:
-        self._service = ServiceWatch(source, restarts_at_faults=True)
+        self._service = ServiceWatch(source, restarts_at_faults=True, meanings=meanings)
         self._recovery_bound_s, self._clock = recovery_bound_s, clock
         self._fault_steps, self._deadline_s = 0, 0.0
         self._latest_s: float | None = None

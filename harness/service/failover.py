@@ -1,22 +1,16 @@
 """Tells a node that has stopped serving from one that has handed its work over.
 
-A former primary that is now a replica is right to refuse. That shows in two ways: its errors send
-the client on to a leader, or other nodes now serve what they refused before.
+A former primary that is now a replica is right to refuse. That shows in the other nodes, which now
+serve what they refused before. If all nodes served before the faults, none can have been replaced.
 """
 
 from __future__ import annotations
 
-import re
-
 from splitbrain.core.columns import Booleans
 from splitbrain.service.model import NEVER, Outage, Service
 
-_REDIRECT = re.compile(
-    r"not[ _-]?(?:the |a )?(?:current |writable ?)?(?:leader|primary|master)|redirect|\bmoved\b"
-    r"|(?:leader|primary|master) is (?!un|not|down|lost|gone|dead)|read[ -]?only (?:replica|slave)"
-    r"|\b(?:is|am) an? (?:replica|standby|secondary|follower|backup)\b",
-    re.IGNORECASE,
-)
+SERVING_SHARE = 0.6
+"""A node at which more of the operations succeed is no follower, nor one of several shards."""
 
 
 def others_serve(service: Service, node: str, outage: Outage) -> bool:
@@ -25,11 +19,9 @@ def others_serve(service: Service, node: str, outage: Outage) -> bool:
 
 
 def has_handed_over(service: Service, node: str, outage: Outage) -> bool:
-    """Return whether a node mostly redirects, or was replaced for each kind that others serve."""
-    if 2 * service.has_error(_REDIRECT)[outage.rows].sum() >= len(outage.rows):
-        return True
+    """Return whether others serve in a node's place, and that for each kind which they serve."""
     kinds = _served_elsewhere(service, node, outage)
-    return all(_is_replaced(service, node, outage, kind) for kind in kinds)
+    return bool(kinds) and all(_is_replaced(service, node, outage, kind) for kind in kinds)
 
 
 def _served_elsewhere(service: Service, node: str, outage: Outage) -> list[Booleans]:
@@ -39,8 +31,8 @@ def _served_elsewhere(service: Service, node: str, outage: Outage) -> list[Boole
 
 def _meanwhile(service: Service, outage: Outage) -> Booleans:
     until_ns = min(outage.served_ns or NEVER, outage.period.until_ns)
-    tried = service.ok | service.unserved
-    return tried & (service.started >= outage.from_ns) & (service.ended <= until_ns)
+    from_ns = min(outage.from_ns, service.final_ns)
+    return service.has_ended & (service.started >= from_ns) & (service.ended <= until_ns)
 
 
 def _is_replaced(service: Service, node: str, outage: Outage, kind: Booleans) -> bool:
@@ -50,6 +42,9 @@ def _is_replaced(service: Service, node: str, outage: Outage, kind: Booleans) ->
         return int((rows & service.ok).sum()) / max(1, int(rows.sum()))
 
     now, before = _meanwhile(service, outage) & kind, _baseline(service, node, outage, kind)
+    asked = (rows & before for rows in service.nodes.values() if (rows & before).any())
+    if all(share(rows) > SERVING_SHARE for rows in asked):
+        return False
     lost, gained = share(service.nodes[node] & before), 0.0
     for other, rows in service.nodes.items():
         if other != node and (rows & before).any():
@@ -63,7 +58,7 @@ def _baseline(service: Service, node: str, outage: Outage, kind: Booleans) -> Bo
     """Return the operations that show who served at first; of other kinds if there are none."""
     ended = service.ended
     worked = service.nodes[node] & service.ok & (ended <= service.started[outage.rows[0]])
-    tried = (service.ok | service.unserved) & (ended <= ended[worked].max(initial=0))
+    tried = service.has_ended & (ended <= ended[worked].max(initial=0))
     earlier = _from_first_success(service, tried)
     before_faults = earlier & (ended <= service.periods[0].until_ns)
     for choice in (before_faults & kind, before_faults):

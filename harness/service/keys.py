@@ -1,9 +1,8 @@
-"""Finds the keys that the final reads could not read, in a system that served after healing.
+"""Finds the keys on which a kind of operation still fails in the final phase.
 
-Checkers of consistency pass over a read that failed, so a store that answers only errors for its
-old data would satisfy them all. The final operations are known by their phase and not by their
-name, so that this holds for users' own workloads too. A transaction has no key of its own: each
-read-only one stands for the keys that it reads.
+Checkers of consistency pass over an operation that failed, so a store that answers only errors for
+its old data, or for one shard, would satisfy them all. An operation on several keys counts for each
+of them.
 
 The recovery bound of a key begins with its own first failure. A few failures long after healing may
 be a passing election. Only if the system has reported all along that it has not settled does the
@@ -12,101 +11,72 @@ bound begin with the healing.
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 
 import numpy as np
 
-from splitbrain.core.client import ABSENT
-from splitbrain.core.columns import Integers
+from splitbrain.core.columns import Booleans
 from splitbrain.core.value import Value, canonical
-from splitbrain.service.kinds import CONDITIONAL, READ_ONLY_TXN, READS
-from splitbrain.service.model import Service
+from splitbrain.service.model import Outage, Service
 
-IS_ABSENT = re.compile(f"^{re.escape(ABSENT)}")
-""""Does not exist" is an answer about data, which `total-loss` judges."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FailedRead:
-    """A final operation that never succeeded."""
-
-    kind: str
-    keys: tuple[Value, ...]
-    """Its key, or those of a transaction; none for a read of all data."""
-    rows: Integers
-    """Its attempts."""
-    from_ns: int
-    """When its recovery bound began."""
-    outlasts_bound: bool
-    others_worked: bool
-    """Whether any final operation succeeded."""
+EVEN_SHARE = 0.02
+"""If no more of a kind's operations failed before the faults, every node serves every key."""
 
 
-def failed_reads(service: Service) -> Sequence[FailedRead]:
-    """Return the final operations that only failed, although something succeeded after healing.
-
-    Their kind and their key must have worked once: a client may fail for a key that was never
-    written. A system that reports a problem itself need only have served some final operation.
-    """
-    is_final = service.started >= service.final_ns
-    failed = is_final & service.completed & ~service.ok
-    if not failed.any() or not service.has_served_again:
-        return ()
-    served = service.ok & is_final
-    others_worked = bool(served.any())
-    is_reported = others_worked and bool(service.unsettled)
-    if not is_reported:
-        existing = service.keys[service.history.took_effect]
-        failed &= ~service.has_error(IS_ABSENT) & np.isin(service.keys, existing)
-    found = []
+def key_outages(service: Service) -> Iterator[Outage]:
+    """Yield an outage for each key that has only failed, or that one node has failed to serve."""
     for kind, own in service.kinds.items():
-        if not (is_reported or service.ok[own].any()):
-            continue
-        suspects = failed & own
-        if kind in CONDITIONAL and not is_reported:
-            suspects &= service.unserved
-        read = np.flatnonzero(own & served)
-        for keys, rows in _never_read(service, kind, np.flatnonzero(suspects), read):
-            from_ns = service.healed_ns if is_reported else int(service.started[rows[0]])
-            found.append(
-                FailedRead(
-                    kind=kind,
-                    keys=keys,
-                    rows=rows,
-                    from_ns=from_ns,
-                    outlasts_bound=service.outlasts_bound(rows, from_ns),
-                    others_worked=others_worked,
-                )
-            )
-    return found
+        if not service.ok[own].any() and not service.reports_problem:
+            continue  # the client may be at fault, which the checker `stats` says
+        attempts = own & service.is_final & service.has_ended & _at_serving_nodes(service, kind)
+        failed = attempts & _failures(service, kind)
+        if failed.any():
+            yield from _of_kind(service, kind, attempts, failed)
 
 
-def keys_of(reads: Sequence[FailedRead]) -> Sequence[Value]:
-    """Return the keys of these reads, each once."""
-    return [*{canonical(key): key for read in reads for key in read.keys}.values()]
+def keys_of(outages: Iterable[Outage]) -> Sequence[Value]:
+    """Return the keys of these outages, each once."""
+    return [*{canonical(key): key for outage in outages for key in outage.keys or ()}.values()]
 
 
-def _never_read(
-    service: Service, kind: str, failed: Integers, read: Integers
-) -> Iterator[tuple[tuple[Value, ...], Integers]]:
-    """Group the rows of failures by their keys, and leave out those that were also read."""
-    history = service.history
+def _at_serving_nodes(service: Service, kind: str) -> Booleans:
+    """Leave out the nodes that serve no key at all: they are judged as nodes."""
+    serving = [service.nodes[node] for node in service.serving_nodes(kind)]
+    rows: Booleans = np.logical_or.reduce(serving) if serving else service.has_ended
+    return rows
 
-    def keys_at(row: int) -> list[Value]:
-        if kind != READ_ONLY_TXN:
-            return [] if (key := history.key.value(row)) is None else [key]
-        argument = history.argument.value(row)
-        steps = argument if isinstance(argument, list) else []
-        return [step[1] for step in steps if isinstance(step, list) and len(step) > 1]
 
-    groups: dict[str, list[int]] = defaultdict(list)
-    for row in failed.tolist():
-        groups[canonical(keys_at(row))].append(row)
-    for row in read.tolist() if groups else ():
-        groups.pop(canonical(keys_at(row)), None)
-    for rows in groups.values():
-        if (keys := keys_at(rows[0])) or kind in READS:
-            yield tuple(keys), np.array(rows)
+def _failures(service: Service, kind: str) -> Booleans:
+    function = service.meanings[kind]
+    if function.is_declared and function.may_be_refused and not service.reports_problem:
+        return service.unserved | ~service.completed
+    if function.only_reads and not service.reports_problem:
+        # A client may fail for a key that was never written.
+        return ~service.ok & np.isin(service.keys, service.keys[service.history.took_effect])
+    return ~(service.ok if function.may_be_refused else service.worked)
+
+
+def _of_kind(service: Service, kind: str, attempts: Booleans, failed: Booleans) -> Iterator[Outage]:
+    rows_by_key: dict[str, list[int]] = defaultdict(list)
+    keys: dict[str, tuple[Value, ...]] = {}
+    all_data = [None] if service.meanings[kind].reads else []
+    for row in np.flatnonzero(attempts).tolist():
+        for key in service.keys_at(row) or all_data:
+            rows_by_key[name := canonical(key)].append(row)
+            if failed[row]:
+                keys[name] = () if key is None else (key,)
+    usual = service.usual_failures(kind, served=True)
+    for name, key_or_none in keys.items():
+        rows = np.array(rows_by_key[name])
+        # A key that was read before the retries must also be readable after them.
+        is_retry = service.started[rows] >= service.retry_ns
+        places = {None: rows} if failed[rows[is_retry == is_retry[-1]]].all() else {}
+        if not places and service.usual_failures(kind) <= EVEN_SHARE:
+            places = {node: rows[own[rows]] for node, own in service.nodes.items()}
+        for node, own in places.items():
+            last = own[np.flatnonzero(~failed[own]).max(initial=-1) + 1 :]
+            if len(last):
+                outage = service.open_outage(kind, node, last, chance=usual ** len(last))
+                yield replace(outage, keys=key_or_none)

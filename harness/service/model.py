@@ -6,43 +6,45 @@ operation once: its kind, the node of its client, whether it was served (see `ki
 it met a fault. An `Outage` is a series of failures among some of them, with no answer between
 them, while no fault is active.
 
-The model only describes. The checker `recovery` decides which outages count, the end of a run asks
-it what to try again, and hunts ask it whether a run ended during an outage. `watch` gives the same
-answers from the journal of a run that is still going on.
+The model only describes. `checklist` decides which outages count, and hunts ask the model whether a
+run ended during an outage. `watch` gives the same answers from the journal of a run that is still
+going on.
 """
 
 from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
 
-from splitbrain.core.columns import Booleans, Integers, TransactionColumn
+from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import MILD
-from splitbrain.core.evidence import CLIENTS, Evidence
+from splitbrain.core.evidence import CLIENTS, LAST_ROUND, RETRIES, Evidence
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.gaps import GapKind, recorded_gaps
+from splitbrain.core.generator import Invocation
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
-from splitbrain.core.operation import TXN
+from splitbrain.core.meanings import Meanings
+from splitbrain.core.operation import Function
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.plugins.tracebacks import is_programming_error
 from splitbrain.service.kinds import (
     ATTEMPTS,
     LEAST_FAILURES,
-    MICRO_READS,
-    READ_ONLY_TXN,
-    WRITING_TXN,
     is_awaited,
-    kind_of,
     outage_outcomes,
+    takes_lock,
 )
 
 NS = 1_000_000_000
 NEVER = int(np.iinfo(np.int64).max)
+PROMPT_S = 0.25
+"""An error that takes longer may be a timeout."""
+CALM_ATTEMPTS = 20
 _CODES = {"fail": FAIL_CODE, "info": INFO_CODE}
 
 
@@ -75,6 +77,10 @@ class Outage:
     """When there was an answer again, if there was."""
     chance: float
     """How likely so many failures in a row are, given how often there were failures before."""
+    keys: tuple[Value, ...] | None = None
+    """Its one key, or none for a read of all data; None if it is not about a key."""
+    is_relapse: bool = False
+    """Whether an open outage began after a success since healing."""
 
     @property
     def is_open(self) -> bool:
@@ -92,6 +98,13 @@ class Service:
         self.ok: Booleans = history.outcome == OK_CODE
         self.faults = fault_lives(evidence.faults)
         self.final_ns = evidence.phase_start_ns("final") or NEVER
+        self.retry_ns = evidence.phase_start_ns("retry") or NEVER
+        self.is_final: Booleans = self.started >= self.final_ns
+        """The final reads and the retries."""
+        self.has_ended = history.end_ns.present
+        self.meanings = Meanings.of(evidence.facts)
+        self._usual: dict[tuple[str, str | None, bool], float] = {}
+        self._serving: dict[str, Sequence[str]] = {}
         self._matches: dict[re.Pattern[str], Booleans] = {}
 
     # When.
@@ -130,6 +143,31 @@ class Service:
                 return phase.reason or "no reason given"
         return None
 
+    @cached_property
+    def reports_problem(self) -> bool:
+        """Whether the system has not settled, although some final operations succeed."""
+        return bool(self.unsettled and self.ok[self.is_final].any())
+
+    @property
+    def has_retries(self) -> bool:
+        """False for plans of releases up to 0.7.0, and those with fixed operations."""
+        return RETRIES in self.evidence.facts
+
+    @property
+    def last_round_ns(self) -> int:
+        """When the last round of retries began."""
+        at_ns = self.evidence.facts.get(LAST_ROUND)
+        return at_ns if isinstance(at_ns, int) else self.retry_ns
+
+    @property
+    def prompt_ns(self) -> float:
+        """The time within which an error is certainly no timeout."""
+        match self.evidence.facts:
+            case {"retries": {"timeout_s": float(timeout_s)}, "pace": float(pace) | int(pace)}:
+                return min(PROMPT_S, timeout_s / 2) * pace * NS
+            case _:
+                return PROMPT_S * NS
+
     def _period_of(self, started: Integers) -> Integers:
         return np.searchsorted([period.from_ns for period in self.periods], started, "right") - 1
 
@@ -157,18 +195,82 @@ class Service:
     @cached_property
     def kinds(self) -> Mapping[str, Booleans]:
         """The operations of each kind."""
-        kinds = {f: self.history.is_f(f) for f in sorted(self.history.functions)}
-        if (transactions := kinds.pop(TXN.name, None)) is not None:
-            writes = _writing_transactions(self.history)
-            kinds |= {READ_ONLY_TXN: transactions & ~writes, WRITING_TXN: transactions & writes}
-        return kinds
+        return self.meanings.kinds(self.history)
 
     @cached_property
     def keys(self) -> Integers:
         """A number for the key of each operation."""
         return self.history.key.codes().items.astype(np.int64)
 
+    def rows(self, kind: str | None, node: str | None) -> Booleans:
+        """Return the operations of a kind at a node; None stands for all."""
+        rows = np.ones(len(self.history), np.bool_) if kind is None else self.kinds[kind]
+        return rows if node is None else rows & self.nodes[node]
+
+    def invocation(self, row: int) -> Invocation:
+        history = self.history
+        f, key, argument = (it.value(row) for it in (history.f, history.key, history.argument))
+        return Invocation(str(f), key, argument)
+
+    def keys_at(self, row: int) -> Sequence[Value]:
+        """Return the keys that an operation writes, or else those that it reads."""
+        asked = self.invocation(row)
+        parts = asked.f, asked.key, asked.argument
+        return self.meanings.written_keys(*parts) or self.meanings.keys(*parts)
+
     # Served or not.
+
+    @cached_property
+    def answered(self) -> Booleans:
+        """The successes, and the refusals that a healthy system gives too."""
+        return self._applied_or(lambda it: it.only_reads or it.may_be_refused) & ~self.unserved
+
+    @cached_property
+    def worked(self) -> Booleans:
+        """The same without refusals to take something: a dead service gives those as well."""
+        return self._applied_or(lambda it: it.only_reads or (it.may_be_refused and not it.takes))
+
+    def _applied_or(self, matches: Callable[[Function], bool]) -> Booleans:
+        found = self.history.took_effect
+        for kind, rows in self.kinds.items():
+            if matches(self.meanings[kind]):
+                found = found | (rows & self.ok)
+        return found
+
+    @cached_property
+    def on_unused_keys(self) -> Booleans:
+        """The operations on keys that no other operation can have changed, such as a new lock."""
+        may_change = self.history.took_effect | (self.history.outcome == INFO_CODE)
+        _, keys = np.unique(self.keys, return_inverse=True)
+        is_alone: Booleans = np.bincount(keys, weights=may_change)[keys] == may_change
+        return is_alone
+
+    def serving_nodes(self, kind: str) -> Sequence[str]:
+        """Return the nodes at which a kind has succeeded in the final phase."""
+        if kind not in self._serving:
+            served = self.kinds[kind] & self.answered & self.is_final
+            self._serving[kind] = [node for node, own in self.nodes.items() if own[served].any()]
+        return self._serving[kind]
+
+    def usual_failures(self, kind: str, node: str | None = None, *, served: bool = False) -> float:
+        """Return the share of a kind's operations that failed on the healthy system.
+
+        That is the load from its first success until the first fault; if that was too short, also
+        between faults. served: leave out the nodes that did not serve this kind, as followers.
+        """
+        if (kind, node, served) not in self._usual:
+            own = self.rows(kind, node) & self._is_quiet & self.has_ended & ~self.is_final
+            if (worked := self.kinds[kind] & self.ok & ~self.is_final).any():
+                own &= self.started >= self.started[worked.argmax()]
+            calm = own & (self.ended <= self.periods[0].until_ns)
+            if calm.sum() < CALM_ATTEMPTS:
+                calm |= own & (self.ended <= self.healed_ns)
+            for rows in self.nodes.values() if served else ():
+                if not self.ok[calm & rows].any():
+                    calm &= ~rows
+            failures = int((calm & ~self.ok).sum())
+            self._usual[kind, node, served] = failures / max(1, int(calm.sum()))
+        return self._usual[kind, node, served]
 
     @cached_property
     def late_successes(self) -> Sequence[tuple[int, Value]]:
@@ -189,10 +291,19 @@ class Service:
         """The operations whose failure shows that the system did not serve them."""
         failed = np.zeros(len(self.history), np.bool_)
         for kind, rows in self.kinds.items():
-            for outcome in outage_outcomes(kind, marks_refusals=self.marks_refusals(kind)):
+            function = self.meanings[kind]
+            for outcome in outage_outcomes(function, marks_refusals=self.marks_refusals(kind)):
                 failed |= rows & (self.history.outcome == _CODES[outcome])
+            if takes_lock(function) and self.has_retries and self._is_first_on_its_keys(rows):
+                failed |= rows & self.is_final & self.on_unused_keys & ~self.history.took_effect
         slow = np.array([invoke for _, invoke in self.late_successes])
         return failed & self.completed & ~np.isin(self.history.invoke_index, slow)
+
+    def _is_first_on_its_keys(self, rows: Booleans) -> bool:
+        """Return whether a kind needs no other before it, as a lock does not and a job does."""
+        changes = np.flatnonzero(self.history.took_effect | (self.history.outcome == INFO_CODE))
+        first = changes[np.unique(self.keys[changes], return_index=True)[1]]
+        return bool((rows & self.ok)[first].any())
 
     @property
     def has_served_again(self) -> bool:
@@ -236,8 +347,8 @@ class Service:
             answered = rows & self.completed & ~self.unserved
             from_ns = int(self.ended[answered].max(initial=since_ns))
             tried = self.started[rows & ~answered & (self.started >= from_ns)]
-            marks_refusals = self.marks_refusals(kind)
-            if self.ok[rows].any() and is_awaited(kind, len(tried), marks_refusals=marks_refusals):
+            function, marks = self.meanings[kind], self.marks_refusals(kind)
+            if self.ok[rows].any() and is_awaited(function, len(tried), marks_refusals=marks):
                 found[kind] = int(tried.max() - tried.min()) / NS
         return found
 
@@ -248,18 +359,14 @@ class Service:
 
         until_ns: failures that began later do not count.
         """
-        own = self.completed if node is None else self.completed & self.nodes[node]
-        own = own if kind is None else own & self.kinds[kind]
+        own = self.completed & self.rows(kind, node)
         failed = own & self.unserved & (self.started < until_ns)
         if not failed.any() or not self.ok[own].any():
             return
         # A `Fail` that may be an answer speaks for its own kind, but not for the others.
         answered = own & (self.ok if kind is None else ~self.unserved)
-        always, quietly = (
-            _Past(np.sort(self.ended[answered & rows]), np.sort(self.ended[failed & rows]))
-            for rows in (own, self._is_quiet)
-        )
-        answers_ns = always.answers_ns
+        pasts = self._pasts(answered, failed)
+        answers_ns = pasts[0].answers_ns
         for rows, answers, period, from_ns in self._series(failed & self._is_quiet, answers_ns):
             worked_ns = int(answers_ns[answers - 1])
             yield Outage(
@@ -271,17 +378,51 @@ class Service:
                 length_s=(int(self.started[rows[-1]]) - from_ns) / NS,
                 outlasts_bound=self.outlasts_bound(rows, from_ns),
                 served_ns=int(answers_ns[answers]) if answers < len(answers_ns) else None,
-                chance=min(past.chance(len(rows), worked_ns) for past in (always, quietly)),
+                chance=min(past.chance(len(rows), worked_ns) for past in pasts),
             )
 
-    def has_lasting_outage(self) -> bool:
-        """Return whether a kind, a node, or a kind at a node stopped working and never resumed."""
-        return any(
-            outage.served_ns is None and len(outage.rows) >= ATTEMPTS
-            for kind in (None, *self.kinds)
-            for node in (None, *self.nodes)
-            for outage in self.outages(kind=kind, node=node)
+    def open_outage(
+        self,
+        kind: str | None,
+        node: str | None,
+        rows: Integers,
+        *,
+        chance: float,
+        worked_ns: int = 0,
+    ) -> Outage:
+        """Return the outage of failures since the last healing that no success has followed."""
+        from_ns, is_relapse = int(self.started[rows[0]]), worked_ns > self.healed_ns
+        has_had_time = from_ns < (self.retry_ns if self.reports_problem else self.final_ns)
+        if has_had_time and not is_relapse:
+            from_ns = self.healed_ns
+        return Outage(
+            kind=kind,
+            node=node,
+            rows=rows,
+            period=self.periods[-1],
+            from_ns=from_ns,
+            length_s=(int(self.started[rows[-1]]) - from_ns) / NS,
+            outlasts_bound=self.outlasts_bound(rows, from_ns),
+            served_ns=None,
+            chance=chance,
+            is_relapse=is_relapse,
         )
+
+    def is_of_final_reads(self, outage: Outage) -> bool:
+        """Return whether an outage is that of a key which the first final reads could not read."""
+        is_of_key = outage.keys is not None and outage.node is None
+        return is_of_key and bool(self.started[outage.rows[-1]] < self.retry_ns)
+
+    def chance(self, length: int, answered: Booleans, failed: Booleans, at_ns: int) -> float:
+        """Return how likely so many failures in a row were at a time, after these operations."""
+        return min(past.chance(length, at_ns) for past in self._pasts(answered, failed))
+
+    def _pasts(self, answered: Booleans, failed: Booleans) -> Sequence[_Past]:
+        """Return the past of all operations, and that of those which met no fault."""
+        return [
+            _Past(np.sort(self.ended[answered & rows]), np.sort(self.ended[failed & rows]))
+            for rows in (self.has_ended, self._is_quiet)
+        ]
 
     def _series(
         self, failed: Booleans, answers_ns: Integers
@@ -335,16 +476,3 @@ def client_errors(history: History) -> Booleans:
     errors = history.error
     found = [is_programming_error(str(from_canonical(text))) for text in errors.dictionary]
     return np.array([*found, False])[errors.items]
-
-
-def _writing_transactions(history: History) -> Booleans:
-    column, writes = history.argument, np.zeros(len(history), np.bool_)
-    if isinstance(column, TransactionColumn):
-        names = [from_canonical(name) for name in column.f.dictionary]
-        is_write = np.array([name not in MICRO_READS for name in names], np.bool_)
-        row_of_step = np.repeat(np.arange(len(column)), column.count)
-        writes[row_of_step[is_write[column.f.items[column.indexes()]]]] = True
-    else:
-        for row in np.flatnonzero(history.is_f(TXN.name)).tolist():
-            writes[row] = kind_of(TXN.name, column.value(row)) == WRITING_TXN
-    return writes

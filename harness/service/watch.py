@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource
+from splitbrain.core.meanings import BUILT_IN_MEANINGS, Meanings
 from splitbrain.service.blocking import blocked_groups
-from splitbrain.service.kinds import LEAST_FAILURES, READS, is_awaited, kind_of, outage_outcomes
+from splitbrain.service.kinds import LEAST_FAILURES, is_awaited, outage_outcomes
 
 _UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 
@@ -78,6 +79,7 @@ class ServiceWatch:
     """Whether each step of a fault acts like `restart`."""
     groups: Sequence[frozenset[str]] = ()
     """The groups of nodes that the system needs."""
+    meanings: Meanings = BUILT_IN_MEANINGS
     fault_steps: int = 0
     """How often a fault has begun, taken hold or been healed."""
     replies: int = 0
@@ -143,7 +145,7 @@ class ServiceWatch:
         return self.replies > 0 and not any(
             state.has_worked
             and not state.is_answered
-            and is_awaited(kind, state.tried, marks_refusals=state.marks_refusals)
+            and is_awaited(self.meanings[kind], state.tried, marks_refusals=state.marks_refusals)
             for kind, state in self._kinds.items()
         )
 
@@ -166,7 +168,9 @@ class ServiceWatch:
         Reads get theirs in the final phase.
         """
         for kind, state in self._kinds.items() if self.has_worked and self.fault_steps else ():
-            is_untested = state.has_missed and not state.has_worked and kind not in READS
+            is_untested = (
+                state.has_missed and not state.has_worked and not self.meanings[kind].only_reads
+            )
             if is_untested and state.chances < LEAST_FAILURES:
                 return kind
         return None
@@ -176,7 +180,7 @@ class ServiceWatch:
         records, self._offset = self.source(self._offset)
         for record in records:
             if isinstance(record, Invoke):
-                kind = kind_of(record.f, record.argument)
+                kind = self.meanings.kind(record.f, record.argument)
                 self._in_flight[self._index] = kind, record.node
                 self._kinds[kind].tried += 1
                 if self._sample.is_open and record.node not in self._sample.down:
@@ -190,7 +194,9 @@ class ServiceWatch:
 
     def _completed(self, reply: Complete, kind: str, node: str | None) -> None:
         state = self._kinds[kind]
-        has_failed = reply.outcome in outage_outcomes(kind, marks_refusals=state.marks_refusals)
+        has_failed = reply.outcome in outage_outcomes(
+            self.meanings[kind], marks_refusals=state.marks_refusals
+        )
         if reply.invoke in self._sample.pending:
             self._sample.pending.remove(reply.invoke)
             self._sample.failed += has_failed
@@ -218,7 +224,7 @@ class ServiceWatch:
             self._serving_since = self._index
         self.replies += reply.invoke >= self._since
         self.during_faults += bool(self._active) and reply.invoke > self._active_since
-        if kind not in READS:
+        if not self.meanings[kind].only_reads:
             self.all_writes += 1
             self._last_write_by_node[node] = self._index
             self.writes += reply.invoke >= self._since

@@ -595,7 +595,7 @@ def plan_from_value(value: Value) -> Plan:
         raise UsageError("this is not the plan of a run: it is not an object")
     schedule, resolved = value.get("schedule"), value.get("resolved")
     operations = value.get("operations")
-    value = {"package_edition": 1, "awaits_recovery": False, **value}
+    value = {"package_edition": 1, "awaits_recovery": False, "retries": False, **value}
     fields: dict[str, object] = {
         "schedule": None if schedule is None else Schedule.from_value(schedule),
         "resolved": tuple(map(ResolvedFault.from_value, resolved))

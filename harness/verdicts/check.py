@@ -216,7 +216,7 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
     case = dataclasses.replace(
         _case(stored, before),
         evidence=evidence,
-        verdicts=refused,
+        verdicts={**refused, **(_former_verdicts(stored, before) if is_same else {})},
         is_partial=bool(options.checkers),
         earlier=before.verdicts if before is not None and is_same else {},
         notes=(*stored.warnings, *_unfinished(stored)),
@@ -234,6 +234,15 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
     from splitbrain.verdicts.files.minimize import with_minimal_histories  # noqa: PLC0415 - slow to import
 
     return with_minimal_histories(result, checkers)
+
+
+def _former_verdicts(stored: StoredRun, before: StoredResult | None) -> Mapping[str, Verdict]:
+    """Return the verdicts that a run without retries keeps: their rules have changed since."""
+    if before is None or stored.plan is None or stored.plan.retries:
+        return {}
+    return {
+        name: verdict for name, verdict in before.verdicts.items() if name in ("recovery", "stats")
+    }
 
 
 def _left_out(earlier: Mapping[str, Verdict], verdicts: Mapping[str, Verdict]) -> Iterator[str]:

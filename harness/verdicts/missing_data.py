@@ -1,38 +1,71 @@
 """Tells a run, while its nodes are still up, which keys its checkers would call lost.
 
-A node that has just restarted may not show all its data yet, so the run reads these keys again.
-This look must be quick, since valid runs take it too: it never searches for an order.
+A node that has just restarted may not show all its data yet, and a job may still be queued, so the
+run reads these keys again. This look must be quick, since valid runs take it too: of the built-in
+checkers, it asks none that searches for an order.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from splitbrain.checkers.registers.linearizability.lost_writes import OF_CHECKERS, lost_rows
-from splitbrain.checkers.shared.compose import judging
-from splitbrain.core.evidence import Evidence
+from splitbrain.checkers.shared.adapter import adapted
+from splitbrain.checkers.shared.compose import judge_one, unlimited
+from splitbrain.checkers.shared.final_view import sees_retries
+from splitbrain.controller.experiment import MissingData
+from splitbrain.core.evidence import RETRIES, Evidence
+from splitbrain.core.meanings import Meanings
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Checker, Severity, found_anomalies, severity_of
+from splitbrain.core.verdict import Anomaly, Checker, Severity, Verdict, severity_of
+from splitbrain.plugins.calls import is_users, supervised, supervision
 from splitbrain.verdicts.client_fit import is_standard
 
-_BY_FINAL_READS = frozenset({"set", "queue", "log", "cart", "accounts", "deletions"})
-"""The other checkers that call data lost because the last reads miss it."""
+
+def missing_data(checkers: Sequence[Checker], evidence: Evidence) -> MissingData | None:
+    """Return what is to be read again; None if no checker misses anything."""
+    is_retrying = evidence.phase_start_ns("retry") is not None
+    for checker in map(adapted, map(unlimited, checkers)):
+        if is_retrying and not sees_retries(checker):
+            continue
+        if is_standard(checker) and (keys := _lost_registers(checker, evidence)):
+            return MissingData(keys)
+        if _is_asked(checker, evidence):
+            # If a user's checker fails, that is reported once, when it judges the run.
+            with supervised(replace(supervision(), report=lambda _: None)):
+                verdict = judge_one(checker, evidence)
+            if of_final_reads(checker, verdict, evidence):
+                return MissingData(is_users=is_users(checker))  # a verdict names only a few keys
+    return None
 
 
-def keys_to_read_again(
-    checkers: Sequence[Checker], evidence: Evidence, keys: Sequence[Value]
-) -> Sequence[Value]:
-    """Return those of the keys that may lack data."""
-    history = evidence.history
-    if not history:
+def of_final_reads(checker: Checker, verdict: Verdict, evidence: Evidence) -> Sequence[Anomaly]:
+    """Return the anomalies that later final reads might not show."""
+    checker = adapted(unlimited(checker))
+    if not _is_asked(checker, evidence):
         return ()
-    checkers = [checker for checker in checkers if is_standard(checker)]
-    quick = [checker for checker in checkers if checker.name in _BY_FINAL_READS]
-    verdicts = {name: decide() for name, decide in judging(quick, evidence)}
-    if any(severity_of(item.name)[0] is Severity.LOST for _, item in found_anomalies(verdicts)):
-        return keys  # a verdict names only the first few
-    for checker in checkers:
-        if checker.name in OF_CHECKERS:
-            rows = lost_rows(history, evidence.facts.get("initial"), checker.name)
-            return [history.key.value(row) for row in rows.tolist()]
-    return ()
+    if not is_users(checker):
+        return [it for it in verdict.anomalies if severity_of(it.name)[0] is Severity.LOST]
+    meanings, final_ns = Meanings.of(evidence.facts), evidence.phase_start_ns("final") or 0
+
+    def is_proved_by_load(anomaly: Anomaly) -> bool:
+        operations = anomaly.operations
+        has_answer = any(meanings[it.f].reads for it in operations)
+        return has_answer and all(it.start_ns < final_ns for it in operations)
+
+    is_declared = checker.relies_on_final_reads
+    return [it for it in verdict.anomalies if is_declared or not is_proved_by_load(it)]
+
+
+def _is_asked(checker: Checker, evidence: Evidence) -> bool:
+    if is_users(checker):
+        return RETRIES in evidence.facts and checker.relies_on_final_reads is not False
+    return bool(checker.relies_on_final_reads)
+
+
+def _lost_registers(checker: Checker, evidence: Evidence) -> Sequence[Value]:
+    if checker.name not in OF_CHECKERS:
+        return ()
+    rows = lost_rows(evidence.history, evidence.facts.get("initial"), checker.name)
+    return [evidence.history.key.value(row) for row in rows.tolist()]

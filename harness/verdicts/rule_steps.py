@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, MissingEvidence
+from splitbrain.core.evidence import DISTURBED, DRAINING, LEFTOVER, Evidence, MissingEvidence
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Verdict, valid
@@ -76,6 +76,22 @@ def _overload(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
     }
 
 
+def _draining(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    evidence = checked.evidence
+    if DRAINING not in evidence.facts:
+        return verdicts
+    from splitbrain.verdicts.missing_data import of_final_reads  # noqa: PLC0415 - slow to import
+
+    why = (
+        f"the system was still working off a backlog ({evidence.facts[DRAINING]}): lower --rate, "
+        "or raise recovery_bound_s"
+    )
+    return {
+        name: rule.withdraw(verdict, why, of_final_reads(checked.checkers[name], verdict, evidence))
+        for name, verdict in verdicts.items()
+    }
+
+
 def _unfit_client(_: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
     if not checked.evidence.phases:  # a history file has no client of ours
         return verdicts
@@ -92,6 +108,7 @@ VERDICT_STEPS: Mapping[Rule, Callable[[Rule, Verdicts, Checked], Verdicts]] = {
     Rule.LEFTOVER_DATA: _leftover,
     Rule.NOT_PROMISED: _not_promised,
     **dict.fromkeys(overload.RULES, _overload),
+    Rule.STILL_DRAINING: _draining,
     Rule.UNFIT_CLIENT: _unfit_client,
 }
 

@@ -10,13 +10,13 @@ import pytest
 from scaling import scaled
 
 from splitbrain.analysis.controller_pause import overload_note
-from splitbrain.checkers.every_run.outages import CHANCE
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.history import History
 from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
+from splitbrain.service.excuses import CHANCE
 from splitbrain.verdicts.overload import unless_overloaded
 
 TICK = 100_000_000

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.controller import settler
 from splitbrain.controller.evidence import daemon_watch
+from splitbrain.controller.final import final_phase, settler
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
@@ -58,6 +58,7 @@ KILL = Fault(id="kill-1", kind="kill", start=At(0.3), target=["n1"])
 @pytest.fixture
 def run(tmp_path, monkeypatch):
     monkeypatch.setattr(daemon_watch, "GRACE_S", 0.5)
+    monkeypatch.setattr(final_phase, "DOWN_PATIENCE_S", 0.1)
     monkeypatch.setattr(settler, "DOWN_PATIENCE_S", 0.1)
     memory = Path(__file__).parents[1] / "testdata/plugins/memory.py"
     (tmp_path / "fragile.py").write_text(memory.read_text() + SYSTEM)

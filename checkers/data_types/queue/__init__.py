@@ -68,6 +68,7 @@ class Queue(HistoryChecker):
     memory_mb: int = 2048
 
     name = "queue"
+    judges_retries = True
     relies_on_final_reads = True
     functions = frozenset({"enqueue", "dequeue", "drain"})
     shapes: ClassVar = {

@@ -60,6 +60,7 @@ class Set(HistoryChecker):
     acknowledged before it began; or "eventual" if only elements missing in the end are wrong."""
 
     name = "set"
+    judges_retries = True
     relies_on_final_reads = True
     functions = frozenset({*ADDS, "remove", "read", FINAL_READ})
     shapes: ClassVar = {

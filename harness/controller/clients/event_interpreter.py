@@ -9,16 +9,20 @@ from __future__ import annotations
 
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from typing import Any, Final, cast
 
 from splitbrain.controller.clients.completion import one_line, unknown
-from splitbrain.core.client import ABSENT, READS
+from splitbrain.core.client import ABSENT
 from splitbrain.core.errors import ESCAPES, ContractError, HarnessError, PluginError, UsageError
 from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
 from splitbrain.core.journal import LATE_REPLY, Complete, Invoke, Note, encode
+from splitbrain.core.meanings import BUILT_IN_MEANINGS
 from splitbrain.core.operation import Outcome
 from splitbrain.core.value import Value, canonical, require_value
+from splitbrain.generators.base import DONE
 from splitbrain.plugins.tracebacks import definition_location, located_error
 from splitbrain.store.journal_file import Journal
 from splitbrain.values.sizes import Sizes, ValueSettings
@@ -92,6 +96,19 @@ class Worker:
         return max(pause_s, OPEN_PAUSE_S) if self.cannot_open else pause_s
 
 
+@dataclass(slots=True)
+class Unfinished:
+    """What it takes to continue the generator of a phase that has ended."""
+
+    generator: Generator = DONE
+    """As it was before its last step."""
+    began_ns: int = 0
+    events: list[tuple[Context, Event]] = field(default_factory=list)
+    """The outcomes that came after the end."""
+    held: dict[int, Invocation] = field(default_factory=dict)
+    """By worker, the operations that it has returned, and that were never sent."""
+
+
 class EventInterpreter(ABC):
     """All workers of a run, and the generator that they step.
 
@@ -136,6 +153,12 @@ class EventInterpreter(ABC):
         """The fact `CLIENTS`."""
         self._counts = {"ok": 0, "fail": 0, "info": 0}
         self._keys: dict[object, Value] = {}
+        self._inner_keys: dict[object, Value] = {}
+        """Those that operations have in their arguments, and may have written."""
+        self._noted: list[Value] | None = None
+        self.meanings = BUILT_IN_MEANINGS
+        self.unfinished = Unfinished()
+        """What the last phase has left."""
         self._generator: Generator | None = None
         self._asking: tuple[int, Context] | None = None
         """The thread that is in the generator now, and what it has asked."""
@@ -172,21 +195,28 @@ class EventInterpreter(ABC):
         """Return what the large values have taken so far."""
         return 0 if self._sizes is None else self._sizes.spent_bytes
 
-    def keys_used(self) -> tuple[Value, ...]:
-        """Return the keys of all operations so far, in the order of their first use."""
-        with self._journal.lock:
-            return tuple(self._keys.values())
+    def keys_used(self, *, in_arguments: bool = False) -> tuple[Value, ...]:
+        """Return the keys of all operations so far, in the order of their first use.
 
-    def failing_nodes(self, since_ns: int) -> Sequence[str]:
-        """Return the nodes whose latest operation began after a time, and did not succeed."""
-        latest = {one.node: one for one in sorted(self._workers, key=lambda one: one.invoked_ns)}
-        return [node for node, one in latest.items() if one.failures and one.invoked_ns >= since_ns]
-
-    def renew_clients(self, numbers: Sequence[int] = ()) -> None:
-        """Let these workers, by default all, continue with new clients. Call it between phases."""
+        in_arguments: also those that transactions and the like may have written.
+        """
         with self._journal.lock:
-            for number in numbers or range(self._concurrency):
-                self._retire(self._workers[number])
+            return tuple((self._keys | self._inner_keys if in_arguments else self._keys).values())
+
+    @contextmanager
+    def noting_writes(self) -> Iterator[Sequence[Value]]:
+        """Collect the keys that may be written meanwhile; None stands for data without keys."""
+        self._noted = []
+        try:
+            yield self._noted
+        finally:
+            self._noted = None
+
+    def renew_clients(self) -> None:
+        """Let all workers continue with new clients. Call it between phases."""
+        with self._journal.lock:
+            for worker in self._workers:
+                self._retire(worker)
 
     def _retire(self, worker: Worker) -> None:
         worker.process += self._concurrency
@@ -199,6 +229,7 @@ class EventInterpreter(ABC):
         self._absent_at, self.has_lost_key, self.has_failed = {}, False, False
         self._generator, self._is_cut = generator, False
         self._began_ns = self._now()
+        self.unfinished = Unfinished(began_ns=self._began_ns)
         self._working = len(self._workers)
         for worker in self._workers:
             worker.left = False
@@ -216,6 +247,8 @@ class EventInterpreter(ABC):
 
     def _end_phase(self, *, cut: bool) -> None:
         """Begin no new operation, with `cut` not even one taken for later; wake idle workers."""
+        if self._generator is not None:
+            self.unfinished.generator = self._generator
         self._generator = None
         self._is_cut = self._is_cut or cut
         for worker in self._workers:
@@ -251,6 +284,7 @@ class EventInterpreter(ABC):
                 self._notify()
             return step
         if step is None:
+            self._generator = generator  # a time limit may have ended it
             self._end_phase(cut=False)
         elif not isinstance(cast("object", step), Pending):
             message = f"the generator gave {step!r}, which is neither Invocation, Pending nor None"
@@ -299,8 +333,7 @@ class EventInterpreter(ABC):
         if key is not worker.key:
             worker.key = key
             if key is not None:
-                known_by = (type(key), key) if type(key) in _SCALARS else canonical(key)
-                self._keys.setdefault(known_by, key)
+                self._keys.setdefault(_identity(key), key)
         return frame
 
     def _complete(self, worker: Worker, record: Complete, frame: bytes) -> None:
@@ -313,10 +346,10 @@ class EventInterpreter(ABC):
         outcome = record.outcome
         self._counts[outcome] += 1
         process = worker.process
+        if outcome != "fail" and self.meanings[held.f].writes:
+            self._note_write(held, is_certain=outcome == "ok")
         if outcome == "ok":
             worker.failures = 0
-            if held.f not in READS:
-                self._written.add(canonical(held.key))
         else:
             worker.failures += 1
             self.has_failed = True
@@ -326,26 +359,41 @@ class EventInterpreter(ABC):
                 self.has_lost_key |= all(other.node in nodes for other in self._workers)
             if outcome == "info":
                 worker.process += self._concurrency
-        generator = self._generator
-        if generator is not None:
-            event = Event(
-                worker.number,
-                process,
-                held.f,
-                held.key,
-                held.argument,
-                _OUTCOMES[outcome],
-                record.result,
-                record.applied,
-            )
-            now = self._now() - self._began_ns
-            context = Context(now, worker.number, worker.process, self._concurrency, self._holding)
+        event = Event(
+            worker.number,
+            process,
+            held.f,
+            held.key,
+            held.argument,
+            _OUTCOMES[outcome],
+            record.result,
+            record.applied,
+        )
+        now = self._now() - self._began_ns
+        context = Context(now, worker.number, worker.process, self._concurrency, self._holding)
+        if (generator := self._generator) is None:
+            self.unfinished.events.append((context, event))
+        else:
             following = self._ask(generator, context, event)
             if following is not generator and not hasattr(following, "step"):
                 raise _wrong(generator.update, following, "the next generator")
             self._generator = following
         if self._waiting:
             self._notify()
+
+    def _note_write(self, write: Invocation, *, is_certain: bool) -> None:
+        meanings = self.meanings
+        function = meanings[write.f]
+        keys: Sequence[Value] = (write.key,)
+        if function.keys != "key":
+            keys = meanings.written_keys(write.f, write.key, write.argument)
+            for key in keys:
+                self._inner_keys.setdefault(_identity(key), key)
+        if self._noted is not None:
+            self._noted += keys
+        is_new = is_certain and canonical(write.key) not in self._written
+        if is_new and (not function.is_declared or meanings.stores(write.f, write.argument)):
+            self._written.add(canonical(write.key))
 
     def _end_unknown(self, worker: Worker, why: str) -> None:
         """Journal that a worker's operation was given up: its outcome is unknown."""
@@ -355,6 +403,7 @@ class EventInterpreter(ABC):
 
     def _drop(self, worker: Worker) -> None:
         if worker.held is not None:
+            self.unfinished.held[worker.number] = worker.held
             worker.held = None
             self._holding -= 1
 
@@ -457,6 +506,10 @@ class EventInterpreter(ABC):
             worker.alarm_ns = None
             if worker.waits:
                 self._turn(worker, worker.turn)
+
+
+def _identity(key: Value) -> object:
+    return (type(key), key) if type(key) in _SCALARS else canonical(key)
 
 
 def _checked(held: Invocation) -> tuple[Value, Value]:

@@ -9,10 +9,9 @@ and virtual time must pass. At each step of the scheduler, the pacer reads what 
 journal and resumes the player.
 
 After the time limit, the interpreter asks `goes_on`, from its own thread. The load goes on while
-the player has something left to test, and while the system has not recovered: final reads cannot
-show whether writes come back. That wait ends when they do, or when they have failed without any
-fault for so long that the checker `recovery` can say that they do not. It also goes on,
-without faults, for a kind of operation to which the faults have left no time to succeed.
+the player has something left to test. It also goes on, without faults, for a kind of operation to
+which the faults have left no time to succeed. Whether all kinds work again is for the final phase
+to prove.
 """
 
 from __future__ import annotations
@@ -75,13 +74,16 @@ class Pacer:
     """The kind of operation that the end of the load would wait for, as a reason."""
     _last_fault_s: float = 0.0
 
-    def follow(self, player: Player, *, awaits_stalled_kind: bool = False) -> None:
+    def follow(
+        self, player: Player, *, awaits_kinds: bool = False, awaits_stalled_kind: bool = False
+    ) -> None:
         """Set the player.
 
-        awaits_stalled_kind: prolong a load at whose end one kind of operation fails while others
-        work. It is for players that do not call `await_recovery`.
+        awaits_kinds: prolong a load in which a kind of operation has not succeeded yet. It is for
+        players that do not call `await_recovery`. awaits_stalled_kind: also one at whose end a kind
+        fails while others work, as stored plans without retries did.
         """
-        self._awaits_stalled_kind = awaits_stalled_kind
+        self._awaits_kinds, self._awaits_stalled_kind = awaits_kinds, awaits_stalled_kind
         self._player, self._steps = player, player.play()
         self._latest_end_s = player.latest_end_s()
 
@@ -141,7 +143,7 @@ class Pacer:
         """Return what a load that would end now waits for. That wait replaces the player."""
         lack = self._lack
         is_proved = now_s > self._last_fault_s + self.outage_proof_s
-        if not self._awaits_stalled_kind or lack is None or is_proved:
+        if not self._awaits_kinds or lack is None or is_proved:
             return None
         if not self._is_last_wait:
             self._is_last_wait = self._awaits_recovery = True
@@ -149,7 +151,7 @@ class Pacer:
         return lack if self._may_go_on(now_s) else None
 
     def _lacking(self) -> str | None:
-        if kind := self.service.stalled_kind():
+        if self._awaits_stalled_kind and (kind := self.service.stalled_kind()):
             return f"no {kind} had succeeded again"
         if kind := self.service.untested_kind():
             return f"no {kind} had succeeded yet"

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import numpy as np
 
-from splitbrain.checkers.every_run.unavailable_keys import unexcused_reads
 from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.columns import Booleans
 from splitbrain.core.errors import HarnessError
@@ -27,6 +26,7 @@ from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
+from splitbrain.service.checklist import Checklist
 from splitbrain.service.model import Service
 
 
@@ -99,7 +99,8 @@ def _signs(result: RunResult) -> Iterator[str]:
         return
     service = Service(evidence.history, evidence, recovery_bound_s(evidence.facts))
     if recovery.status is Status.INVALID:
-        if not service.has_served_again or service.has_lasting_outage() or unexcused_reads(service):
+        left = (item.outage for item in Checklist(service).items if not item.is_excused)
+        if not service.has_served_again or any(outage.served_ns is None for outage in left):
             yield recovery.anomalies[0].explanation
     elif (
         recovery.stats.get("recovery_s", 0) is None

@@ -16,7 +16,7 @@ from msgspec import json, structs
 from splitbrain import catalog
 from splitbrain.catalog.contracts import plugin_code, require_daemons
 from splitbrain.checkers.shared.adapter import CheckerAdapter, adapted
-from splitbrain.controller.experiment import Experiment, Probe, UnreadKeys
+from splitbrain.controller.experiment import Experiment, MissingData
 from splitbrain.controller.faults.episode_player import Overtime
 from splitbrain.controller.faults.testbed import left_out, make_testbed, require_allowed
 from splitbrain.core.cluster import (
@@ -26,7 +26,14 @@ from splitbrain.core.cluster import (
 from splitbrain.core.effects import STOPPING, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
 from splitbrain.core.errors import ContractError, UsageError
-from splitbrain.core.evidence import ADDED_OPERATIONS, OLD_DATA, OWN_READ, PLAN_WARNINGS, Evidence
+from splitbrain.core.evidence import (
+    ADDED_OPERATIONS,
+    OLD_DATA,
+    OWN_READ,
+    PLAN_WARNINGS,
+    RETRIES,
+    Evidence,
+)
 from splitbrain.core.fault import BRANCH, After, At, DrawContext, Fault, Schedule
 from splitbrain.core.guarantee import FACT, UNPROMISED
 from splitbrain.core.meanings import declaration_facts
@@ -200,9 +207,7 @@ def _prepared(plan: Plan) -> Prepared:
         roles=cluster.topology.roles,
         own_timeouts=own_timeouts(plan, readers, asked_nodes),
         overtime=_overtime(plan, system, cluster, checkers, nemeses, spare=spare),
-        missing_keys=partial(_missing_keys, checkers),
-        probe=_probe,
-        unread_keys=None if own_clients else _unread_keys,
+        missing_data=partial(_missing_data, checkers),
     )
     with plugin_code(f"{plan.system}: goals"):
         goals = goals_of(system)
@@ -221,24 +226,10 @@ def _own_checkers(plan: Plan, workload: Workload, load: Load) -> Sequence[str]:
     return sorted(names - {*ALWAYS, *plan.checkers})
 
 
-def _probe(evidence: Evidence, bound_s: float) -> Probe | None:
-    from splitbrain.verdicts.failing_nodes import probe_of  # noqa: PLC0415 - slow
+def _missing_data(checkers: Sequence[Checker], evidence: Evidence) -> MissingData | None:
+    from splitbrain.verdicts.missing_data import missing_data  # noqa: PLC0415 - slow
 
-    return probe_of(evidence, bound_s)
-
-
-def _unread_keys(evidence: Evidence, bound_s: float) -> UnreadKeys | None:
-    from splitbrain.verdicts.failing_nodes import unread_keys  # noqa: PLC0415 - slow
-
-    return unread_keys(evidence, bound_s)
-
-
-def _missing_keys(
-    checkers: Sequence[Checker], evidence: Evidence, keys: Sequence[Value]
-) -> Sequence[Value]:
-    from splitbrain.verdicts.missing_data import keys_to_read_again  # noqa: PLC0415 - slow
-
-    return keys_to_read_again(checkers, evidence, keys)
+    return missing_data(checkers, evidence)
 
 
 def _plan_facts(
@@ -255,6 +246,8 @@ def _plan_facts(
         facts[sizes.FACT] = json.decode(json.encode(values))
     if plan.rate_hz and plan.operations is None:
         facts["rate_hz"] = plan.rate_hz
+    if plan.retries and plan.awaits_recovery and plan.operations is None:
+        facts[RETRIES] = {"timeout_s": float(plan.operation_timeout_s)}
     if workload.final_read != Workload.final_read:
         facts[OWN_READ] = workload.final_read
     if cluster.topology.roles:

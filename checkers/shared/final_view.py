@@ -1,0 +1,75 @@
+"""The part of a run's evidence that a checker gets.
+
+Many checkers take the final reads for the final state. But a run may repeat these reads, and then
+write again to prove that the system serves. Such a checker would miss the later writes in the
+earlier reads, and accuse a correct system. So its history ends before the retries.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+
+from splitbrain.checkers.shared.findings import final_phase
+from splitbrain.core.evidence import REREAD, Evidence, Need
+from splitbrain.core.meanings import Meanings
+from splitbrain.core.value import canonical
+from splitbrain.core.verdict import Checker
+from splitbrain.plugins.calls import is_users
+
+_OF_NODES = frozenset({Need.DUMPS, Need.TRACES, Need.LOGS})
+"""These are collected after the retries, and so have their effects."""
+
+
+def evidence_for(checker: Checker, evidence: Evidence) -> Evidence:
+    """Return what a checker is to judge."""
+    if not evidence.history or sees_retries(checker):
+        return evidence
+    evidence = _before_retries(evidence)
+    if is_users(checker) and checker.relies_on_final_reads is not False:
+        return _last_round(evidence, is_declared=bool(checker.relies_on_final_reads))
+    return evidence
+
+
+def sees_retries(checker: Checker) -> bool:
+    """Return whether a checker gets the whole history."""
+    return checker.judges_retries or not _OF_NODES.isdisjoint(checker.needs)
+
+
+def _before_retries(evidence: Evidence) -> Evidence:
+    phases, history, pushed = evidence.phases or (), evidence.history, evidence.observations
+    end = next((index for index, phase in phases if phase.name == "retry"), None)
+    if end is None:
+        return evidence
+    return replace(
+        evidence,
+        history=history.take(history.invoke_index < end),
+        observations=pushed and tuple(item for item in pushed if item[0] < end),
+        phases=tuple(item for item in phases if item[0] < end or item[1].settled is None),
+    )
+
+
+def _last_round(evidence: Evidence, *, is_declared: bool) -> Evidence:
+    """Leave out the final reads that the last round has repeated with success.
+
+    If the load reads too, the checker may judge each read by itself, and a stale one must stay.
+    is_declared: the checker has said that it does not.
+    """
+    history, final, again_ns = evidence.history, final_phase(evidence), evidence.facts.get(REREAD)
+    if final is None or not isinstance(again_ns, int):
+        return evidence
+    meanings, is_final = Meanings.of(evidence.facts), history.invoke_index > final[0]
+    reads = np.zeros(len(history), np.bool_)
+    for kind, own in meanings.kinds(history).items():
+        if meanings[kind].only_reads and (is_declared or is_final[own].all()):
+            reads |= own & is_final
+    keep, repeated = np.ones(len(history), np.bool_), set()
+    for row in np.flatnonzero(reads)[::-1].tolist():
+        read = history[row]
+        name = canonical([read.f, read.key, read.argument])
+        if read.start_ns < again_ns:
+            keep[row] = name not in repeated
+        elif read.took_effect:
+            repeated.add(name)
+    return replace(evidence, history=history.take(keep))

@@ -1,0 +1,107 @@
+"""Performs the rounds of retries: directly where the workload can, else by resuming its load."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Sequence
+
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.final.resumed_load import ResumedLoad
+from splitbrain.controller.final.retries import Retries, keys_in
+from splitbrain.controller.timing import Workers
+from splitbrain.core.generator import Generator, Invocation
+from splitbrain.core.plugin import implemented
+from splitbrain.core.workload import Load
+from splitbrain.service import probes
+from splitbrain.service.checklist import Checklist
+from splitbrain.service.probes import Probe
+
+ROUND_S = 0.6
+"""For how long a round begins new operations. Most healthy systems need only one round."""
+FIRST_TRIES, TRIES = 2, 5
+"""Attempts at a node in the first round and in later ones. A client may need several to find the
+leader, but a follower that rightly refuses should cost little."""
+
+
+class Prober:
+    """Create it right after the load. run: performs a generator, with a time limit."""
+
+    def __init__(
+        self,
+        experiment: Experiment,
+        load: Load,
+        workers: Workers,
+        run: Callable[[Generator, float], None],
+    ) -> None:
+        self._experiment, self._load, self._workers, self._run = experiment, load, workers, run
+        self._meanings, self._nodes = workers.meanings, load.nodes[: load.concurrency]
+        self._resumed = ResumedLoad(workers.unfinished, self._meanings, self._nodes)
+        # Built-in workloads number their values, and make no more of them than operations.
+        self._numbers = itertools.count(2 * sum(workers.counts().values()) + 1000, 2)
+        self._attempted: set[tuple[str, str | None]] = set()
+        self.rounds = 0
+
+    def due(self, checklist: Checklist) -> Sequence[Probe]:
+        """Return the probes of the next round; none if nothing is left that it could decide."""
+        service, experiment = checklist.service, self._experiment
+        of_nodes, of_keys = [*probes.of_nodes(checklist)], [*probes.of_failing_keys(checklist)]
+        pending = [item.outage for item in checklist.items if item.is_pending]
+        if not service.has_retries:  # such plans have only ever read again at failing nodes
+            failing = {(it.kind, it.node) for it in pending if it.keys is None}
+            reads = (it for it in of_nodes if self._meanings[it.kind].only_reads)
+            return [it for it in reads if (it.kind, it.node) in failing and self._is_direct(it)]
+        if not self.rounds:
+            # Overwriting a key would hide from the system's dump that its replicas differ.
+            has_dump = implemented(experiment.system.dump) is not None
+            of_keys += probes.of_untried_keys(service, only_failed=has_dump)
+        elif not any(service.is_final[outage.rows[-1]] for outage in pending):
+            has_written = any(
+                service.is_final[own].any() and not self._meanings[kind].only_reads
+                for kind, own in service.kinds.items()
+            )
+            of_nodes = [it for it in of_nodes if self._is_new(it) or not has_written]
+            of_keys = [it for it in of_keys if it.keys and it.keys <= self._direct_keys(it)]
+        can_resume = experiment.workload.can_resume and not self._resumed.is_exhausted
+        return [it for it in (*of_nodes, *of_keys) if can_resume or self._is_direct(it)]
+
+    def perform(self, due: Sequence[Probe], now_ns: Callable[[], int], limit_s: float) -> None:
+        """Perform a round. limit_s: for operations that are slow to fail."""
+        round_s = ROUND_S * self._experiment.cluster.topology.pace
+        direct = [probe for probe in due if self._is_direct(probe)]
+        if others := [probe for probe in due if not self._is_direct(probe)]:
+            self._resumed.begin(others, now_ns())
+            self._run(self._resumed, round_s)
+            self._resumed.end(self._workers.unfinished)
+        if direct:
+            retries = Retries(
+                direct,
+                self._retry,
+                self._meanings,
+                nodes=self._nodes,
+                tries=max(TRIES, len(self._nodes) + 1) if self.rounds else FIRST_TRIES,
+                limit_s=round_s,
+                first_example=self.rounds * TRIES,
+            )
+            self._run(retries, limit_s)
+            self._attempted |= retries.attempted
+        self.rounds += 1
+
+    def _is_new(self, probe: Probe) -> bool:
+        """Return whether the earlier rounds had no time for a direct probe."""
+        return (probe.kind, probe.node) not in self._attempted and self._is_direct(probe)
+
+    def _is_direct(self, probe: Probe) -> bool:
+        return bool(self._steps(probe.examples[0], 0))
+
+    def _direct_keys(self, probe: Probe) -> frozenset[str]:
+        return keys_in(self._steps(probe.examples[0], 0), self._meanings)
+
+    def _retry(self, operation: Invocation) -> Sequence[Invocation]:
+        return self._steps(operation, next(self._numbers))
+
+    def _steps(self, operation: Invocation, number: int) -> Sequence[Invocation]:
+        steps = self._experiment.workload.retry_steps(self._load, operation, number)
+        if steps is None:
+            function = self._meanings[self._meanings.kind(operation.f, operation.argument)]
+            return [operation] if function.only_reads else []
+        return steps

@@ -1,0 +1,109 @@
+"""A generator that performs probes with the operations that a workload makes for them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from splitbrain.core.generator import PENDING, Context, Event, Generator, Invocation
+from splitbrain.core.meanings import Meanings
+from splitbrain.core.operation import Outcome
+from splitbrain.core.value import canonical
+from splitbrain.generators.base import DONE, Step
+from splitbrain.service.probes import Probe
+
+Retry = Callable[[Invocation], Sequence[Invocation]]
+
+
+@dataclass(slots=True, eq=False)
+class _Task:
+    """A probe, and how far it has come."""
+
+    probe: Probe
+    failed_at: list[str] = field(default_factory=list)
+    steps: list[Invocation] = field(default_factory=list)
+    """What is left of the present attempt, or else the next one."""
+    keys: frozenset[str] = frozenset()
+    """Those of that attempt."""
+
+
+class Retries:
+    """Attempts each probe until it succeeds, at most `tries` times at a node, or once at each.
+
+    No two attempts use a key at the same time, so a healthy system has no reason to refuse one.
+    No attempt begins after `limit_s`. Unlike other generators, this one changes in place.
+    """
+
+    def __init__(
+        self,
+        probes: Iterable[Probe],
+        retry: Retry,
+        meanings: Meanings,
+        *,
+        nodes: Sequence[str],
+        tries: int,
+        limit_s: float,
+        first_example: int,
+    ) -> None:
+        self._retry, self._meanings, self._nodes = retry, meanings, nodes
+        self._tries, self._limit_ns, self._first = tries, limit_s * 1e9, first_example
+        self._queue = [self._prepared(_Task(probe)) for probe in probes]
+        self._running: dict[int, _Task] = {}
+        self.attempted: set[tuple[str, str | None]] = set()
+        """The kind and node of each probe that was begun."""
+
+    def step(self, context: Context) -> Step:
+        if context.time_ns >= self._limit_ns:
+            self._queue.clear()
+        task = self._running.get(context.worker) or self._take(context.worker)
+        if task is not None:
+            return task.steps[0], self
+        return (PENDING, self) if self._queue or self._running else (None, DONE)
+
+    def update(self, context: Context, event: Event) -> Generator:
+        task = self._running[event.worker]
+        del task.steps[0]
+        has_worked = event.outcome is Outcome.OK and (
+            event.applied or self._meanings[event.f].only_reads
+        )
+        if has_worked and task.steps:
+            return self
+        del self._running[event.worker]
+        if not has_worked:
+            task.failed_at.append(self._node_of(event.worker))
+            tries = self._tries if task.probe.node else max(self._tries, len(self._nodes))
+            if len(task.failed_at) < tries:
+                self._queue.append(self._prepared(task))
+        return self
+
+    def _prepared(self, task: _Task) -> _Task:
+        examples = task.probe.examples
+        task.steps = [*self._retry(examples[(self._first + len(task.failed_at)) % len(examples)])]
+        task.keys = keys_in(task.steps, self._meanings)
+        return task
+
+    def _take(self, worker: int) -> _Task | None:
+        node = self._node_of(worker)
+        in_use = {key for task in self._running.values() for key in task.keys}
+        self._queue = [task for task in self._queue if task.steps]
+        for task in self._queue:
+            if self._is_for(task, node) and in_use.isdisjoint(task.keys):
+                self._queue.remove(task)
+                self._running[worker] = task
+                self.attempted.add((task.probe.kind, task.probe.node))
+                return task
+        return None
+
+    def _is_for(self, task: _Task, node: str) -> bool:
+        if task.probe.node is not None:
+            return task.probe.node == node
+        return task.failed_at.count(node) <= len(task.failed_at) // len(self._nodes)
+
+    def _node_of(self, worker: int) -> str:
+        return self._nodes[worker % len(self._nodes)]
+
+
+def keys_in(operations: Iterable[Invocation | Event], meanings: Meanings) -> frozenset[str]:
+    """Return the keys of some operations, in canonical form."""
+    keys = (key for it in operations for key in meanings.keys(it.f, it.key, it.argument))
+    return frozenset(map(canonical, keys))

@@ -1,0 +1,92 @@
+"""Waits until a system reports that it has settled."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from splitbrain.controller.control import Control
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.timing import Timing
+from splitbrain.core.host import Topology
+from splitbrain.core.plugin import implemented
+from splitbrain.core.rules import Rule
+from splitbrain.core.system import System
+from splitbrain.plugins.calls import allowing
+from splitbrain.util.polling import pause_after
+
+POLL_S = 0.1
+DRAINING_BOUNDS = Rule.STILL_DRAINING["bounds"]
+DOWN_PATIENCE_S = 3.0
+"""How long the others get to settle, or to answer a final read, once a daemon stays down."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settled:
+    """How a wait has ended."""
+
+    has_settled: bool
+    reason: str | None = None
+    """What the system last reported; None if it settled within its recovery bound."""
+    is_draining: bool = False
+    """Whether it was still making progress."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settler:
+    """Decides how long a run waits for its system, after the start and after the faults."""
+
+    experiment: Experiment
+    system: System
+    timing: Timing
+    control: Control
+    bound_s: float
+    now_s: Callable[[], float]
+    has_down_daemon: Callable[[], bool]
+    wait_for: Callable[[str], None]
+    warn: Callable[[str], None]
+
+    @property
+    def _topology(self) -> Topology:
+        return self.experiment.cluster.topology
+
+    def settle(self, why: str) -> Settled:
+        """Wait until the system has settled; beyond its limit only while its backlog shrinks."""
+        if implemented(self.system.unsettled) is None:
+            return Settled(has_settled=True)
+        limit_s, late, down_s, from_s = self.settle_limit_s(), None, math.inf, self.now_s()
+        least, shrunk_s = math.inf, -math.inf
+        while True:
+            began_s = self.now_s()
+            with allowing(limit_s):
+                reason = self.system.unsettled(self._topology)
+            self.wait_for(f"the system to settle: {reason}" if reason else "")
+            if reason is None or self.control.stopped:
+                return Settled(reason is None, reason or late)
+            if self.has_down_daemon():
+                down_s = min(down_s, began_s)
+                if began_s > down_s + DOWN_PATIENCE_S * self._topology.pace:
+                    return Settled(has_settled=False, reason=reason)
+            if (backlog := _backlog(reason)) < least and self.experiment.plan.retries:
+                least, shrunk_s = backlog, began_s if least < math.inf else -math.inf
+            is_draining = began_s < shrunk_s + self.bound_s / 2
+            allowed_s = limit_s + is_draining * DRAINING_BOUNDS * self.bound_s
+            if self.now_s() > from_s + allowed_s:
+                self.warn(f"{why} within {allowed_s:g} s: {reason}")
+                return Settled(has_settled=False, reason=reason, is_draining=is_draining)
+            late = reason if began_s > from_s + self.bound_s else None
+            self.timing.wait(self.control, pause_after(self.now_s() - began_s, POLL_S))
+
+    def settle_limit_s(self) -> float:
+        bound_s, patience_s = self.bound_s, self.experiment.patience_s
+        if self.system.settle_limit_s is None:
+            return bound_s
+        limit_s = self.system.settle_limit_s * self._topology.pace
+        return limit_s if patience_s is None else min(limit_s, max(bound_s, patience_s))
+
+
+def _backlog(reason: str) -> float:
+    """Return the sum of the numbers in a report such as "5,400 jobs are waiting"."""
+    return sum(map(float, re.findall(r"\b[0-9]+\b", reason.replace(",", ""))))

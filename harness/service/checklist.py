@@ -1,0 +1,160 @@
+"""The checklist of recovery: whatever worked before must work again after healing.
+
+The problem: a system may recover only in part. It may serve reads and no writes, or fail at one
+node, or on the keys of one shard. And the load may end before it has tried any of that.
+
+The method: there is an item for each kind of operation that has worked, also at each node and on
+each key. It passes once it succeeds. This module lists the items that are failing, and says for
+each whether it is excused, has failed, or is unproved. The final phase retries the pending ones
+until their recovery bound has passed, and the checker `recovery` reports what is left. Both ask
+this module, so a run waits for exactly what it is judged by.
+
+Outages between two faults cannot be retried. They are items only if the load itself has proved
+them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+
+import numpy as np
+
+from splitbrain.core.rules import Rule
+from splitbrain.service.excuses import CHANCE, Excuses
+from splitbrain.service.failover import others_serve
+from splitbrain.service.keys import key_outages
+from splitbrain.service.kinds import ATTEMPTS, LEAST_FAILURES, UNLIKELY
+from splitbrain.service.model import Outage, Service
+
+SCATTERED_SHARE = 0.05
+"""If so many more of a round's operations fail than usual, some keys are out of service."""
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """Something that has not passed."""
+
+    outage: Outage
+    rule: Rule | None = None
+    """What excuses it or leaves it unproved; None if it has failed."""
+    why: str = ""
+    is_pending: bool = False
+    """Whether further attempts can still decide it."""
+
+    @property
+    def is_excused(self) -> bool:
+        return self.rule not in (None, Rule.UNPROVED_OUTAGE) and not self.is_pending
+
+
+class Checklist:
+    """The items of a run that have not passed, by the evidence so far."""
+
+    def __init__(self, service: Service) -> None:
+        self.service, self.excuses = service, Excuses(service)
+
+    @cached_property
+    def items(self) -> Sequence[Item]:
+        outages = (*self._of_load(), *self._still_failing(), *self._current_keys())
+        return [self._judged(outage) for outage in outages]
+
+    @cached_property
+    def failing_keys(self) -> Sequence[Outage]:
+        """All outages of keys, also of those that the load has left behind."""
+        return [*key_outages(self.service)]
+
+    def _judged(self, outage: Outage) -> Item:
+        if excuse := self.excuses.excuse(outage):
+            return Item(outage, *excuse)
+        service = self.service
+        # Without retries, a few failures may be all that a rare operation got.
+        is_clear = outage.chance <= UNLIKELY and service.unserved[outage.rows].any()
+        if outage.outlasts_bound and (service.has_retries or is_clear or outage.keys is not None):
+            doubt = self.excuses.doubt(outage)
+            return Item(outage, Rule.UNPROVED_OUTAGE, doubt) if doubt else Item(outage)
+        was_retried = service.has_retries and service.is_final[outage.rows[-1]]
+        if was_retried or (service.has_retries and is_significant(outage)):
+            why = "the run could not go on trying for the recovery bound"
+            return Item(outage, Rule.UNPROVED_OUTAGE, why, is_pending=True)
+        return Item(outage, Rule.OUTAGE_AT_END, "it was not tried again", is_pending=True)
+
+    def _scopes(self) -> Iterator[tuple[str | None, str | None]]:
+        """Yield each kind, each node, and each kind at each node."""
+        service = self.service
+        for node in (None, *(service.nodes if len(service.nodes) > 1 else ())):
+            yield from ((kind, node) for kind in (None, *service.kinds) if kind or node)
+
+    def _of_load(self) -> Iterator[Outage]:
+        """Yield the outages that outlasted the bound, and then ended or met another fault."""
+        service = self.service
+        for kind, node in self._scopes():
+            for outage in service.outages(kind=kind, node=node, until_ns=service.final_ns):
+                if outage.is_open or not outage.outlasts_bound:
+                    continue
+                if node is None:
+                    counts = bool(outage.period.after) and is_significant(outage)
+                else:
+                    counts = outage.chance <= UNLIKELY and others_serve(service, node, outage)
+                if counts:
+                    yield outage
+
+    def _still_failing(self) -> Iterator[Outage]:
+        """Yield the kinds and nodes that have not worked since healing, or have stopped again."""
+        failing_everywhere = set()
+        for kind, node in self._scopes():
+            if kind in failing_everywhere or (outage := self._failing(kind, node)) is None:
+                continue
+            if node is None:
+                failing_everywhere.add(kind)
+            if kind is not None or others_serve(self.service, str(node), outage):
+                yield outage
+
+    def _failing(self, kind: str | None, node: str | None) -> Outage | None:
+        service = self.service
+        own = service.rows(kind, node) & service.has_ended
+        # One node may always lose the race for a lock, so there a refusal is enough.
+        worked = own & (service.worked if node is None else service.answered)
+        if not worked.any() or service.is_final[worked].any():
+            return None  # later failures are those of single keys
+        worked_ns = int(service.ended[worked].max())
+        rows = np.flatnonzero(own & (service.started >= max(worked_ns, service.healed_ns)))
+        if not len(rows):
+            return None
+        chance = service.chance(len(rows), worked, own & ~worked, worked_ns)
+        outage = service.open_outage(kind, node, rows, chance=chance, worked_ns=worked_ns)
+        seldom_works = kind is not None and service.usual_failures(kind, node) > 1 / 2
+        is_usual = outage.is_relapse or (seldom_works and (node or not service.has_retries))
+        return None if is_usual and chance > UNLIKELY else outage
+
+    def _current_keys(self) -> Iterator[Outage]:
+        """Yield the outages of keys that the final reads have met, or the last round of retries.
+
+        A load that takes a new key for each operation never returns to one that has failed. Then
+        it is the share of failures that shows whether some keys are still out of service.
+        """
+        service = self.service
+        in_last_round = service.started >= service.last_round_ns
+        failed: Counter[str] = Counter()
+        for outage in self.failing_keys:
+            failed[str(outage.kind)] += int(in_last_round[outage.rows].sum())
+        scattered = {
+            kind
+            for kind, count in failed.items()
+            if count
+            >= (SCATTERED_SHARE + 2 * service.usual_failures(kind, served=True))
+            * (count + (in_last_round & service.kinds[kind] & service.ok).sum())
+        }
+        for outage in self.failing_keys:
+            is_repeated = len(outage.rows) >= ATTEMPTS and outage.chance <= UNLIKELY
+            is_current = in_last_round[outage.rows[-1]] and (
+                is_repeated or outage.kind in scattered
+            )
+            if is_current or service.is_of_final_reads(outage):
+                yield outage
+
+
+def is_significant(outage: Outage) -> bool:
+    """Return whether the load alone has seen too many failures in a row for chance."""
+    return len(outage.rows) >= LEAST_FAILURES and outage.chance <= CHANCE
