@@ -37,8 +37,11 @@ def judge_items(service: Service, items: Sequence[Item]) -> Iterator[Verdict]:
             yield _accused_keys(service, [it for it in alike if _place(it) == _place(first)])
         return
     groups: dict[object, list[Item]] = {}
+    whole = {(it.rule, it.outage.kind) for it in items if _rank(service, it.outage) == 1}
     for item in filter(_is_worth_naming, items):
         outage = item.outage
+        if outage.keys is not None and (item.rule, outage.kind) in whole:
+            continue
         subject = outage.node or outage.kind if outage.keys is None else _place(outage)
         groups.setdefault((item.rule, item.why, subject), []).append(item)
     for group in groups.values():
@@ -125,8 +128,6 @@ def _kind_text(service: Service, outage: Outage, failed: Sequence[Outage]) -> st
     has_ended = service.ended[between] <= service.started[outage.rows[-1]]
     if successes := int((service.answered[between] & has_ended).sum()):
         text += f"; {successes:,} other operations succeeded meanwhile"
-    if service.ok[outage.rows[-1]]:
-        text += "; it was refused even on keys that nobody had used"
     if outage.served_ns is not None and outage.served_ns > outage.period.until_ns:
         text += "; it worked again only after a later fault"
     hint = restart_hint(failed_disks(service, outage.from_ns))

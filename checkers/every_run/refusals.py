@@ -38,5 +38,7 @@ def prompt_refusals(service: Service, rows: Integers) -> int:
 
 def error_text(service: Service, rows: Integers) -> str:
     """Return a clause with the most frequent error of these operations, if they have any."""
+    if service.ok[rows[-1]] and service.unserved[rows[-1]]:
+        return "; it was refused although nobody could hold it"
     error = most_frequent_error(service.history, rows)
     return f"; {error[1]:,} ended with: {error[0][:ERROR_SHOWN]}" if error else ""

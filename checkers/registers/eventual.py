@@ -50,6 +50,7 @@ class Eventual(DataclassChecker):
 
     name = "eventual"
     relies_on_final_reads = True
+    judges_retries = True
     needs = frozenset({Need.HISTORY})
 
     def check(self, evidence: Evidence) -> Verdict:

@@ -26,8 +26,8 @@ class MissingData:
 
     keys: Sequence[Value] = ()
     """Empty if it may be any."""
-    is_users: bool = False
-    """Whether the checker is not built in."""
+    needs_bound: bool = False
+    """Whether it may take the recovery bound even if the system reports that it has settled."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -171,7 +171,7 @@ class FinalPhase:
 
     def _may_come_back(self, missing: MissingData, service: Service) -> bool:
         """Return whether to read missing data once more: until the bound, and while it changes."""
-        if self._reports_settling() and not (missing.is_users or self._is_retrying):
+        if self._reports_settling() and not (missing.needs_bound or self._is_retrying):
             # It has had its time. Only a broken connection, which no simulator has, may hide data.
             is_simulated = self._experiment.cluster.cluster_kind.is_simulated
             return not is_simulated and self._read_s == -math.inf
