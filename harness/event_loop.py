@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 from splitbrain.core.client import CancelledOperationError, OperationTimeoutError
+from splitbrain.plugins.abandoned_tasks import abandon
 
 T = TypeVar("T")
 
@@ -27,6 +28,8 @@ class EventLoop:
 
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._loop.set_task_factory(self._held_task)
         self._closing: asyncio.Future[None] = self._loop.create_future()
         name = f"{threading.current_thread().name}-loop"
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
@@ -60,6 +63,20 @@ class EventLoop:
             self.call(disconnect, CLOSE_S)
         self._loop.call_soon_threadsafe(self._closing.set_result, None)
         self._thread.join()
+        abandon(asyncio.all_tasks(self._loop))
+
+    def _held_task(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        work: Any,  # noqa: ANN401 - these two differ between releases of Python
+        /,
+        **options: Any,  # noqa: ANN401
+    ) -> asyncio.Task[Any]:
+        """Return a new task that is not freed before it is done; `abandoned_tasks.py` says why."""
+        task: asyncio.Task[Any] = asyncio.Task(work, loop=loop, **options)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
 
     def _run(self) -> None:
         while not self._closing.done():

@@ -15,9 +15,10 @@ from splitbrain.controller.clients.completion import completion, observation, ra
 from splitbrain.controller.clients.wake_up import WakeUp
 from splitbrain.core.client import Client, ClientFactory, Fail, Info, Ok, Reply, Sink, Streaming
 from splitbrain.core.errors import HarnessError
-from splitbrain.core.journal import Complete, Note, Observe
+from splitbrain.core.journal import Complete, Note, Observe, encode
 from splitbrain.core.plugin import is_harness_module
 from splitbrain.core.value import Value
+from splitbrain.plugins import abandoned_tasks
 from splitbrain.plugins.tracebacks import BAD_REPLY, definition_location
 from splitbrain.plugins.unawaited import needs_await, noticing
 from splitbrain.values.translation import Translation, with_numbers
@@ -44,7 +45,7 @@ class ClientEvents(Protocol):
         """An operation has completed. frame: the record's bytes."""
 
     def pushed(self, record: Observe | Note, frame: bytes) -> None:
-        """A client received a push."""
+        """A client received a push, or there is a note about it."""
 
 
 class ClientThread(threading.Thread):
@@ -79,6 +80,7 @@ class ClientThread(threading.Thread):
             self._wake_up.set()
 
     def run(self) -> None:
+        abandoned_tasks.WARN.set(self._warn)
         completed, next_task, timeout_s = self._results.completed, self._tasks.get, self._timeout_s
         while (task := next_task()) is not None:
             index, f, key, argument, sizes, deadline_ns, short_s = task
@@ -114,6 +116,10 @@ class ClientThread(threading.Thread):
             return opened
         self._client = opened
         return opened if _now() <= deadline_ns else Fail("given up before it was sent")
+
+    def _warn(self, text: str) -> None:
+        note = Note(text=text, time_ns=_now(), level="warning", node=self._node)
+        self._results.pushed(note, encode(note))
 
     def _sink(self, f: str, key: Value, value: Value) -> None:
         value = value if self._texts is None else with_numbers(value)
