@@ -125,7 +125,7 @@ def system(name: str, options: Mapping[str, Value], *, seed: int) -> System:
     if parts := {
         at: system(str(role.system), role.options, seed=seed) for at, role in roles if role.system
     }:
-        return cast("System", WithRoleSystems(built, parts))
+        return WithRoleSystems(built, parts)
     return built
 
 

@@ -14,7 +14,7 @@ from splitbrain.planner.fault_kinds import PARTITION, FaultKind
 from splitbrain.planner.knowledge import Knowledge
 from splitbrain.planner.situations import situations_of
 from splitbrain.planner.weights import Weights
-from splitbrain.plugins.role_systems import reports_leader
+from splitbrain.plugins.role_systems import own_system, reports_leader
 
 _POINTS_NAMED = 5
 """More names of file operations would not fit the line."""
@@ -159,5 +159,5 @@ def _of_members(known: Knowledge, kinds: Sequence[FaultKind]) -> Iterator[tuple[
         )
     for member, what, line in _MEMBERS:
         is_possible = member not in _OF_REPLICAS or known.usual.plan.node_count > 1
-        if is_possible and not implemented(getattr(system, member)):
+        if is_possible and not implemented(getattr(own_system(system), member)):
             yield what, f"add `{line}`"

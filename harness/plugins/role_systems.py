@@ -1,53 +1,108 @@
-"""A system some of whose roles are systems themselves, such as the etcd that it relies on."""
+"""A system some of whose roles are systems themselves, such as the etcd that it relies on.
+
+The harness sees one `System`. What concerns hosts and daemons is combined from all of them. What
+concerns clients and promises comes from the user's own, since only its author can speak for the
+whole. A method that none of them implements stays unimplemented: the harness acts on that too.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
-from typing import Any
+from operator import attrgetter
+from typing import TYPE_CHECKING
 
 from splitbrain.core.host import Host, Topology
-from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin import derived, implemented, members_of
 from splitbrain.core.roles import Roles
-from splitbrain.core.system import DaemonSpec, LogLines, System, needed_packages, recovery_bound_s
+from splitbrain.core.system import (
+    DEFAULT_RECOVERY_BOUND_S,
+    DaemonSpec,
+    LogLines,
+    System,
+    needed_packages,
+    recovery_bound_s,
+)
+from splitbrain.core.value import Value
 
 
-class WithRoleSystems:
+def _joined(name: str) -> Callable[[WithRoleSystems], Sequence[str]]:
+    return lambda whole: [item for system in whole.systems for item in getattr(system, name)]
+
+
+def _with_packages_of_parts(whole: WithRoleSystems, own: Iterable[str]) -> Sequence[str]:
+    packages = [*own]
+    for part in whole.parts.values():
+        packages += needed_packages(part, has_home=part.default_release is not None)
+    return tuple(packages)
+
+
+def _log_lines(whole: WithRoleSystems) -> LogLines:
+    lines = [system.log_lines or LogLines() for system in whole.systems]
+    return LogLines(
+        alarming=tuple(pattern for item in lines for pattern in item.alarming),
+        ordinary=tuple(pattern for item in lines for pattern in item.ordinary),
+    )
+
+
+def _facts(whole: WithRoleSystems) -> Mapping[str, Value]:
+    """Return the user's facts. If they have no recovery bound, a slow part raises the default."""
+    own = whole.__wrapped__.facts
+    bound_s = max(recovery_bound_s(part.facts) for part in whole.parts.values())
+    return {"recovery_bound_s": bound_s, **own} if bound_s > DEFAULT_RECOVERY_BOUND_S else own
+
+
+def _settle_limit_s(whole: WithRoleSystems) -> float | None:
+    """Return the user's limit, or else that of the slowest part if it exceeds the bound."""
+    longest_s = max(part.settle_limit_s or 0.0 for part in whole.parts.values())
+    if whole.__wrapped__.settle_limit_s is None and longest_s > recovery_bound_s(whole.facts):
+        return longest_s
+    return whole.__wrapped__.settle_limit_s
+
+
+class WithRoleSystems(System):
     """Hands the nodes of such roles to their systems, and everything else to the user's own.
 
-    parts: the systems by role. Each sees a topology of its own nodes.
+    Attributes are computed when they are read, since they may depend on a `home` that is set later.
+    parts: the systems by role. Each sees a topology of its own nodes. Their `after_start` is called
+    by `controller/start_up.py`, before the user's daemons start.
     """
+
+    facts = derived(_facts)
+    recovery_bound_s = derived(lambda whole: whole.facts.get("recovery_bound_s"))
+    settle_limit_s = derived(_settle_limit_s)
+    packages = derived(lambda whole: _with_packages_of_parts(whole, whole.__wrapped__.packages))
+    packages_with_home = derived(
+        lambda whole: _with_packages_of_parts(whole, whole.__wrapped__.packages_with_home)
+    )
+    mounts = derived(_joined("mounts"))
+    code_packages = derived(_joined("code_packages"))
+    kept_by_wipe = derived(_joined("kept_by_wipe"))
+    log_lines = derived(_log_lines)
+    refuses_root = derived(lambda whole: any(system.refuses_root for system in whole.systems))
+    needed_memory_mb = derived(lambda whole: max(one.needed_memory_mb for one in whole.systems))
 
     def __init__(self, own: System, parts: Mapping[str, System]) -> None:
         self.__wrapped__, self.parts = own, parts
-        bound_s = max(recovery_bound_s(system.facts) for system in (own, *parts.values()))
-        self.facts = {"recovery_bound_s": bound_s, **own.facts}
-        needed = [
-            package
-            for part in self.parts.values()
-            for package in needed_packages(part, has_home=part.default_release is not None)
-        ]
-        self.packages = (*own.packages, *needed)
-        self.packages_with_home = (*own.packages_with_home, *needed)
-        everyone = (own, *self.parts.values())
-        self.mounts = [path for part in everyone for path in part.mounts]
-        self.code_packages = [name for part in everyone for name in part.code_packages]
-        self.refuses_root = any(part.refuses_root for part in everyone)
-        lines = [part.log_lines or LogLines() for part in everyone]
-        self.log_lines = LogLines(
-            alarming=tuple(pattern for item in lines for pattern in item.alarming),
-            ordinary=tuple(pattern for item in lines for pattern in item.ordinary),
-        )
+        self.systems = (own, *parts.values())
+        for name, member in members_of(System).items():
+            is_method = member.parameters is not None
+            if is_method and not any(implemented(getattr(one, name)) for one in self.systems):
+                setattr(self, name, getattr(own, name))
 
-    def __getattr__(self, name: str) -> Any:  # noqa: ANN401
-        return getattr(self.__wrapped__, name)
+    if not TYPE_CHECKING:  # which would then allow any attribute
+
+        def __getattr__(self, name: str) -> object:
+            """Return an attribute of the user's system that `System` does not declare."""
+            return getattr(vars(self).get("__wrapped__"), name)
 
     @property
-    def home(self) -> Any:  # noqa: ANN401
+    def home(self) -> str | None:
         return self.__wrapped__.home
 
     @home.setter
-    def home(self, path: str) -> None:
+    def home(self, path: str | None) -> None:
         self.__wrapped__.home = path
 
     def _at(self, node: str, topology: Topology) -> tuple[System, Topology]:
@@ -86,6 +141,18 @@ class WithRoleSystems:
         system, seen = self._at(node, topology)
         return system.to_restart(seen, node)
 
+    def after_end(self, topology: Topology) -> None:
+        """End the user's system and then the others, even if one of them raises."""
+        with ExitStack() as stack:
+            for role, part in self.parts.items():
+                stack.callback(part.after_end, topology.of(role))
+            self.__wrapped__.after_end(topology)
+
+
+# The defaults of `System` must not hide the other members of the user's system.
+for _name in members_of(System).keys() - vars(WithRoleSystems).keys():
+    setattr(WithRoleSystems, _name, derived(attrgetter(f"__wrapped__.{_name}")))
+
 
 def parts_of(system: object) -> Mapping[str, System]:
     """Return the systems that are roles of a system, by role."""
@@ -100,6 +167,14 @@ def own_system(system: System) -> System:
 def reports_leader(system: System) -> bool:
     """Return whether a system has `primaries` for its own nodes."""
     return bool(implemented(own_system(system).primaries))
+
+
+def reports_settling(system: System) -> bool:
+    """Return whether a system has caught up once `unsettled` returns None.
+
+    The systems of its roles can say that it has not settled, but not that it has.
+    """
+    return bool(implemented(own_system(system).unsettled))
 
 
 def leading_roles(system: System, roles: Roles, *, guesses: bool = False) -> frozenset[str]:
