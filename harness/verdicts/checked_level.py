@@ -1,7 +1,7 @@
 """Chooses the consistency level that a run is checked for.
 
 A level that the user names takes precedence, then what the system guarantees under its settings,
-then the workload's default.
+then what follows from its promises for the same data type, then the workload's default.
 """
 
 from __future__ import annotations
@@ -10,14 +10,16 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from splitbrain.catalog.contracts import plugin_code
-from splitbrain.core.errors import ContractError, UsageError
+from splitbrain.core.errors import ContractError, PluginError, UsageError
 from splitbrain.core.guarantee import ANY_VERSION, CheckedLevel, Guarantee, Source
 from splitbrain.core.host import Topology
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
+from splitbrain.verdicts.implied_levels import IMPLIED, SOURCES
 from splitbrain.verdicts.options import Recipe
-from splitbrain.workloads.keyed import WITH_LINEARIZABLE_WRITES
+from splitbrain.workloads.derived import Derived
+from splitbrain.workloads.keyed import WITH_LINEARIZABLE_WRITES, KeyedWorkload
 from splitbrain.workloads.workload import Workload
 
 _PARAMETERS: Mapping[str, str] = {
@@ -70,14 +72,55 @@ def with_level(
 
 
 def _promise(system: System, workload: Workload, topology: Topology) -> Guarantee | None:
+    """Return the system's guarantee to a workload, or else what follows from those to others.
+
+    Raises: ContractError for an entry of `consistency_levels` that would be ignored.
+    """
+    name, has_levels = workload.name, workload.level_parameter is not None
+    promised = _declared(system, name, topology, has_levels=has_levels)
+    if promised is not None or not _is_built_in(workload):
+        return promised  # the checkers of a user's workload may read the entry as a fact
+    promised = _implied(system, name, topology)
+    if promised is None and not has_levels and name in system.consistency_levels:
+        why = "it has no levels; remove the entry, or return Guarantee(None) from `guarantee`"
+        raise _unknown_level(system, workload, system.consistency_levels[name], why)
+    return promised
+
+
+def _declared(
+    system: System, workload: str, topology: Topology, *, has_levels: bool = True
+) -> Guarantee | None:
     """Return the system's guarantee, from its method or from a fact named after the workload."""
     with plugin_code(f"{system.name}: guarantee"):
-        promised = system.guarantee(workload.name, topology)
+        promised = system.guarantee(workload, topology)
     if promised is not None:
         return promised
-    level = system.facts.get(workload.name)
-    has_levels = workload.level_parameter is not None
+    level = system.facts.get(workload)
     return Guarantee(level) if has_levels and isinstance(level, str) else None
+
+
+def _implied(system: System, workload: str, topology: Topology) -> Guarantee | None:
+    """Return what remains for a workload if the system promises little for its data type."""
+    for source in SOURCES.get(workload, ()):
+        try:
+            promised = _declared(system, source, topology)
+        except (ContractError, PluginError, UsageError):
+            continue  # `guarantee` need only know the workloads that its author runs
+        if promised is None:
+            continue
+        levels = IMPLIED[source].get(promised.level, {})
+        if workload not in levels:
+            return None
+        setting = promised.setting or f"{source}={promised.level or 'none'}"
+        return Guarantee(levels[workload], setting)
+    return None
+
+
+def _is_built_in(workload: Workload) -> bool:
+    """Return whether a workload is one of ours or a subclass, and not just named like one."""
+    while isinstance(workload, Derived):
+        workload = workload.original
+    return isinstance(workload, KeyedWorkload)
 
 
 def _level(workload: Workload, load: Load) -> str | None:

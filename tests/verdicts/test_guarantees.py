@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from splitbrain import Guarantee, catalog
+from splitbrain import Guarantee, Linearizable, System, Workload, catalog
 from splitbrain.core.errors import ContractError
-from splitbrain.core.guarantee import CheckedLevel
+from splitbrain.core.guarantee import UNPROMISED, CheckedLevel
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
@@ -87,6 +87,70 @@ def test_a_fact_named_after_the_workload_is_a_promise_as_well() -> None:
     assert checked("queue") == ("fifo-queue", "checked for FIFO queues, as the system promises")
     assert checked("queue", model="total-queue")[0] == "total-queue"
     assert checked("queue", model=None)[0] == "fifo-queue"
+
+
+class Store(System):
+    def __init__(self, *, levels: dict[str, str]) -> None:
+        self.consistency_levels = levels
+
+    daemons, client = Database.daemons, Database.client
+
+
+class KnowsOnlySessions(Store):
+    def guarantee(self, workload, topology):
+        return {"sessions": None}[workload]
+
+
+class Sessions(Workload):
+    vocabulary = catalog.workload("sessions").vocabulary
+
+    async def process(self, client):
+        await client.call("read", 1)
+
+    def checkers(self, load):
+        return [Linearizable()]
+
+
+def demanded(levels: Value, workload: str, system: str = "Store") -> str | None:
+    """Return the level whose anomalies count, or None if none do."""
+    plan = replace(PLAN, system=f"{__file__}:{system}", options={"levels": levels})
+    facts = prepare(replace(plan, workload=workload)).experiment.facts
+    level = CheckedLevel.of_facts(facts)
+    return None if UNPROMISED in facts else level.level if level else "its only level"
+
+
+@pytest.mark.parametrize(
+    ("levels", "workload", "expected"),
+    [
+        ({"register": "eventual"}, "deletions", None),
+        ({"register": "eventual", "deletions": "eventual"}, "deletions", None),
+        ({"register": "eventual"}, "causal-chains", None),
+        ({"register": "eventual"}, "quorum-register", "eventual"),
+        ({"register": "eventual"}, "set", "linearizable"),
+        ({"register": "eventual"}, f"{__file__}:Sessions", "its only level"),
+        ({"register": "eventual", "sessions": "causal"}, "sessions", "causal"),
+        ({"register": "sequential"}, "sessions", "sequential"),
+        ({"register": "sequential"}, "deletions", None),
+        ({"register": "regular"}, "sessions", None),
+        ({"register": "regular"}, "deletions", "its only level"),
+        ({"register": "linearizable", "quorum-register": "eventual"}, "sessions", "sequential"),
+        ({"quorum-register": "eventual"}, "register", "eventual"),
+        ({"sessions": "causal"}, "deletions", None),
+        ({"counter": "eventual"}, "monotonic", None),
+    ],
+)
+def test_a_weak_promise_applies_to_its_data_type(levels, workload, expected) -> None:
+    assert demanded(levels, workload) == expected
+
+
+def test_a_system_need_not_know_workloads_that_are_not_run() -> None:
+    assert demanded({}, "sessions", "KnowsOnlySessions") == "sequential"
+
+
+def test_an_entry_that_would_be_ignored_is_refused_for_its_workload() -> None:
+    assert demanded({"deletions": "eventual"}, "register") == "linearizable"
+    with pytest.raises(ContractError, match="'deletions': it has no levels; remove the entry"):
+        demanded({"deletions": "eventual"}, "deletions")
 
 
 STALE = """

@@ -1,0 +1,37 @@
+"""What a weak promise to one built-in workload means for the others of the same data type.
+
+Several workloads use the same operations of a client, each with a default level of its own. If a
+system says that its registers are only eventually consistent, none of them may demand fresh reads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+Levels = Mapping[str, str | None]
+"""Levels by workload; None: the workload has no level that is weak enough."""
+
+_STALE: Levels = {"register": "eventual", "quorum-register": "eventual", "deletions": None}
+_UNORDERED: Levels = {"sessions": None, "causal-chains": None}
+
+IMPLIED: Mapping[str, Mapping[str | None, Levels]] = {
+    "register": {
+        "ordered-sequential": _STALE,
+        "sequential": _STALE,
+        "regular": _UNORDERED,
+        "linearizable-writes": {**_STALE, **_UNORDERED},
+        "eventual": {**_STALE, **_UNORDERED},
+        None: dict.fromkeys((*_STALE, *_UNORDERED)),
+    },
+    "sessions": {"causal": _STALE},
+    "quorum-register": {"eventual": {**_STALE, **_UNORDERED}},
+    "counter": {"eventual": {"monotonic": None}, None: {"monotonic": None}},
+}
+"""By workload and promised level: what remains for the workloads whose defaults demand more."""
+
+_REGISTERS = ("register", "sessions", "quorum-register")
+SOURCES: Mapping[str, tuple[str, ...]] = {
+    **dict.fromkeys((*_STALE, *_UNORDERED), _REGISTERS),
+    "monotonic": ("counter",),
+}
+"""For a workload without a promise, those whose promise stands in; the first with one decides."""
