@@ -55,6 +55,8 @@ class MySqlProtocol(KnownProtocol):
         connection.run(f"set session transaction isolation level {self.isolation}")
         with suppress(MySQLError):  # another storage engine has no such variable
             connection.run(f"set session innodb_lock_wait_timeout = {client.LOCK_WAIT_S}")
+        with suppress(MySQLError):  # otherwise a key that is too long may be cut off silently
+            connection.run("set session sql_mode = concat(@@sql_mode, ',STRICT_ALL_TABLES')")
         with suppress(MySQLError):  # before `set_up`
             connection.run(f"use `{self.database}`")
         found = connection.run("show variables like 'read_only'")[1]

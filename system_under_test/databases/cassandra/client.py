@@ -24,6 +24,7 @@ from splitbrain.core.client import Ok, Reply
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.connected_client import Meaning
 from splitbrain.system_under_test.client.database_client import DatabaseClient
+from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.databases.shared.data_types import CounterClient
 
 PORT = 9042
@@ -103,7 +104,7 @@ class CassandraClient(DatabaseClient[Session]):
     def select(self, connection: Session, column: str, table: str, key: Value) -> Any:  # noqa: ANN401
         """Return a column of the row with this key, None if there is none."""
         query = f"SELECT {column} FROM {table} WHERE key = %s"
-        row = self._execute(connection, query, self._read, json.dumps(key)).one()
+        row = self._execute(connection, query, self._read, json_text(key)).one()
         return None if row is None else row[0]
 
     def update(self, connection: Session, query: str, *values: object) -> ResultSet:
@@ -153,18 +154,19 @@ class Registers(CassandraClient):
         # A lightweight transaction must have a condition. No value has the empty JSON text.
         condition = " IF value != ''" if self._is_lightweight else ""
         query = f"UPDATE registers SET value = %s WHERE key = %s{condition}"
-        self.update(connection, query, json.dumps(value), json.dumps(key))
+        self.update(connection, query, json_text(value), json_text(key))
         return Ok()
 
     def cas(self, connection: Session, key: Value, argument: Value) -> Reply:
-        old, new = map(json.dumps, cast("list[Value]", argument))
-        query = "UPDATE registers SET value = %s WHERE key = %s IF value = %s"
-        done = self.update(connection, query, new, json.dumps(key), old)
+        old, new = map(json_text, cast("list[Value]", argument))
+        matches = "IN (%s, null)" if old == "null" else "= %s"  # a key without a row is null too
+        query = f"UPDATE registers SET value = %s WHERE key = %s IF value {matches}"
+        done = self.update(connection, query, new, json_text(key), old)
         return Ok(applied=done.was_applied)
 
     def delete(self, connection: Session, key: Value, _: Value) -> Reply:
         condition = " IF EXISTS" if self._is_lightweight else ""
-        self.update(connection, f"DELETE FROM registers WHERE key = %s{condition}", json.dumps(key))
+        self.update(connection, f"DELETE FROM registers WHERE key = %s{condition}", json_text(key))
         return Ok()
 
 
@@ -183,7 +185,7 @@ class Sets(CassandraClient):
 
     def _change(self, connection: Session, sign: str, key: Value, element: Value) -> Reply:
         query = f"UPDATE sets SET elements = elements {sign} %s WHERE key = %s"
-        self.update(connection, query, {json.dumps(element)}, json.dumps(key))
+        self.update(connection, query, {json_text(element)}, json_text(key))
         return Ok()
 
 
@@ -195,7 +197,7 @@ class Counters(CassandraClient, CounterClient[Session]):
 
     def _add(self, connection: Session, key: Value, by: int) -> Reply:
         query = "UPDATE counters SET total = total + %s WHERE key = %s"
-        self.update(connection, query, by, json.dumps(key))
+        self.update(connection, query, by, json_text(key))
         return Ok()
 
 

@@ -25,6 +25,7 @@ from splitbrain.core.value import Value, canonical
 from splitbrain.system_under_test.client.address import settings_at
 from splitbrain.system_under_test.client.connected_client import Meaning
 from splitbrain.system_under_test.client.database_client import DatabaseClient, SessionLocks
+from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.databases.etcd.http_connection import HttpConnection
 from splitbrain.system_under_test.databases.shared.data_types import (
     CounterClient,
@@ -49,6 +50,7 @@ _RENEWALS = 3
 _WAIT_SHARE = 0.25
 """Share of an operation's time limit that is spent waiting for a lock held by another client."""
 _LONGEST_NAME = 256
+_NULL = base64.b64encode(b"null").decode()
 _CONFLICT = "another client changed it meanwhile"
 
 
@@ -140,7 +142,7 @@ def error_of(answer: Mapping[str, Any]) -> EtcdError:
 
 def encoded(value: Value) -> str:
     """Return a value as base64, which the gateway expects for bytes."""
-    return base64.b64encode(json.dumps(value).encode()).decode()
+    return base64.b64encode(json_text(value).encode()).decode()
 
 
 def decoded(text: str) -> Value:
@@ -253,8 +255,14 @@ class Registers(EtcdClient):
         old, new = map(encoded, cast("list[Value]", argument))
         same = {"key": encoded(key), "target": "VALUE", "result": "EQUAL", "value": old}
         put = {"requestPut": {"key": encoded(key), "value": new}}
-        answer = self.change(gateway, TXN, {"compare": [same], "success": [put]})
-        return Ok(applied=answer.get("succeeded", False), version=revision(answer))
+        body: dict[str, Any] = {"compare": [same], "success": [put]}
+        if old == _NULL:  # a missing key is null too, but etcd matches it with no value
+            missing = {"key": encoded(key), "target": "MOD", "mod_revision": "0"}
+            body["failure"] = [{"requestTxn": {"compare": [missing], "success": [put]}}]
+        answer = self.change(gateway, TXN, body)
+        nested = (item.get("response_txn", {}) for item in answer.get("responses", ()))
+        is_applied = any(txn.get("succeeded") for txn in (answer, *nested))
+        return Ok(applied=is_applied, version=revision(answer))
 
     def delete(self, gateway: Gateway, key: Value, _: Value) -> Reply:
         self.change(gateway, TXN, {"success": [{"requestDeleteRange": {"key": encoded(key)}}]})
@@ -308,10 +316,10 @@ class Banks(EtcdClient):
         from_balance, to_balance = map(_balance, names, entries)
         if from_balance < amount:
             return Ok(applied=False, version=at)
-        changes: dict[str, Value] = {
-            entries[0].key: from_balance - amount,
-            entries[1].key: to_balance + amount,
-        }
+        payer, payee = (entry.key for entry in entries)
+        changes = {payer: from_balance, payee: to_balance}
+        changes[payer] -= amount
+        changes[payee] += amount
         done = self._write_if_unchanged(gateway, entries, changes)
         return Fail(_CONFLICT) if done is None else Ok(version=done)
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
 import pymysql
+from pymysql.constants import CLIENT
 
 from splitbrain.core.operation import Vocabulary
 from splitbrain.system_under_test.client.address import settings_at
@@ -51,6 +52,7 @@ class Connection:
             host=address,
             **own,
             autocommit=True,
+            client_flag=CLIENT.FOUND_ROWS,  # an update to the same value counts its row too
             connect_timeout=timeout_s,
             read_timeout=timeout_s,
             write_timeout=timeout_s,
@@ -90,7 +92,8 @@ class MariaClient(SqlClient[Connection]):
     }
     on_conflict = "on duplicate key update"
     inserted = "values({})"
-    add_element = "insert ignore into element values (%s, %s)"
+    # `insert ignore` would also cut off an element that is too long, and report success.
+    add_element = "insert into element values (%s, %s) on duplicate key update v = v"
 
     def __init__(
         self,

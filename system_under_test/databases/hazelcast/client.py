@@ -23,6 +23,8 @@ from hazelcast.proxy.queue import Queue
 from splitbrain.core.client import Ok, Reply
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.database_client import DatabaseClient, SessionLocks
+from splitbrain.system_under_test.client.json_text import json_text
+from splitbrain.system_under_test.client.names import name_of
 
 T = TypeVar("T")
 PORT = 5701
@@ -65,27 +67,29 @@ class Registers(MemberClient):
     """Registers, each an entry of a map."""
 
     def read(self, hazelcast: HazelcastClient, key: Value, _: Value) -> Reply:
-        return Ok(_value(_map(hazelcast, "register").get(json.dumps(key)).result()))
+        return Ok(_value(_map(hazelcast, "register").get(json_text(key)).result()))
 
     def write(self, hazelcast: HazelcastClient, key: Value, value: Value) -> Reply:
-        self.change(_map(hazelcast, "register").set(json.dumps(key), json.dumps(value)))
+        self.change(_map(hazelcast, "register").set(json_text(key), json_text(value)))
         return Ok()
 
     def cas(self, hazelcast: HazelcastClient, key: Value, argument: Value) -> Reply:
-        old, new = map(json.dumps, cast("list[Value]", argument))
-        swap = _map(hazelcast, "register").replace_if_same(json.dumps(key), old, new)
-        return Ok(applied=self.change(swap))
+        old, new = map(json_text, cast("list[Value]", argument))
+        registers, name = _map(hazelcast, "register"), json_text(key)
+        if old == "null" and self.change(registers.put_if_absent(name, new)) is None:
+            return Ok()
+        return Ok(applied=self.change(registers.replace_if_same(name, old, new)))
 
 
 class Sets(MemberClient):
     """Sets, each the values of a key in a multimap."""
 
     def add(self, hazelcast: HazelcastClient, key: Value, element: Value) -> Reply:
-        self.change(self._elements(hazelcast).put(json.dumps(key), json.dumps(element)))
+        self.change(self._elements(hazelcast).put(json_text(key), json_text(element)))
         return Ok()
 
     def read(self, hazelcast: HazelcastClient, key: Value, _: Value) -> Reply:
-        found = self._elements(hazelcast).get(json.dumps(key)).result()
+        found = self._elements(hazelcast).get(json_text(key)).result()
         return Ok([json.loads(element) for element in found or ()])
 
     def _elements(self, hazelcast: HazelcastClient) -> MultiMap[str, str]:
@@ -96,7 +100,7 @@ class Queues(MemberClient):
     """Queues."""
 
     def enqueue(self, hazelcast: HazelcastClient, key: Value, value: Value) -> Reply:
-        self.change(self._queue(hazelcast, key).offer(json.dumps(value)))
+        self.change(self._queue(hazelcast, key).offer(json_text(value)))
         return Ok()
 
     def dequeue(self, hazelcast: HazelcastClient, key: Value, _: Value) -> Reply:
@@ -104,17 +108,17 @@ class Queues(MemberClient):
         return Ok(applied=False) if found is None else Ok(_value(found))
 
     def _queue(self, hazelcast: HazelcastClient, key: Value) -> Queue[str]:
-        return hazelcast.get_queue(f"queue-{key}")
+        return hazelcast.get_queue(f"queue-{name_of(key)}")
 
 
 class Locks(MemberClient, SessionLocks[HazelcastClient]):
     """Locks, each that of a key of a map."""
 
     def acquire(self, hazelcast: HazelcastClient, key: Value, _: Value) -> Reply:
-        return Ok(applied=self.change(_map(hazelcast, "lock").try_lock(json.dumps(key))))
+        return Ok(applied=self.change(_map(hazelcast, "lock").try_lock(json_text(key))))
 
     def release(self, hazelcast: HazelcastClient, key: Value, _: Value) -> Reply:
-        return self._unlock(_map(hazelcast, "lock").unlock(json.dumps(key)))
+        return self._unlock(_map(hazelcast, "lock").unlock(json_text(key)))
 
     def _unlock(self, request: Future[None]) -> Reply:
         """Wait until a lock is released; the reply says whether this client held it."""
@@ -132,31 +136,36 @@ class CpRegisters(MemberClient):
         return Ok(_value(self._register(hazelcast, key).get().result()))
 
     def write(self, hazelcast: HazelcastClient, key: Value, value: Value) -> Reply:
-        self.change(self._register(hazelcast, key).set(json.dumps(value)))
+        self.change(self._register(hazelcast, key).set(_text(value)))
         return Ok()
 
     def cas(self, hazelcast: HazelcastClient, key: Value, argument: Value) -> Reply:
-        old, new = map(json.dumps, cast("list[Value]", argument))
+        old, new = map(_text, cast("list[Value]", argument))
         swap = self._register(hazelcast, key).compare_and_set(old, new)
         return Ok(applied=self.change(swap))
 
-    def _register(self, hazelcast: HazelcastClient, key: Value) -> AtomicReference[str]:
-        return hazelcast.cp_subsystem.get_atomic_reference(f"register-{key}")
+    def _register(self, hazelcast: HazelcastClient, key: Value) -> AtomicReference[str | None]:
+        return hazelcast.cp_subsystem.get_atomic_reference(f"register-{name_of(key)}")
 
 
 class CpLocks(Locks):
     """Locks of the CP subsystem, which have fencing tokens."""
 
     def acquire(self, hazelcast: HazelcastClient, key: Value, _: Value) -> Reply:
-        token = self.change(hazelcast.cp_subsystem.get_lock(f"lock-{key}").try_lock())
+        token = self.change(hazelcast.cp_subsystem.get_lock(f"lock-{name_of(key)}").try_lock())
         return Ok(token) if token else Ok(applied=False)
 
     def release(self, hazelcast: HazelcastClient, key: Value, _: Value) -> Reply:
-        return self._unlock(hazelcast.cp_subsystem.get_lock(f"lock-{key}").unlock())
+        return self._unlock(hazelcast.cp_subsystem.get_lock(f"lock-{name_of(key)}").unlock())
 
 
 def _map(hazelcast: HazelcastClient, name: str) -> Map[str, str]:
     return hazelcast.get_map(name)
+
+
+def _text(value: Value) -> str | None:
+    """Return what a reference holds for a value; a new one holds None."""
+    return None if value is None else json_text(value)
 
 
 def _value(text: str | None) -> Value:

@@ -29,6 +29,7 @@ from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.address import settings_at
 from splitbrain.system_under_test.client.connected_client import Meaning
 from splitbrain.system_under_test.client.database_client import DatabaseClient
+from splitbrain.system_under_test.client.json_text import json_text
 
 PORT = 9092
 TOPIC = "log"
@@ -142,7 +143,7 @@ class KafkaClient(DatabaseClient[C]):
             reports.append((error, message))
 
         partition = partition_of(name) if name else 0
-        producer.produce(topic, json.dumps(value), name, partition, on_delivery=delivered)
+        producer.produce(topic, json_text(value), name, partition, on_delivery=delivered)
         producer.flush(self._left_s())
         if not reports:
             raise TimeoutError
@@ -230,12 +231,12 @@ class Logs(KafkaClient[LogConnection]):
         connection.consumer.close()
 
     def send(self, connection: LogConnection, key: Value, value: Value) -> Reply:
-        producer, name = connection.producer, json.dumps(key)
+        producer, name = connection.producer, json_text(key)
         if not self._is_transactional:
             self.has_changed = True
             return Ok(self._send(producer, TOPIC, value, name))
         producer.begin_transaction()
-        own, offset = zlib.crc32(json.dumps(value).encode()) % self._records_per_transaction, None
+        own, offset = zlib.crc32(json_text(value).encode()) % self._records_per_transaction, None
         for position in range(self._records_per_transaction):
             if position == own:
                 offset = self._send(producer, TOPIC, value, name)
@@ -249,7 +250,7 @@ class Logs(KafkaClient[LogConnection]):
         return Ok(offset)
 
     def poll(self, connection: LogConnection, key: Value, start: Value) -> Reply:
-        name = json.dumps(key)
+        name = json_text(key)
         position = (self.session, name)
         offset = start if isinstance(start, int) else self._positions.get(position, 0)
         found: list[Value] = []
@@ -304,7 +305,7 @@ class Queues(KafkaClient[QueueConnection]):
 
     topics: the number of the topic of each queue.
     unused: numbers for further queues.
-    received: for each topic that exists, the values that any client received.
+    received: for each topic that exists, the records that any client received.
     members: the members of the share group, by node and topic.
     connected: the sessions of all clients that are connected.
     create: creates a topic, given the address of a node, the topic's name and a time limit.
@@ -389,7 +390,7 @@ class Queues(KafkaClient[QueueConnection]):
             member.consumer.acknowledge(message, kind)
         if not messages:
             return None
-        self._received[topic].add(json.dumps(_value(messages[0])))
+        self._received[topic].add(_identity(messages[0]))
         with contextlib.suppress(KafkaException, RuntimeError):
             member.consumer.commit_sync(self._left_s())
         return messages[0]
@@ -408,7 +409,7 @@ class Queues(KafkaClient[QueueConnection]):
 
         Raises: KafkaException, NotReadyError.
         """
-        name = json.dumps(key)
+        name = json_text(key)
         if name not in self._topics:
             self._topics.setdefault(name, next(self._unused))
         topic = queue_topic(self._topics[name])
@@ -429,7 +430,7 @@ class Queues(KafkaClient[QueueConnection]):
         received = self._received[topic]
         records = self._records(consumer, topic)
         with contextlib.suppress(TimeoutError):
-            return all(json.dumps(_value(message)) in received for _, message in records)
+            return all(_identity(message) in received for _, message in records)
         return False
 
 
@@ -463,6 +464,11 @@ def _has_leader(metadata: ClusterMetadata) -> bool:
     """Return whether the first partition of the only topic has a leader."""
     (topic,) = metadata.topics.values()
     return 0 in topic.partitions and topic.partitions[0].leader >= 0
+
+
+def _identity(message: Message) -> str:
+    """Return a name for a record: values may repeat, and after a loss so may offsets."""
+    return f"{json_text(_value(message))} at {message.offset()}"
 
 
 def _value(message: Message) -> Value:

@@ -6,6 +6,7 @@ its document, so that MongoDB changes it atomically.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, cast
 
@@ -22,7 +23,7 @@ from pymongo.errors import (
 )
 from pymongo.read_concern import ReadConcern
 
-from splitbrain.core.client import Ok, Reply
+from splitbrain.core.client import Fail, Info, Ok, Reply
 from splitbrain.core.host import Topology
 from splitbrain.core.operation import OPENING_BALANCES
 from splitbrain.core.value import Value
@@ -30,6 +31,7 @@ from splitbrain.system_under_test.client import every_node
 from splitbrain.system_under_test.client.address import settings_at
 from splitbrain.system_under_test.client.connected_client import Meaning
 from splitbrain.system_under_test.client.database_client import DatabaseClient
+from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.databases.shared.data_types import CounterClient, transfer_of
 
 PORT = 27017
@@ -37,6 +39,7 @@ DATABASE = "splitbrain"
 COLLECTIONS = ("register", "set", "counter", "account", "entry", "queue", "log", "lock")
 CONNECT_LIMIT_S = 3.0
 _POLLED = 100
+_INT64 = range(-(2**63), 2**63)
 
 Document = dict[str, Any]
 Connection = MongoClient[Document]
@@ -147,17 +150,19 @@ class MongoDbClient(DatabaseClient[Connection]):
 
         parts: a projection of its fields.
         """
-        return self.collection(connection, name).find_one({"_id": key}, parts or None) or {}
+        return (
+            self.collection(connection, name).find_one({"_id": _stored(key)}, parts or None) or {}
+        )
 
     def update(
-        self, connection: Connection, name: str, key: Value, change: Document, **condition: Value
+        self, connection: Connection, name: str, key: Value, change: Document, **condition: object
     ) -> bool:
         """Change the document of a key, which is created unless there is a condition.
 
-        condition: values that its fields must have. Returns whether it was changed.
+        condition: values that its fields must have. Returns whether a document matched.
         """
         self.has_changed = True
-        wanted = {"_id": key, **condition}
+        wanted = {"_id": _stored(key), **condition}
         done = self.collection(connection, name).update_one(wanted, change, upsert=not condition)
         return done.matched_count == 1
 
@@ -172,7 +177,7 @@ class MongoDbClient(DatabaseClient[Connection]):
         """Change the document of a key, and return what it was. options: of the driver's method."""
         self.has_changed = True
         collection = self.collection(connection, name)
-        return collection.find_one_and_update({"_id": key}, change, **options)
+        return collection.find_one_and_update({"_id": _stored(key)}, change, **options)
 
     def transact(
         self,
@@ -201,20 +206,36 @@ class Registers(MongoDbClient):
     """Registers, which can be deleted."""
 
     def read(self, connection: Connection, key: Value, _: Value) -> Reply:
-        return Ok(self.document(connection, "register", key).get("value"))
+        return Ok(_value(self.document(connection, "register", key).get("value")))
 
     def write(self, connection: Connection, key: Value, value: Value) -> Reply:
-        self.update(connection, "register", key, {"$set": {"value": value}})
+        self.update(connection, "register", key, _assignment(value))
         return Ok()
 
     def cas(self, connection: Connection, key: Value, argument: Value) -> Reply:
         old, new = cast("list[Value]", argument)
-        change = {"$set": {"value": new}}
-        return Ok(applied=self.update(connection, "register", key, change, value=old))
+        change = _assignment(new)
+        if old is not None:
+            return Ok(applied=self.update(connection, "register", key, change, value=_stored(old)))
+        self.has_changed = True
+        wanted = {"_id": _stored(key), "value": None}
+        try:  # a key without a document is null too
+            self.collection(connection, "register").update_one(wanted, change, upsert=True)
+        except DuplicateKeyError:
+            return self._mismatch(connection, key)
+        return Ok()
+
+    def _mismatch(self, connection: Connection, key: Value) -> Reply:
+        """Return the reply to a `cas` from null that has collided with a document."""
+        if self._retries:  # that may be the document of an earlier attempt
+            return Info("the document exists")
+        self.has_changed = False
+        is_null = self.document(connection, "register", key).get("value") is None
+        return Fail("another client changed it meanwhile") if is_null else Ok(applied=False)
 
     def delete(self, connection: Connection, key: Value, _: Value) -> Reply:
         self.has_changed = True
-        self.collection(connection, "register").delete_one({"_id": key})
+        self.collection(connection, "register").delete_one({"_id": _stored(key)})
         return Ok()
 
 
@@ -222,15 +243,15 @@ class Sets(MongoDbClient):
     """Sets and shopping carts."""
 
     def add(self, connection: Connection, key: Value, element: Value) -> Reply:
-        self.update(connection, "set", key, {"$addToSet": {"items": element}})
+        self.update(connection, "set", key, {"$addToSet": {"items": _stored(element)}})
         return Ok()
 
     def remove(self, connection: Connection, key: Value, element: Value) -> Reply:
-        self.update(connection, "set", key, {"$pull": {"items": element}})
+        self.update(connection, "set", key, {"$pull": {"items": _stored(element)}})
         return Ok()
 
     def read(self, connection: Connection, key: Value, _: Value) -> Reply:
-        return Ok(self.document(connection, "set", key).get("items", []))
+        return Ok(_value(self.document(connection, "set", key).get("items", [])))
 
 
 class Counters(MongoDbClient, CounterClient[Connection]):
@@ -273,7 +294,8 @@ class Banks(MongoDbClient):
             if balances[payer] < amount:
                 return Ok(applied=False)
             for account, by in ((payer, -amount), (payee, amount)):
-                change = {"$set": {"value": balances[account] + by}}
+                balances[account] += by
+                change = {"$set": {"value": balances[account]}}
                 accounts.update_one({"_id": account}, change, session=session)
             return Ok()
 
@@ -297,12 +319,14 @@ class Transactions(MongoDbClient):
         def steps(session: ClientSession) -> Reply:
             done: list[Value] = []
             for f, key, value in operations:
-                document = {"_id": key}
+                document = {"_id": _stored(key)}
                 if f == "r":
                     found = entries.find_one(document, session=session) or {}
-                    done.append([f, key, found.get("value")])
+                    done.append([f, key, _value(found.get("value"))])
                     continue
-                change = {"$push" if f == "append" else "$set": {"value": value}}
+                is_list = f != "append" and isinstance(value, list)  # which may be appended to
+                stored = [*map(_stored, cast("list[Value]", value))] if is_list else _stored(value)
+                change = {"$push" if f == "append" else "$set": {"value": stored}}
                 entries.update_one(document, change, upsert=True, session=session)
                 done.append([f, key, value])
             return Ok(done)
@@ -314,14 +338,14 @@ class Queues(MongoDbClient):
     """Queues, which are filled at one end and emptied at the other."""
 
     def enqueue(self, connection: Connection, key: Value, value: Value) -> Reply:
-        self.update(connection, "queue", key, {"$push": {"items": value}})
+        self.update(connection, "queue", key, {"$push": {"items": _stored(value)}})
         return Ok()
 
     def dequeue(self, connection: Connection, key: Value, _: Value) -> Reply:
         first = {"items": {"$slice": 1}}
         before = self.exchange(connection, "queue", key, {"$pop": {"items": -1}}, projection=first)
         items = (before or {}).get("items")
-        return Ok(items[0]) if items else Ok(applied=False)
+        return Ok(_value(items[0])) if items else Ok(applied=False)
 
 
 class Logs(MongoDbClient):
@@ -329,19 +353,19 @@ class Logs(MongoDbClient):
 
     def open(self, node: str, session: int) -> None:
         super().open(node, session)
-        self._next: dict[Value, int] = {}
+        self._next: dict[str, int] = {}
 
     def send(self, connection: Connection, key: Value, value: Value) -> Reply:
-        change = {"$push": {"items": value}, "$inc": {"length": 1}}
+        change = {"$push": {"items": _stored(value)}, "$inc": {"length": 1}}
         before = self.exchange(connection, "log", key, change, projection=["length"], upsert=True)
         return Ok((before or {}).get("length", 0))
 
     def poll(self, connection: Connection, key: Value, offset: Value) -> Reply:
-        start = self._next.get(key, 0) if offset is None else cast("int", offset)
+        start = self._next.get(json_text(key), 0) if offset is None else cast("int", offset)
         found = self.document(connection, "log", key, items={"$slice": [start, _POLLED]})
         items = found.get("items", [])
-        self._next[key] = start + len(items)
-        return Ok([[start + index, value] for index, value in enumerate(items)])
+        self._next[json_text(key)] = start + len(items)
+        return Ok([[start + index, _value(value)] for index, value in enumerate(items)])
 
 
 class Locks(MongoDbClient):
@@ -352,7 +376,7 @@ class Locks(MongoDbClient):
         change = {"$set": {"holder": self.session}}
         try:
             self.collection(connection, "lock").update_one(
-                {"_id": key, "holder": None}, change, upsert=True
+                {"_id": _stored(key), "holder": None}, change, upsert=True
             )
         except DuplicateKeyError:  # the document exists, with a holder
             return Ok(applied=False)
@@ -364,6 +388,31 @@ class Locks(MongoDbClient):
 
 
 DATA_TYPES = (*(Registers, Sets, Counters, Identifiers, Banks, Transactions, Queues, Logs, Locks),)
+
+
+def _stored(value: Value) -> object:
+    """Return a key or value in a form that MongoDB matches with no other.
+
+    It takes 1.0 for 1, a list for each of its items, and some objects for operators. So these, and
+    integers that are too large for it, become JSON in binary data.
+    """
+    is_plain = int(value) in _INT64 if isinstance(value, int) else isinstance(value, str | None)
+    return value if is_plain else json_text(value).encode()
+
+
+def _value(stored: object) -> Value:
+    """Return the value that `_stored` encoded, or the values of an array."""
+    if isinstance(stored, list):
+        return [_value(item) for item in stored]
+    return cast("Value", json.loads(stored) if isinstance(stored, bytes) else stored)
+
+
+def _assignment(value: Value) -> Document:
+    """Return the update of a register, which changes its document even if the value stays.
+
+    An update that changes nothing is not replicated, so a deposed primary could acknowledge it.
+    """
+    return {"$set": {"value": _stored(value)}, "$inc": {"writes": 1}}
 
 
 def _has_label(error: Exception, label: str) -> bool:

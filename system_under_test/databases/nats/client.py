@@ -16,9 +16,10 @@ from nats.js.api import AckPolicy, ConsumerConfig, Header
 from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
 from splitbrain.core.client import Ok, Reply
-from splitbrain.core.value import Value
+from splitbrain.core.value import Value, same
 from splitbrain.system_under_test.client.connected_client import Meaning
 from splitbrain.system_under_test.client.event_loop_client import EventLoopClient
+from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.client.names import name_of
 
 PORT = 4222
@@ -91,7 +92,7 @@ class Registers(JetStreamClient):
     async def cas(self, js: JetStreamContext, key: Value, argument: Value) -> Reply:
         old, new = cast("list[Value]", argument)
         value, number = await _last(js, key)
-        if value != old:
+        if not same(value, old):
             return Ok(applied=False)
         expected = {Header.EXPECTED_LAST_SUBJECT_SEQUENCE.value: str(number)}
         swap = js.publish(_subject("register", key), _encoded(new), headers=expected)
@@ -301,4 +302,4 @@ def _subject(kind: str, key: Value) -> str:
 
 
 def _encoded(value: Value) -> bytes:
-    return json.dumps(value).encode()
+    return json_text(value).encode()

@@ -22,6 +22,7 @@ from splitbrain.core.client import Ok, Reply
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.address import settings_at
 from splitbrain.system_under_test.client.connected_client import Meaning
+from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.databases.shared.sql import Lists, Rows, SqlClient, sql_clients
 
 PORT = 5432
@@ -179,7 +180,7 @@ class Queues(PostgresClient):
 
     def enqueue(self, connection: Connections, key: Value, value: Value) -> Reply:
         statement = "insert into job (k, v) values (%s, %s)"
-        self.change(connection, statement, json.dumps(key), json.dumps(value))
+        self.change(connection, statement, json_text(key), json_text(value))
         return Ok()
 
     def dequeue(self, connection: Connections, key: Value, _: Value) -> Reply:
@@ -187,7 +188,7 @@ class Queues(PostgresClient):
             "delete from job where id = (select id from job where k = %s order by id"
             " for update skip locked limit 1) returning v"
         )
-        _, rows = self.change(connection, statement, json.dumps(key))
+        _, rows = self.change(connection, statement, json_text(key))
         return Ok(json.loads(rows[0][0])) if rows else Ok(applied=False)
 
 
@@ -208,7 +209,7 @@ class Messages(PostgresClient):
             " on conflict (k) do update set v = counter.v + 1 returning k, v)"
             " insert into log_entry (k, id, v) select k, v, %s from taken returning id"
         )
-        send = partial(self.change, connection, statement, json.dumps(key), json.dumps(value))
+        send = partial(self.change, connection, statement, json_text(key), json_text(value))
         # Above read committed, a sender that has waited for the counter is rolled back.
         for _ in range(_SEND_RETRIES):
             with suppress(psycopg.errors.SerializationFailure):
@@ -216,7 +217,7 @@ class Messages(PostgresClient):
         return Ok(send()[1][0][0])
 
     def poll(self, connection: Connections, key: Value, offset: Value) -> Reply:
-        name = json.dumps(key)
+        name = json_text(key)
         start = self._next.get(name, 0) if offset is None else cast("int", offset)
         statement = "select id, v from log_entry where k = %s and id >= %s order by id limit %s"
         rows = self.query(connection, statement, name, start, _POLLED)
@@ -236,7 +237,7 @@ class Locks(PostgresClient):
 
     def _ask(self, connection: Connections, function: str, key: Value) -> Reply:
         statement = f"select {function}(hashtextextended(%s, 0))"
-        return Ok(applied=self.change(connection, statement, json.dumps(key))[1][0][0])
+        return Ok(applied=self.change(connection, statement, json_text(key))[1][0][0])
 
 
 DATA_TYPES: Sequence[type[SqlClient[Connections]]] = (

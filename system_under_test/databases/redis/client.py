@@ -20,17 +20,19 @@ from splitbrain.system_under_test.client.address import settings_at
 from splitbrain.system_under_test.client.connected_client import Meaning
 from splitbrain.system_under_test.client.database_client import DatabaseClient
 from splitbrain.system_under_test.client.every_node import node_at
+from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.databases.shared.data_types import CounterClient, transfer_of
 
 PORT, SENTINEL_PORT = 6379, 26379
 PRIMARY = "main"
 """The name under which the sentinels monitor the primary."""
 
-_CAS = """if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end
+_CAS = """if (redis.call('get', KEYS[1]) or 'null') ~= ARGV[1] then return 0 end
 redis.call('set', KEYS[1], ARGV[2]) return 1"""
 _TRANSFER = """local from = tonumber(redis.call('hget', KEYS[1], ARGV[1]) or ARGV[2])
 local to = tonumber(redis.call('hget', KEYS[1], ARGV[3]) or ARGV[4])
 if from < tonumber(ARGV[5]) then return 0 end
+if ARGV[1] == ARGV[3] then return 1 end
 redis.call('hset', KEYS[1], ARGV[1], from - ARGV[5], ARGV[3], to + ARGV[5]) return 1"""
 # KEYS: the key of each micro-operation; ARGV: its f and its value. Returns the result of each read.
 _TXN = """local found = {}
@@ -96,11 +98,11 @@ def primary_of(address: str, timeout_s: float) -> str:
     return found
 
 
-def encoded(value: object) -> str:
+def encoded(value: Value) -> str:
     """Return the JSON text that Redis stores. msgspec is much faster for long texts."""
     if type(value) is str and value.isascii():
         return msgspec.json.encode(value).decode()
-    return json.dumps(value)
+    return json_text(value)
 
 
 def decoded(text: str | None) -> Value:

@@ -21,6 +21,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import OPENING_BALANCES
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.database_client import DatabaseClient
+from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.databases.shared.data_types import CounterClient, transfer_of
 from splitbrain.system_under_test.databases.shared.long_values import shortened_text
 
@@ -45,7 +46,7 @@ class SqlClient(DatabaseClient[C]):
 
     @abstractmethod
     def run(self, connection: C, statement: str, *values: str | int) -> tuple[int, Rows]:
-        """Run a statement; return the number of rows that it affected, and those it returned."""
+        """Run a statement; return the number of rows that it matched, and those it returned."""
 
     def query(self, connection: C, statement: str, *values: str | int) -> Rows:
         """Run a read-only statement, possibly at another node than `run`."""
@@ -77,20 +78,25 @@ class Registers(SqlClient[C]):
     """Registers, each a row."""
 
     def read(self, connection: C, key: Value, _: Value) -> Reply:
-        rows = self.query(connection, "select v from register where k = %s", json.dumps(key))
+        rows = self.query(connection, "select v from register where k = %s", json_text(key))
         return Ok(json.loads(rows[0][0]) if rows else None)
 
     def write(self, connection: C, key: Value, value: Value) -> Reply:
-        self.change(connection, self.upsert("register", "v"), json.dumps(key), json.dumps(value))
+        self.change(connection, self.upsert("register", "v"), json_text(key), json_text(value))
         return Ok()
 
     def cas(self, connection: C, key: Value, argument: Value) -> Reply:
-        old, new = map(json.dumps, cast("list[Value]", argument))
+        old, new = map(json_text, cast("list[Value]", argument))
         statement = "update register set v = %s where k = %s and v = %s"
-        return Ok(applied=self.change(connection, statement, new, json.dumps(key), old)[0] == 1)
+        if old != "null":
+            return Ok(applied=self.change(connection, statement, new, json_text(key), old)[0] == 1)
+        with self.transaction(connection) as session:  # a key without a row is null too
+            self.run(session, self.upsert("register", "v", "{old}"), json_text(key), old)
+            matched, _ = self.run(session, statement, new, json_text(key), old)
+        return Ok(applied=matched == 1)
 
     def delete(self, connection: C, key: Value, _: Value) -> Reply:
-        self.change(connection, "delete from register where k = %s", json.dumps(key))
+        self.change(connection, "delete from register where k = %s", json_text(key))
         return Ok()
 
 
@@ -98,11 +104,11 @@ class Sets(SqlClient[C]):
     """Sets, whose elements are rows."""
 
     def add(self, connection: C, key: Value, element: Value) -> Reply:
-        self.change(connection, self.add_element, json.dumps(key), json.dumps(element))
+        self.change(connection, self.add_element, json_text(key), json_text(element))
         return Ok()
 
     def read(self, connection: C, key: Value, _: Value) -> Reply:
-        rows = self.query(connection, "select v from element where k = %s", json.dumps(key))
+        rows = self.query(connection, "select v from element where k = %s", json_text(key))
         return Ok([json.loads(text) for (text,) in rows])
 
 
@@ -110,11 +116,11 @@ class Counters(SqlClient[C], CounterClient[C]):
     """Counters, each a row."""
 
     def read(self, connection: C, key: Value, _: Value) -> Reply:
-        rows = self.query(connection, "select v from counter where k = %s", json.dumps(key))
+        rows = self.query(connection, "select v from counter where k = %s", json_text(key))
         return Ok(rows[0][0] if rows else 0)
 
     def _add(self, connection: C, key: Value, by: int) -> Reply:
-        self.change(connection, self.upsert("counter", "v", "{old} + {new}"), json.dumps(key), by)
+        self.change(connection, self.upsert("counter", "v", "{old} + {new}"), json_text(key), by)
         return Ok()
 
 
@@ -135,8 +141,9 @@ class Banks(SqlClient[C]):
             balances = dict(self.query(session, select, payer, payee))
             if balances[payer] < amount:
                 return Ok(applied=False)
-            self.run(session, update, balances[payer] - amount, payer)
-            self.run(session, update, balances[payee] + amount, payee)
+            for account, by in ((payer, -amount), (payee, amount)):
+                balances[account] += by
+                self.run(session, update, balances[account], account)
         return Ok()
 
 
@@ -152,7 +159,7 @@ class Transactions(SqlClient[C]):
         read_only = all(f == "r" for f, _, _ in operations)
         with self.transaction(connection, read_only=read_only) as session:
             done: list[Value] = [
-                [f, key, self._perform(session, f, json.dumps(key), value)]
+                [f, key, self._perform(session, f, json_text(key), value)]
                 for f, key, value in operations
             ]
         return Ok(done)
@@ -165,10 +172,10 @@ class Transactions(SqlClient[C]):
             return scanned
         if f == "append":
             append = self.upsert("entry", "items", "concat_ws(',', {old}, {new})")
-            self.run(session, append, key, json.dumps(value))
+            self.run(session, append, key, json_text(value))
             return value
         if f == "w":
-            self.run(session, self.upsert("entry", "single"), key, json.dumps(value))
+            self.run(session, self.upsert("entry", "single"), key, json_text(value))
             return value
         rows = self.query(session, "select items, single from entry where k = %s", key)
         if not rows:
@@ -180,7 +187,7 @@ class Transactions(SqlClient[C]):
     def _insert_item(self, session: C, key: str, value: Value) -> None:
         """Insert after the last item. Of two that take the same place, the key refuses one."""
         count = self.query(session, "select count(*) from item where k = %s", key)[0][0]
-        self.run(session, "insert into item values (%s, %s, %s)", key, count, json.dumps(value))
+        self.run(session, "insert into item values (%s, %s, %s)", key, count, json_text(value))
 
     def _scan(self, session: C, key: str) -> list[Value]:
         rows = self.query(session, "select v from item where k = %s order by n", key)

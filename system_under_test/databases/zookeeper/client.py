@@ -17,9 +17,10 @@ from kazoo.exceptions import NodeExistsError, NoNodeError, RolledBackError
 from kazoo.retry import KazooRetry
 
 from splitbrain.core.client import Ok, Reply
-from splitbrain.core.value import Value
+from splitbrain.core.value import Value, same
 from splitbrain.system_under_test.client.connected_client import Meaning
 from splitbrain.system_under_test.client.database_client import DatabaseClient, SessionLocks
+from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.client.names import name_of, value_of
 from splitbrain.system_under_test.databases.shared.data_types import perform_in_memory
 
@@ -176,8 +177,10 @@ class Registers(ZooKeeperClient):
     def cas(self, zookeeper: KazooClient, key: Value, argument: Value) -> Reply:
         old, new = cast("list[Value]", argument)
         value, stat = self._get(zookeeper, key)
-        if stat is None or value != old:
+        if not same(value, old):
             return Ok(applied=False)
+        if stat is None:
+            return Ok(version=self.create(zookeeper, _path("register", key), _encoded(new)))
         swap = zookeeper.set_async(_path("register", key), _encoded(new), version=stat.version)
         return Ok(version=self.change(swap).mzxid)
 
@@ -332,7 +335,7 @@ def _path(kind: str, key: Value) -> str:
 
 
 def _encoded(value: Value) -> bytes:
-    return json.dumps(value).encode()
+    return json_text(value).encode()
 
 
 def _queued(path: str) -> Value:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 from one_node import one_node
@@ -15,6 +16,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import ADD, READ, REMOVE, Vocabulary
 from splitbrain.core.plugin import implemented
 from splitbrain.core.replica import Replica
+from splitbrain.core.value import canonical
 from splitbrain.util.polling import wait_until
 
 pytestmark = pytest.mark.embedded
@@ -221,6 +223,91 @@ def test_data_type_behaves_as_its_workload_expects(started, check):
             check_lists_as_rows(session, replace(system, lists="rows"), topology)
     finally:
         session.client.close()
+
+
+LOOK_ALIKES = [
+    *("a", "A", "a ", "á", "a@b", "a@c", "$a.*%_'\\/", ""),
+    *(41, "41", 41.0, [41], {"$gt": 0}, 0, False, 2**70, 2**70 + 1),
+    *("x" * 70 + "1", "x" * 70 + "2"),
+]
+"""Different values, each of which some database takes for its neighbour or for a command."""
+SPELLINGS = [(3, 3), ({"a": 1, "b": 2}, {"b": 2, "a": 1}), (0.0, -0.0)]
+"""Pairs of equal values."""
+
+
+def keys_stay_apart(invoke):
+    for number, key in enumerate(LOOK_ALIKES):
+        invoke("write", key, number)
+    assert [invoke("read", key) for key in LOOK_ALIKES] == [*range(len(LOOK_ALIKES))]
+
+
+def values_stay_apart(invoke):
+    for value, neighbour in pairwise(LOOK_ALIKES):
+        invoke("write", "apart", value)
+        assert not invoke.applied("cas", "apart", [neighbour, 0])
+        assert invoke.applied("cas", "apart", [value, neighbour])
+        assert not invoke.applied("cas", "apart", [value, 0])
+        assert canonical(invoke("read", "apart")) == canonical(neighbour)
+
+
+def equal_values_match(invoke):
+    for one, other in SPELLINGS:
+        invoke("write", one, one)
+        assert invoke.applied("cas", other, [other, one])
+
+
+def a_missing_key_is_null(invoke):
+    assert invoke.applied("cas", "missing", [None, 1])
+    assert not invoke.applied("cas", "missing", [None, 2])
+    assert invoke.applied("cas", "missing", [1, None])
+    assert invoke.applied("cas", "missing", [None, 3])
+    assert invoke("read", "missing") == 3
+
+
+def elements_stay_apart(invoke):
+    for element in LOOK_ALIKES:
+        invoke("add", "s/apart", element)
+    assert sorted(map(canonical, invoke("read", "s/apart"))) == sorted(map(canonical, LOOK_ALIKES))
+
+
+def queues_stay_apart(invoke):
+    invoke("enqueue", 51, 1)
+    invoke("enqueue", "51", [2.0])
+    assert [invoke("dequeue", "51"), invoke("dequeue", 51)] == [[2.0], 1]
+
+
+def lists_stay_apart(invoke):
+    keys = ["t", "T", 61, 61.0, [61]]
+    invoke("txn", None, [["append", key, key] for key in keys])
+    found = invoke("txn", None, [["r", key, None] for key in keys])
+    assert canonical(found) == canonical([["r", key, [key]] for key in keys])
+
+
+def a_transfer_to_the_payer_changes_nothing(invoke):
+    before = invoke("read")
+    assert invoke.applied("transfer", None, {"from": "1", "to": "1", "amount": 1})
+    assert invoke("read") == before
+
+
+EDGES = {
+    keys_stay_apart: check_register,
+    values_stay_apart: check_register,
+    equal_values_match: check_register,
+    a_missing_key_is_null: check_register,
+    elements_stay_apart: check_set,
+    queues_stay_apart: check_queue,
+    lists_stay_apart: check_transactions,
+    a_transfer_to_the_payer_changes_nothing: check_bank,
+}
+
+
+@pytest.mark.parametrize("edge", EDGES, ids=lambda edge: edge.__name__)
+def test_arguments_that_only_users_workloads_have(started, edge):
+    name, system, topology = started
+    if EDGES[edge] not in UNSUPPORTED[name]:
+        session = Session(system, TYPES[EDGES[edge]], topology)
+        with contextlib.closing(session.client):
+            edge(session)
 
 
 def test_version_and_drawable_options(started):

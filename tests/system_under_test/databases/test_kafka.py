@@ -41,7 +41,7 @@ def opened(logs: Logs) -> Logs:
 @pytest.fixture
 def workers(addresses: dict[str, str]) -> Iterator[list[Queues]]:
     """Three clients of a queue. Its group starts after the first element, which counts as taken."""
-    shared: dict[str, Any] = {"received": {queue_topic(0): {"0"}}, "topics": {'"q"': 0}}
+    shared: dict[str, Any] = {"received": {queue_topic(0): {"0 at 0"}}, "topics": {'"q"': 0}}
     system = Kafka().client_options(Queues, ONE)
     found = [Queues(addresses, **{**system, **shared}) for _ in range(3)]
     for session, queues in enumerate(found):
@@ -74,6 +74,15 @@ def test_an_idle_client_holds_no_element_of_a_queue(workers: list[Queues]) -> No
         assert Ok(applied=False) in found  # before, an element may be delivered again
         assert producer.invoke("enqueue", "q", element, LIMIT_S) == Ok()
         assert busy.invoke("dequeue", "q", None, 2.0) == Ok(element)
+
+
+def test_a_queue_is_not_empty_while_it_has_a_value_again(
+    workers: list[Queues], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    queues = workers[0]
+    assert queues.invoke("enqueue", "q", 0, LIMIT_S) == Ok()
+    monkeypatch.setattr(queues, "_left_s", lambda: LIMIT_S)
+    assert not queues._is_empty(queues._connection.consumer, queue_topic(0))
 
 
 def test_an_aborted_transaction_certainly_did_not_happen(addresses: dict[str, str]) -> None:
