@@ -21,8 +21,7 @@ from splitbrain.plugins.tracebacks import stack_location
 if TYPE_CHECKING:
     from asyncio import Task
 
-WARNING = "a task of the client ignored its cancellation and was abandoned"
-"""How the warning begins."""
+_WARNING = "a task of the client ignored its cancellation and was abandoned"
 WARN: ContextVar[Callable[[str], None] | None] = ContextVar("abandoned_tasks", default=None)
 """Receives the warnings about the client of the current thread."""
 
@@ -37,7 +36,7 @@ def abandon(tasks: Collection[Task[Any]]) -> None:
     if warn := WARN.get():
         for task in tasks:
             at = stack_location([*_frames(task)]) or task.get_name()
-            warn(f"{WARNING} ({at}): let it raise asyncio.CancelledError")
+            warn(f"{_WARNING} ({at}): let it raise asyncio.CancelledError")
 
 
 def _frames(task: Task[Any]) -> Iterator[FrameType]:

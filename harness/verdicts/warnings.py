@@ -12,7 +12,6 @@ from splitbrain.core.evidence import PLAN_WARNINGS, Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import INFO_CODE, OPEN
 from splitbrain.core.verdict import Verdict
-from splitbrain.plugins import abandoned_tasks
 from splitbrain.service.model import client_errors
 
 MANY_UNKNOWN = 10
@@ -46,10 +45,6 @@ def _warnings(evidence: Evidence) -> Iterator[str]:
         if error is not None:
             count = f"{int(rows.sum()):,} of {len(history):,} operations"
             yield f"{error[0]}: this error in the client ended {count}"
-    for _, note in evidence.notes:
-        if note.text.startswith(abandoned_tasks.WARNING):
-            yield note.text
-            break
     yield from _unknown_without_fault(evidence)
     paused_s, load_s = paused_load_s(evidence)
     if paused_s > 0:

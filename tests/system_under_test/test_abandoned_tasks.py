@@ -10,8 +10,6 @@ from unittest.mock import Mock
 
 from splitbrain import ConnectedClient, Ok
 from splitbrain.controller.clients.client_thread import ClientThread
-from splitbrain.core.evidence import Evidence
-from splitbrain.verdicts.warnings import warnings_of
 
 CATCHES_EVERYTHING = """
 import asyncio, gc, os
@@ -47,7 +45,7 @@ async def goes_on(streams):
             await streams[0].read()
 
 
-def test_its_connection_is_closed_and_the_run_warns_once():
+def test_its_connection_is_closed_and_the_run_warns():
     near, far = socket.socketpair()
 
     class Client(ConnectedClient):
@@ -66,6 +64,6 @@ def test_its_connection_is_closed_and_the_run_warns_once():
     with far:
         assert far.recv(1, socket.MSG_DONTWAIT) == b""
     note = events.pushed.call_args.args[0]
-    (warning,) = warnings_of(Evidence(notes=((0, note), (1, note))))
+    assert (note.level, note.node) == ("warning", "n1")
     line = goes_on.__code__.co_firstlineno + 3
-    assert f"abandoned (test_abandoned_tasks.py, line {line})" in warning
+    assert f"abandoned (test_abandoned_tasks.py, line {line})" in note.text
