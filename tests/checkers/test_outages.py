@@ -79,7 +79,9 @@ def test_which_failures_are_an_outage(f, before, after, status):
 
 
 def test_a_rare_operation_proves_nothing():
-    assert Recovery().check(run_of(lambda t: "ok" if t < 40 else None if t % 25 else "fail")).valid
+    verdict = Recovery().check(run_of(lambda t: "ok" if t < 40 else None if t % 25 else "fail"))
+    assert verdict.status is Status.UNKNOWN
+    assert "raise --rate" in verdict.reasons[0]
 
 
 def test_a_kind_that_was_not_tried_at_every_node_is_unknown():

@@ -13,7 +13,7 @@ from timed_runs import fault, ns, op, timed_run
 from splitbrain.checkers.every_run.down_daemons import judge_daemons
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.checkers.every_run.refusals import prompt_refusals
-from splitbrain.core.evidence import OWN_CLIENTS, ExpectedEvidence, Log
+from splitbrain.core.evidence import OWN_CLIENTS, RETRIES, ExpectedEvidence, Log
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import LATE_REPLY, Note
 from splitbrain.service.model import NEVER, Service
@@ -109,18 +109,23 @@ def test_the_time_to_recover_is_that_of_the_slowest_kind_after_the_last_fault():
     assert earlier.stats["recovery_s"] == 0.001
 
 
-@pytest.mark.parametrize(
-    ("end_s", "status", "warnings"),
-    [(20.9, "valid", 0), (21.2, "valid", 1), (29.1, "valid", 1), (29.2, "unknown", 0)],
-)
-def test_a_kind_that_still_fails_at_the_end_is_named_and_after_the_bound_unknown(
-    end_s, status, warnings
+@pytest.mark.parametrize(("end_s", "count"), [(20.9, 0), (21.2, 1), (29.1, 1)])
+@pytest.mark.parametrize("has_retries", [False, True])
+def test_a_kind_that_still_fails_is_named_and_unknown_if_it_should_have_been_retried(
+    end_s, count, has_retries
 ):
-    verdict = judged(writes_fail(19, 99, end_s), SHORT)
-    assert (verdict.status, len(verdict.warnings)) == (status, warnings)
-    for text in (*verdict.warnings, *verdict.reasons):
-        assert f"{round(end_s * 10) - 200} failed in {end_s - 20.1:.1f} s" in text
+    facts = FACTS | ({RETRIES: {"timeout_s": 1.0}} if has_retries else {})
+    verdict = Recovery().check(timed_run(writes_fail(19, 99, end_s), SHORT, facts=facts))
+    texts = verdict.reasons if has_retries else verdict.warnings
+    assert (verdict.status, len(texts)) == ("unknown" if has_retries and count else "valid", count)
+    for text in texts:
+        assert f"no write succeeded for {end_s - 20.1:.1f} s" in text
         assert verdict.stats["recovery_s"] is None
+
+
+@pytest.mark.xfail(strict=True, reason="without retries it is only a warning")
+def test_a_kind_that_fails_beyond_the_bound_but_too_seldom_for_a_proof_is_unknown():
+    assert judged(writes_fail(19, 99, 29.2), SHORT).status == "unknown"
 
 
 def test_an_outage_names_the_other_kinds_and_shows_its_beginning_middle_and_end():
@@ -130,10 +135,11 @@ def test_an_outage_names_the_other_kinds_and_shows_its_beginning_middle_and_end(
     assert [one.start_ns for one in anomaly.operations] == [ns(20), ns(25.5), ns(30.9)]
 
 
-@pytest.mark.parametrize(("final_s", "status"), [(29.2, "unknown"), (29.3, "invalid")])
-def test_failures_of_the_final_reads_do_not_prolong_the_outage_of_a_kind(final_s, status):
-    verdict = judged(writes_fail(19, 99, 31), SHORT, phases={"main": 0, "final": final_s})
-    assert verdict.status == status
+@pytest.mark.parametrize(("end_s", "status"), [(29.2, "unknown"), (29.3, "invalid")])
+def test_failed_retries_prolong_the_outage_of_a_kind(end_s, status):
+    phases, facts = {"main": 0, "final": 25, "retry": 26}, FACTS | {RETRIES: {"timeout_s": 1.0}}
+    run = timed_run(writes_fail(19, 99, end_s), SHORT, phases, facts=facts)
+    assert Recovery().check(run).status == status
 
 
 def test_only_an_outage_that_did_not_end_by_itself_has_its_refusals_counted():

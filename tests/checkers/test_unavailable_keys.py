@@ -61,14 +61,16 @@ def test_unreadable_keys_are_reported_with_their_number_and_error():
     [
         (failing(outcome="info"), ("invalid",)),
         (failing(error="not found"), ("invalid",)),
-        ([op(2, f="delete", key="a"), *failing()], ("unknown", "unclear-failure")),
+        ([op(2, f="delete", key="a"), *failing()], ("unknown", "unproved-outage")),
         ([op(2, f="delete", key="a"), *failing(outcome="info")], ("invalid",)),
-        ([op(2, f="delete", key="a"), *failing(error="not found")], ("valid", "error-as-answer")),
+        ([op(2, f="delete", key="a"), *failing(error="not found")], ("unknown", "unproved-outage")),
         (failing("never written"), ("valid",)),
         ([op(2, f="cas", key="c", applied=False), *failing("c", error="not found")], ("valid",)),
         ([*failing(), op(30, key="a")], ("valid",)),
         (failing(until_s=FINAL + BOUND - 0.1), ("valid", "outage-at-end")),
-        (failing(error="timed out"), ("unknown", "unproved-outage")),
+        (failing(error="timed out"), ("invalid",)),
+        (failing(took_s=0.25), ("invalid",)),
+        (failing(took_s=0.251), ("unknown", "unproved-outage")),
         (failing(nodes=("n1", "n1", "n2")), ("unknown", "unproved-outage")),
     ],
 )
@@ -81,9 +83,9 @@ def test_which_failures_count(operations, expected):
     [
         ((), ("invalid",)),
         (("power",), ("invalid",)),
-        (("corruption", "kill"), ("valid", "damaged-keys")),
-        (("wipe",), ("valid", "damaged-keys")),
-        (("kill", "disk"), ("unknown", "outage-after-disk-error")),
+        (("corruption", "kill"), ("valid", "excused-keys")),
+        (("wipe",), ("valid", "excused-keys")),
+        (("kill", "disk"), ("unknown", "unproved-outage")),
         (("disk", "kill"), ("invalid",)),
     ],
 )
@@ -91,10 +93,18 @@ def test_which_faults_excuse_them(faults, expected):
     assert outcome_of(judged(failing(), faults)) == expected
 
 
-@pytest.mark.parametrize("error", ["no such order", "it doesn't exist", "unknown key", "no rows"])
-def test_a_deleted_key_may_be_missing_in_other_words(error):
-    verdict = judged([op(2, f="delete", key="a"), *failing(error=error)])
-    assert outcome_of(verdict) == ("valid", "error-as-answer")
+@pytest.mark.parametrize(
+    ("deleted", "expected"),
+    [
+        (["a", "b", "c"], ("valid", "excused-keys")),
+        (["a", "b"], ("unknown", "unproved-outage")),
+        (["a", "b", "c", "good"], ("unknown", "unproved-outage")),
+    ],
+)
+def test_deleted_keys_may_fail_if_there_are_several_and_all_of_them_do(deleted, expected):
+    deletions = [op(2, f="delete", key=key) for key in deleted]
+    reads = [read for key in deleted if key != "good" for read in failing(key)]
+    assert outcome_of(judged([*deletions, *reads])) == expected
 
 
 @pytest.mark.parametrize(
@@ -102,7 +112,7 @@ def test_a_deleted_key_may_be_missing_in_other_words(error):
     [
         (failing(), ["unavailable-key"]),
         (failing(None), ["unavailable-key"]),
-        (failing(error="timed out"), []),
+        (failing(took_s=1), []),
         (failing(until_s=FINAL + 1), []),
         (failing(f="drain"), []),  # it never worked, so the client may be at fault
     ],
@@ -117,17 +127,21 @@ def test_every_final_read_fails_after_the_system_had_recovered(final, names):
 
 def test_the_keys_of_a_daemon_that_is_down_are_not_reported_as_well():
     note = Gap(GapKind.DOWN_DAEMON, "it is down", "n1", "db").to_note(0)
-    assert outcome_of(judged(failing(), notes=[note])) == ("unknown", "damaged-keys")
+    assert outcome_of(judged(failing(), notes=[note])) == ("unknown", "excused-keys")
 
 
 @pytest.mark.parametrize(
     ("outcome", "others", "expected"),
     [
         ("info", [], ("invalid",)),
-        ("fail", [], ("unknown", "unclear-failure")),
+        ("fail", [], ("unknown", "unproved-outage")),
         ("fail", [op(2, f="take", key="b", applied=False)], ("invalid",)),
-        ("fail", [op(2, "fail", f="take", key="b")], ("valid", "error-as-answer")),
-        ("fail", [op(41, "fail", f="take", key="good")], ("valid", "error-as-answer")),
+        (
+            "fail",
+            [op(2, f="take", key="b"), op(3, "fail", f="take", key="b")],
+            ("valid", "excused-keys"),
+        ),
+        ("fail", [op(41, "fail", f="take", key="good")], ("valid", "excused-keys")),
     ],
 )
 def test_a_users_own_operation_may_fail_as_an_answer(outcome, others, expected):
@@ -144,14 +158,17 @@ def test_a_dequeue_may_fail_at_an_empty_queue():
 
 
 def test_a_transaction_stands_for_the_keys_that_it_reads():
-    good = op(FINAL, f="txn", argument=[["r", 1, None]])
+    good = [op(FINAL, f="txn", argument=[["r", 1, None]], node=node) for node in NODES]
     bad = failing(None, f="txn", argument=[["r", 2, None], ["r", 3, None]])
-    assert judged([good, *bad]).anomalies[0].explanation.startswith("2 keys (2, 3) could not")
+    assert judged([*good, *bad]).anomalies[0].explanation.startswith("2 keys (2, 3) could not")
 
 
 def test_a_system_that_reports_a_problem_has_had_its_time_before_the_final_reads():
     (anomaly,) = judged(failing("new", until_s=FINAL), unsettled="nobody leads").anomalies
     assert anomaly.explanation.endswith("; the system reports: nobody leads")
+
+
+TOOK_S = {"": 0.001, "gone": 0.001, "timed out": 0.5}
 
 
 def is_unavailable(key, rows, unsettled):
@@ -171,7 +188,7 @@ def test_unavailable_keys_agree_with_their_definition():
         rows = [tuple(map(rng.choice, choices)) for _ in range(rng.randrange(25))]
         unsettled = rng.choice((None, None, "n1 lags", 'the queue "a" has no leader'))
         operations = [
-            op(at, "fail" if error else "ok", key=key, node=node, error=error or None)
+            op(at, "fail" if error else "ok", key=key, node=node, took_s=TOOK_S[error])
             for key, at, node, error in rows
         ]
         expected = {key for key in "ab" if is_unavailable(key, rows, unsettled)}

@@ -48,11 +48,20 @@ def test_it_is_asked_until_the_bound_if_the_load_ends_earlier(workload):
     assert (slow.status, slow.warnings) == (Status.VALID, ())
 
 
-def test_a_node_that_only_reads_has_not_recovered():
-    (anomaly,) = recovery("one-read-only", time_limit_s=LONG_S).anomalies
+@pytest.mark.parametrize("time_limit_s", [2.5, LONG_S])
+def test_a_node_that_only_reads_has_not_recovered(time_limit_s):
+    (anomaly,) = recovery("one-read-only", time_limit_s=time_limit_s).anomalies
     assert " succeeded at n1 for" in anomaly.explanation
     assert "database is locked" in anomaly.explanation
-    assert "at n1" in recovery("one-read-only", time_limit_s=4.0).warnings[0]
+
+
+def test_without_retries_a_short_load_only_warns_of_such_a_node():
+    assert "at n1" in recovery("one-read-only", time_limit_s=4.0, retries=False).warnings[0]
+
+
+def test_a_redirect_is_no_excuse_if_all_nodes_served_before():
+    (anomaly,) = recovery("one-redirects").anomalies
+    assert "ended with: not the leader" in anomaly.explanation
 
 
 def test_a_node_that_is_back_after_the_bound_leaves_the_run_unknown():
@@ -68,10 +77,9 @@ def test_a_later_restart_does_not_hide_it():
     assert anomaly.explanation.endswith("only after a later fault had restarted it")
 
 
-@pytest.mark.parametrize("illness", ["failover", "one-redirects"])
 @pytest.mark.parametrize("time_limit_s", [2.5, LONG_S])
-def test_a_former_primary_may_refuse(illness, time_limit_s):
-    run = simulate(sickly_plan(illness, time_limit_s=time_limit_s))
+def test_a_former_primary_may_refuse(time_limit_s):
+    run = simulate(sickly_plan("failover", time_limit_s=time_limit_s))
     verdict = run.verdicts["recovery"]
     assert (verdict.status, verdict.warnings) == (Status.VALID, ())
     assert run.evidence.history.start_ns[-1] - run.evidence.phase_start_ns("heal") < NS

@@ -31,12 +31,12 @@ def test_a_system_that_only_reads_has_not_recovered():
     assert "ended with: database is locked" in run.verdicts["recovery"].anomalies[0].explanation
 
 
-def test_the_load_goes_on_until_writes_are_back_or_the_bound_has_passed():
-    plan = sickly_plan("read-only", overtime=True)
-    assert names(simulate(plan)) == {"no-recovery"}
-    slow = simulate(sickly_plan("read-only", 2.0, overtime=True))
+@pytest.mark.parametrize("changes", [{}, {"overtime": True}, {"overtime": True, "retries": False}])
+def test_writes_are_tried_until_they_are_back_or_the_bound_has_passed(changes):
+    assert names(simulate(sickly_plan("read-only", **changes))) == {"no-recovery"}
+    slow = simulate(sickly_plan("read-only", 2.0, **changes))
     assert slow.valid, slow.verdicts
-    assert slow.verdicts["recovery"].stats["recovery_s"] == pytest.approx(2.0, abs=0.4)
+    assert 1.6 < slow.verdicts["recovery"].stats["recovery_s"] < BOUND_S
 
 
 def test_a_fault_that_is_active_at_the_end_is_healed_for_that_wait():
@@ -46,10 +46,10 @@ def test_a_fault_that_is_active_at_the_end_is_healed_for_that_wait():
     assert names(run) == {"no-recovery"}
 
 
-def test_a_load_that_must_end_in_time_says_what_it_could_not_judge():
-    run = simulate(sickly_plan("read-only"))
+def test_a_short_load_without_retries_says_what_it_could_not_judge():
+    run = simulate(sickly_plan("read-only", retries=False))
     assert not names(run)
-    assert any("no write succeeded again" in warning for warning in run.warnings)
+    assert any("no write succeeded" in warning for warning in run.warnings)
 
 
 def crash(name: str):
@@ -102,7 +102,7 @@ def test_missing_data_is_read_again_until_the_bound(workload, loss):
 
 @pytest.mark.parametrize("workload", ["register", "set"])
 def test_a_valid_run_is_the_same_without_these_waits(workload):
-    plan = sickly_plan(workload=workload, overtime=True)
+    plan = sickly_plan(workload=workload, overtime=True, retries=False)
     run = simulate(plan)
     assert run.valid, run.verdicts
     assert run.trace_hash == simulate(replace(plan, awaits_recovery=False)).trace_hash

@@ -282,13 +282,13 @@ def test_warnings_of_valid_runs_reach_the_last_lines_the_page_and_json(tmp_path)
             [Gap(GapKind.RESTARTED_DAEMON, "again")]
         )
         verdict = Rule.REPORTED_DAMAGE.apply(verdict, f"<b>bad crc at {seed}")
-        verdict = Rule.ERROR_AS_ANSWER.apply(verdict, "3 keys could not be read")
+        verdict = Rule.EXCUSED_KEYS.apply(verdict, "3 keys could not be read")
         run = replace(died(PLAN, HarnessError("gone")).run, verdicts={"stats": verdict})
         found.handle(tried(seed, run=run, path=path), None)
     assert found.exit_code == VALID
     assert [(it["rule"], it["seeds"]) for it in found.to_value()["warnings"]] == [
         (rule, [1, 2])
-        for rule in ("reported-damage", "restarted-daemon", "error-as-answer", "rare-error")
+        for rule in ("reported-damage", "restarted-daemon", "excused-keys", "rare-error")
     ]
     assert [file.parent.name for file in tmp_path.glob("*/journal")] == ["1"]
     console, file = Console(file=StringIO(), width=100), SummaryFile(tmp_path, PLAN)

@@ -3,6 +3,9 @@
 SOURCES = (
     "checkers/every_run/*.py",
     "harness/service/*.py",
+    "harness/controller/final/*.py",
+    "checkers/shared/final_view.py",
+    "harness/verdicts/missing_data.py",
     # What combines verdicts.
     "checkers/shared/compose.py",
     "harness/verdicts/judge.py",
@@ -46,6 +49,8 @@ TESTS = (
     "tests/findings/test_*.py",
     "tests/runs/test_known_findings.py",
     "tests/controller/test_every_node_serves.py",
+    "tests/controller/test_waiting_for_recovery.py",
+    "tests/recovery/test_*.py",
     "tests/workloads/test_contention.py",
 )
 """Only their quick tests count. A test notices a mutant only if it runs the code in its own
