@@ -106,7 +106,7 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
     ) -> Sequence[Invocation] | None:
         steps = msgspec.convert(operation.argument, list[tuple[str, int, int | None]])
         first = number * self.read_parameters(load).length
-        renewed: list[Value] = [
-            [f, key, None if f == "r" else first + index] for index, (f, key, _) in enumerate(steps)
+        writes: list[Value] = [
+            [f, key, first + index] for index, (f, key, _) in enumerate(steps) if f != "r"
         ]
-        return [Invocation(operation.f, None, renewed)]
+        return [Invocation(operation.f, None, writes) if writes else operation]

@@ -124,8 +124,10 @@ class Checklist:
             return None
         chance = service.chance(len(rows), worked, own & ~worked, worked_ns)
         outage = service.open_outage(kind, node, rows, chance=chance, worked_ns=worked_ns)
-        seldom_works = kind is not None and service.usual_failures(kind, node) > 1 / 2
-        is_usual = outage.is_relapse or (seldom_works and (node or not service.has_retries))
+        usual = 1 / 2 if kind is None else service.usual_failures(kind, node)
+        if service.has_retries and outage.is_relapse and not service.answered[rows].any():
+            chance = min(chance, usual ** len(rows))  # a retry is cheap, and decides it
+        is_usual = outage.is_relapse or (usual > 1 / 2 and (node or not service.has_retries))
         return None if is_usual and chance > UNLIKELY else outage
 
     def _current_keys(self) -> Iterator[Outage]:

@@ -103,6 +103,8 @@ class Excuses:
 
     def _are_refusals(self, outage: Outage) -> bool:
         service, rows = self._service, outage.rows
+        if outage.kind is not None and not service.meanings[outage.kind].may_be_refused:
+            return False
         is_answer = service.ok[rows] | (service.history.outcome[rows] == FAIL_CODE)
         return bool((is_answer & service.completed[rows] & ~service.unserved[rows]).all())
 
@@ -123,7 +125,9 @@ class Excuses:
         was_quiet = any(it.from_ns <= worked_ns < it.until_ns for it in service.periods)
         refused = int((own & (service.started > worked_ns) & (service.ended < until_ns)).sum())
         chance = service.chance(refused, own & service.worked, own & ~service.worked, worked_ns)
-        return not (was_quiet and chance <= CHANCE) and not outage.is_relapse
+        if outage.is_relapse:
+            return service.had_faults and worked_ns <= service.rejoined_ns + service.prompt_ns
+        return not (was_quiet and chance <= CHANCE)
 
     def _doubt_of_kind(self, outage: Outage) -> str | None:
         service, rows = self._service, outage.rows

@@ -25,7 +25,7 @@ def has_handed_over(service: Service, node: str, outage: Outage) -> bool:
 
 
 def _served_elsewhere(service: Service, node: str, outage: Outage) -> list[Booleans]:
-    served = _meanwhile(service, outage) & service.ok & ~service.nodes[node]
+    served = _meanwhile(service, outage) & service.answered & ~service.nodes[node]
     return [it for it in service.kinds.values() if it[outage.rows].any() and (it & served).any()]
 
 
@@ -39,7 +39,7 @@ def _is_replaced(service: Service, node: str, outage: Outage, kind: Booleans) ->
     """Return whether the others' shares of successes grew, together, by half of the node's."""
 
     def share(rows: Booleans) -> float:
-        return int((rows & service.ok).sum()) / max(1, int(rows.sum()))
+        return int((rows & service.answered).sum()) / max(1, int(rows.sum()))
 
     now, before = _meanwhile(service, outage) & kind, _baseline(service, node, outage, kind)
     asked = (rows & before for rows in service.nodes.values() if (rows & before).any())
@@ -57,7 +57,7 @@ def _is_replaced(service: Service, node: str, outage: Outage, kind: Booleans) ->
 def _baseline(service: Service, node: str, outage: Outage, kind: Booleans) -> Booleans:
     """Return the operations that show who served at first; of other kinds if there are none."""
     ended = service.ended
-    worked = service.nodes[node] & service.ok & (ended <= service.started[outage.rows[0]])
+    worked = service.nodes[node] & service.answered & (ended <= service.started[outage.rows[0]])
     tried = service.has_ended & (ended <= ended[worked].max(initial=0))
     earlier = _from_first_success(service, tried)
     before_faults = earlier & (ended <= service.periods[0].until_ns)
@@ -69,5 +69,7 @@ def _baseline(service: Service, node: str, outage: Outage, kind: Booleans) -> Bo
 
 def _from_first_success(service: Service, rows: Booleans) -> Booleans:
     """Leave out the failures of the time in which nobody had been elected yet."""
-    later: Booleans = rows & (service.ended >= service.ended[rows & service.ok].min(initial=NEVER))
+    later: Booleans = rows & (
+        service.ended >= service.ended[rows & service.answered].min(initial=NEVER)
+    )
     return later

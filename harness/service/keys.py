@@ -17,7 +17,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from splitbrain.core.columns import Booleans
+from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.value import Value, canonical
 from splitbrain.service.model import Outage, Service
 
@@ -72,7 +72,9 @@ def _of_kind(service: Service, kind: str, attempts: Booleans, failed: Booleans) 
         rows = np.array(rows_by_key[name])
         # A key that was read before the retries must also be readable after them.
         is_retry = service.started[rows] >= service.retry_ns
-        places = {None: rows} if failed[rows[is_retry == is_retry[-1]]].all() else {}
+        places: dict[str | None, Integers] = (
+            {None: rows} if failed[rows[is_retry == is_retry[-1]]].all() else {}
+        )
         if not places and service.usual_failures(kind) <= EVEN_SHARE:
             places = {node: rows[own[rows]] for node, own in service.nodes.items()}
         for node, own in places.items():

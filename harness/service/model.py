@@ -136,6 +136,19 @@ class Service:
         return self.periods[-1].from_ns
 
     @cached_property
+    def rejoined_ns(self) -> int:
+        """When the last node that still failed after healing began to serve, or else `healed_ns`.
+
+        Earlier successes prove little, since it is often the return of a node that does the harm.
+        """
+        times_ns = [self.healed_ns]
+        for own in self.nodes.values() if self.had_faults else ():
+            rows = np.flatnonzero(own & (self.started >= self.healed_ns))
+            if len(rows) and (first := int(self.ok[rows].argmax())):
+                times_ns.append(int(self.started[rows[first]]))
+        return max(times_ns)
+
+    @cached_property
     def unsettled(self) -> str | None:
         """The system's own message, if it reported that it had not settled."""
         for _, phase in self.evidence.phases or ():

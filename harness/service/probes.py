@@ -40,9 +40,9 @@ def of_nodes(checklist: Checklist) -> Iterator[Probe]:
     service = checklist.service
     pending = [it.outage for it in checklist.items if it.is_pending or it.rule is None]
     failing = {outage.kind for outage in pending if outage.keys is None and outage.is_open}
-    is_healed = service.started >= service.healed_ns
+    is_healed = service.started >= service.rejoined_ns
     for kind, own in _kinds_of_load(service):
-        tried = own & (service.is_final | (is_healed & service.history.took_effect))
+        tried = own & is_healed & (service.is_final | service.history.took_effect)
         has_worked = (own & is_healed & service.worked).any()
         nodes = checklist.excuses.expected_nodes if has_worked else service.nodes
         due = [it for it in nodes if kind in failing or not tried[service.nodes[it]].any()]
@@ -62,20 +62,20 @@ def of_failing_keys(checklist: Checklist) -> Iterator[Probe]:
 
 
 def of_untried_keys(service: Service, *, only_failed: bool) -> Iterator[Probe]:
-    """Yield probes for a sample of the keys that have not been written since healing.
+    """Yield probes for a sample of the keys that a kind has not worked on since healing.
 
     Those that have failed since then come first.
     """
-    is_healed = service.started >= service.healed_ns
+    is_healed = service.started >= service.rejoined_ns
     for kind, own in _kinds_of_load(service):
         function = service.meanings[kind]
-        if function.only_reads:
+        if function.only_reads and service.rejoined_ns <= service.final_ns:
             continue  # the final reads have been there
         is_conditional = function.is_declared and function.may_be_refused
         count = SAMPLED_IF_CONDITIONAL if is_conditional else SAMPLED_KEYS
         last = _last_on_each_key(service, own)
         rows = _sample(last[is_healed[last] & ~service.answered[last]], count // 2)
-        if not only_failed:
+        if function.only_reads or not only_failed:
             rows += _sample(last[~is_healed[last]], count - len(rows))
         seen: set[str] = set()
         for row in rows:

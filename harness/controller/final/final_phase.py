@@ -243,7 +243,7 @@ class FinalPhase:
             self._prober.perform(probes, now_ns, self._limit_s)
         self._written |= {canonical(key): key for key in written}
         self._data_due_s = self._now_s() + self._bound_s
-        if self._prober.rounds <= QUICK_ROUNDS:
+        if self._prober.rounds <= self._prober.sampled_after + QUICK_ROUNDS:
             self._restart_bound()
 
     def _begin_retries(self) -> None:

@@ -18,6 +18,7 @@ from splitbrain.service.probes import Probe
 
 ROUND_S = 0.6
 """For how long a round begins new operations. Most healthy systems need only one round."""
+NEW_KEYS = 24
 FIRST_TRIES, TRIES = 2, 5
 """Attempts at a node in the first round and in later ones. A client may need several to find the
 leader, but a follower that rightly refuses should cost little."""
@@ -38,8 +39,12 @@ class Prober:
         self._resumed = ResumedLoad(workers.unfinished, self._meanings, self._nodes)
         # Built-in workloads number their values, and make no more of them than operations.
         self._numbers = itertools.count(2 * sum(workers.counts().values()) + 1000, 2)
-        self._attempted: set[tuple[str, str | None]] = set()
+        self._left: list[Probe] = []
+        self._sampled_ns: int | None = None
+        """The `rejoined_ns` for which keys were last sampled."""
         self.rounds = 0
+        self.sampled_after = 0
+        """How many rounds had been performed when keys were last sampled."""
 
     def due(self, checklist: Checklist) -> Sequence[Probe]:
         """Return the probes of the next round; none if nothing is left that it could decide."""
@@ -50,17 +55,17 @@ class Prober:
             failing = {(it.kind, it.node) for it in pending if it.keys is None}
             reads = (it for it in of_nodes if self._meanings[it.kind].only_reads)
             return [it for it in reads if (it.kind, it.node) in failing and self._is_direct(it)]
-        if not self.rounds:
+        if self._sampled_ns != service.rejoined_ns:
+            self._sampled_ns, self.sampled_after, self._left = service.rejoined_ns, self.rounds, []
             # Overwriting a key would hide from the system's dump that its replicas differ.
             has_dump = implemented(experiment.system.dump) is not None
             of_keys += probes.of_untried_keys(service, only_failed=has_dump)
         elif not any(service.is_final[outage.rows[-1]] for outage in pending):
-            has_written = any(
-                service.is_final[own].any() and not self._meanings[kind].only_reads
-                for kind, own in service.kinds.items()
-            )
-            of_nodes = [it for it in of_nodes if self._is_new(it) or not has_written]
+            # A load whose clients sleep may not have come to any write yet.
+            writes = service.meanings.rows(service.history, lambda function: function.writes)
+            of_nodes = [] if service.is_final[writes].any() else of_nodes
             of_keys = [it for it in of_keys if it.keys and it.keys <= self._direct_keys(it)]
+        of_keys += [it for it in self._left if it not in (*of_nodes, *of_keys)]
         can_resume = experiment.workload.can_resume and not self._resumed.is_exhausted
         return [it for it in (*of_nodes, *of_keys) if can_resume or self._is_direct(it)]
 
@@ -72,9 +77,10 @@ class Prober:
             self._resumed.begin(others, now_ns())
             self._run(self._resumed, round_s)
             self._resumed.end(self._workers.unfinished)
+        self._left = []
         if direct:
             retries = Retries(
-                direct,
+                self._with_enough_new_keys(direct),
                 self._retry,
                 self._meanings,
                 nodes=self._nodes,
@@ -83,12 +89,15 @@ class Prober:
                 first_example=self.rounds * TRIES,
             )
             self._run(retries, limit_s)
-            self._attempted |= retries.attempted
+            # A system that is only slow gets a smaller sample, but timeouts must not hide a key.
+            self._left = [it for it in retries.left if not it.keys or self._workers.has_failed]
         self.rounds += 1
 
-    def _is_new(self, probe: Probe) -> bool:
-        """Return whether the earlier rounds had no time for a direct probe."""
-        return (probe.kind, probe.node) not in self._attempted and self._is_direct(probe)
+    def _with_enough_new_keys(self, direct: Sequence[Probe]) -> Sequence[Probe]:
+        """Repeat the probes that go to a new key each time, so that they meet every shard."""
+        random = [it for it in direct if not it.keys <= self._direct_keys(it)]
+        aimed = [it for it in direct if it not in random]
+        return [*aimed, *itertools.islice(itertools.cycle(random), NEW_KEYS)]
 
     def _is_direct(self, probe: Probe) -> bool:
         return bool(self._steps(probe.examples[0], 0))

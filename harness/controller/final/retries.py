@@ -49,11 +49,12 @@ class Retries:
         self._tries, self._limit_ns, self._first = tries, limit_s * 1e9, first_example
         self._queue = [self._prepared(_Task(probe)) for probe in probes]
         self._running: dict[int, _Task] = {}
-        self.attempted: set[tuple[str, str | None]] = set()
-        """The kind and node of each probe that was begun."""
+        self.left: list[Probe] = []
+        """The probes for which there was no time."""
 
     def step(self, context: Context) -> Step:
         if context.time_ns >= self._limit_ns:
+            self.left += [task.probe for task in self._queue]
             self._queue.clear()
         task = self._running.get(context.worker) or self._take(context.worker)
         if task is not None:
@@ -90,7 +91,6 @@ class Retries:
             if self._is_for(task, node) and in_use.isdisjoint(task.keys):
                 self._queue.remove(task)
                 self._running[worker] = task
-                self.attempted.add((task.probe.kind, task.probe.node))
                 return task
         return None
 
