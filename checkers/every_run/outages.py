@@ -20,6 +20,7 @@ from splitbrain.service.checklist import Item, is_significant
 from splitbrain.service.excuses import failed_disks, restart_hint
 from splitbrain.service.keys import keys_of
 from splitbrain.service.model import NS, Outage, Service
+from splitbrain.service.probes import untried_writes
 
 NO_RECOVERY, UNAVAILABLE_KEY = "no-recovery", "unavailable-key"
 SHOWN = 3
@@ -55,6 +56,13 @@ def judge_time(service: Service) -> Iterator[Verdict]:
             is_first = outage.from_ns == service.healed_ns and is_significant(outage)
             if is_first and outage.served_ns is not None:
                 yield figures(recovery_s=round((outage.served_ns - outage.from_ns) / NS, 3))
+    if (
+        service.has_retries
+        and service.ok[service.is_final].any()
+        and (kinds := untried_writes(service))
+    ):
+        text = f"no {' or '.join(kinds)} was tried after healing, so that may still be broken"
+        yield Rule.OUTAGE_AT_END.apply(figures(), text)
     match service.evidence.facts.get(UNREAD_KEYS):
         case [int(unread), int(written)]:
             rule = Rule.UNPROVED_OUTAGE if unread == written else Rule.OUTAGE_AT_END

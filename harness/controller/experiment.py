@@ -26,6 +26,8 @@ class MissingData:
 
     keys: Sequence[Value] = ()
     """Empty if it may be any."""
+    anomalies: int = 0
+    """How many it has found; if they become fewer, a backlog is draining."""
     needs_bound: bool = False
     """Whether it may take the recovery bound even if the system reports that it has settled."""
 

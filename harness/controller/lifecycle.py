@@ -407,13 +407,15 @@ class Lifecycle:
 
     def _final_phase(self, workers: Workers, load: Load) -> bool:
         from splitbrain.controller.final.final_phase import FinalPhase  # noqa: PLC0415 - slow
+        from splitbrain.store.evidence_so_far import EvidenceSoFar  # noqa: PLC0415
 
+        so_far = EvidenceSoFar(self._run)
         return FinalPhase(
             settler=self._settler(),
             workers=workers,
             load=load,
             healed_s=self._healed_s,
-            evidence=lambda: replace(self._run.read_evidence(), facts=self._facts()),
+            evidence=lambda: replace(so_far.read(), facts=self._facts()),
             enter=self._phase,
             record=self._record_fact,
             before_writes=self._compare_replicas,

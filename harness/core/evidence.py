@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from itertools import chain, count
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 import msgspec
@@ -64,6 +65,10 @@ RETRIES = "retries"
 `timeout_s` of operations."""
 LAST_ROUND, REREAD = "last_retries_ns", "last_reads_ns"
 """The names of the facts with the start of the last round of retries, and of repeated reads."""
+SURE_KINDS = "sure_retries"
+"""The name of the fact with the kinds whose retries a healthy system has no reason to refuse."""
+DRAINED = "drained"
+"""The name of the fact that the system settled late because it was working off a backlog."""
 UNREAD_KEYS = "unread_keys"
 """The name of the fact with the numbers of unread and of written keys, if time ran out."""
 DRAINING = "draining"
@@ -200,36 +205,45 @@ def from_journal(
     join: replaces `joined_history`.
     Raises: MalformedHistoryError when the records break a rule of histories.
     """
-    from splitbrain.core.history import history_parts, joined_history  # noqa: PLC0415 - numpy, which commands do without
-
-    others: list[tuple[int, Record]] = []
-    servers = set[str | None]()
-    history = (join or joined_history)(history_parts(_operations(records, others, servers)))
-    return replace(from_columns(history, others), knows_servers=any(servers))
+    return GrowingEvidence(join).extended(records)
 
 
-def _operations(
-    records: Iterable[Record], others: list[tuple[int, Record]], servers: set[str | None]
-) -> Iterator[Operation]:
-    """Yield each operation when it has completed, the others at the end.
+class GrowingEvidence:
+    """Builds evidence from a journal in pieces, each of which ends while no operation is open."""
 
-    others, servers: collect the other records, and the nodes that are said to have answered.
-    """
-    invokes: dict[int, Invoke] = {}
-    for index, record in enumerate(records):
-        if isinstance(record, Invoke):
-            invokes[index] = record
-        elif isinstance(record, Complete):
-            invoke = invokes.pop(record.invoke, None)
-            if invoke is None:
-                message = f"a completion names record {record.invoke}, which is not open"
-                raise MalformedHistoryError(message, operation=index)
-            servers.add(record.served_by)
-            yield operation_of(record.invoke, invoke, (index, record))
-        else:
-            others.append((index, record))
-    for index, invoke in invokes.items():
-        yield operation_of(index, invoke, None)
+    def __init__(self, join: Callable[[Iterable[History]], History] | None = None) -> None:
+        self._join, self._indexes = join, count()
+        self._earlier: list[History] = []
+        self._others: list[tuple[int, Record]] = []
+        self._servers = set[str | None]()
+        """The nodes that are said to have answered."""
+
+    def extended(self, records: Iterable[Record]) -> Evidence:
+        """Return the evidence with these further records. Raises: MalformedHistoryError."""
+        from splitbrain.core.history import history_parts, joined_history  # noqa: PLC0415 - numpy, which commands do without
+
+        parts = chain(self._earlier, history_parts(self._operations(records)))
+        history = (self._join or joined_history)(parts)
+        self._earlier = [history] if history else []
+        return replace(from_columns(history, self._others), knows_servers=any(self._servers))
+
+    def _operations(self, records: Iterable[Record]) -> Iterator[Operation]:
+        """Yield each operation when it has completed, the others at the end."""
+        invokes: dict[int, Invoke] = {}
+        for record, index in zip(records, self._indexes, strict=False):
+            if isinstance(record, Invoke):
+                invokes[index] = record
+            elif isinstance(record, Complete):
+                invoke = invokes.pop(record.invoke, None)
+                if invoke is None:
+                    message = f"a completion names record {record.invoke}, which is not open"
+                    raise MalformedHistoryError(message, operation=index)
+                self._servers.add(record.served_by)
+                yield operation_of(record.invoke, invoke, (index, record))
+            else:
+                self._others.append((index, record))
+        for index, invoke in invokes.items():
+            yield operation_of(index, invoke, None)
 
 
 def from_columns(history: History, others: Iterable[tuple[int, Record]]) -> Evidence:

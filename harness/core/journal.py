@@ -199,7 +199,8 @@ class Decoded:
 class RecordStream:
     """Decodes a journal record by record; the fields of `Decoded` are known at the end."""
 
-    def __init__(self, data: Data, name: str = "journal") -> None:
+    def __init__(self, data: Data, name: str = "journal", from_offset: int = 0) -> None:
+        self._from_offset = from_offset
         self._data = data
         self._name = name
         self.dropped_bytes = 0
@@ -217,7 +218,7 @@ class RecordStream:
         if magic != MAGIC:
             message = f"{name} is not a journal of a version that this program reads"
             raise JournalError(message, offset=0)
-        offset, count = len(MAGIC), 0
+        offset, count = max(len(MAGIC), self._from_offset), 0
         while (found := read_record(data, offset)) is not None:
             record, offset = found
             yield record

@@ -65,6 +65,11 @@ class Checklist:
         """All outages of keys, also of those that the load has left behind."""
         return [*key_outages(self.service)]
 
+    @property
+    def awaits_node(self) -> bool:
+        """Whether a node serves nothing, and may still come back."""
+        return any(item.is_pending and item.outage.kind is None for item in self.items)
+
     def _judged(self, outage: Outage) -> Item:
         if excuse := self.excuses.excuse(outage):
             return Item(outage, *excuse)
@@ -75,7 +80,8 @@ class Checklist:
             doubt = self.excuses.doubt(outage)
             return Item(outage, Rule.UNPROVED_OUTAGE, doubt) if doubt else Item(outage)
         was_retried = service.has_retries and service.is_final[outage.rows[-1]]
-        if was_retried or (service.has_retries and is_significant(outage)):
+        is_long = is_clear and outage.node is None and outage.length_s > service.bound_s
+        if was_retried or ((service.has_retries or is_long) and is_significant(outage)):
             why = "the run could not go on trying for the recovery bound"
             return Item(outage, Rule.UNPROVED_OUTAGE, why, is_pending=True)
         return Item(outage, Rule.OUTAGE_AT_END, "it was not tried again", is_pending=True)
@@ -106,7 +112,7 @@ class Checklist:
         for kind, node in self._scopes():
             if kind in failing_everywhere or (outage := self._failing(kind, node)) is None:
                 continue
-            if node is None:
+            if node is None and not outage.is_relapse:
                 failing_everywhere.add(kind)
             if kind is not None or others_serve(self.service, str(node), outage):
                 yield outage
@@ -116,7 +122,8 @@ class Checklist:
         own = service.rows(kind, node) & service.has_ended
         # One node may always lose the race for a lock, so there a refusal is enough.
         worked = own & (service.worked if node is None else service.answered)
-        if not worked.any() or service.is_final[worked].any():
+        proved_ns = max(service.final_ns, service.rejoined_ns)
+        if not worked.any() or service.started[worked].max() >= proved_ns:
             return None  # later failures are those of single keys
         worked_ns = int(service.ended[worked].max())
         rows = np.flatnonzero(own & (service.started >= max(worked_ns, service.healed_ns)))

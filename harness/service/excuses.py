@@ -105,6 +105,8 @@ class Excuses:
         service, rows = self._service, outage.rows
         if outage.kind is not None and not service.meanings[outage.kind].may_be_refused:
             return False
+        # A node that was still starting has failed for other reasons at first.
+        rows = rows[::-1][np.unique(service.history.node.items[rows[::-1]], return_index=True)[1]]
         is_answer = service.ok[rows] | (service.history.outcome[rows] == FAIL_CODE)
         return bool((is_answer & service.completed[rows] & ~service.unserved[rows]).all())
 

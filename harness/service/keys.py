@@ -68,6 +68,8 @@ def _of_kind(service: Service, kind: str, attempts: Booleans, failed: Booleans) 
             if failed[row]:
                 keys[name] = () if key is None else (key,)
     usual = service.usual_failures(kind, served=True)
+    of_load = None if service.is_final[service.kinds[kind]].all() else kind
+    is_even = service.usual_failures(of_load) <= EVEN_SHARE
     for name, key_or_none in keys.items():
         rows = np.array(rows_by_key[name])
         # A key that was read before the retries must also be readable after them.
@@ -75,7 +77,7 @@ def _of_kind(service: Service, kind: str, attempts: Booleans, failed: Booleans) 
         places: dict[str | None, Integers] = (
             {None: rows} if failed[rows[is_retry == is_retry[-1]]].all() else {}
         )
-        if not places and service.usual_failures(kind) <= EVEN_SHARE:
+        if not places and is_even:
             places = {node: rows[own[rows]] for node, own in service.nodes.items()}
         for node, own in places.items():
             last = own[np.flatnonzero(~failed[own]).max(initial=-1) + 1 :]

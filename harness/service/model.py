@@ -23,7 +23,7 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import MILD
-from splitbrain.core.evidence import CLIENTS, LAST_ROUND, RETRIES, Evidence
+from splitbrain.core.evidence import CLIENTS, LAST_ROUND, RETRIES, SURE_KINDS, Evidence
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.generator import Invocation
@@ -103,7 +103,7 @@ class Service:
         """The final reads and the retries."""
         self.has_ended = history.end_ns.present
         self.meanings = Meanings.of(evidence.facts)
-        self._usual: dict[tuple[str, str | None, bool], float] = {}
+        self._usual: dict[tuple[str | None, str | None, bool], float] = {}
         self._serving: dict[str, Sequence[str]] = {}
         self._matches: dict[re.Pattern[str], Booleans] = {}
 
@@ -265,7 +265,9 @@ class Service:
             self._serving[kind] = [node for node, own in self.nodes.items() if own[served].any()]
         return self._serving[kind]
 
-    def usual_failures(self, kind: str, node: str | None = None, *, served: bool = False) -> float:
+    def usual_failures(
+        self, kind: str | None, node: str | None = None, *, served: bool = False
+    ) -> float:
         """Return the share of a kind's operations that failed on the healthy system.
 
         That is the load from its first success until the first fault; if that was too short, also
@@ -273,7 +275,7 @@ class Service:
         """
         if (kind, node, served) not in self._usual:
             own = self.rows(kind, node) & self._is_quiet & self.has_ended & ~self.is_final
-            if (worked := self.kinds[kind] & self.ok & ~self.is_final).any():
+            if (worked := self.rows(kind, None) & self.ok & ~self.is_final).any():
                 own &= self.started >= self.started[worked.argmax()]
             calm = own & (self.ended <= self.periods[0].until_ns)
             if calm.sum() < CALM_ATTEMPTS:
@@ -302,11 +304,13 @@ class Service:
     @cached_property
     def unserved(self) -> Booleans:
         """The operations whose failure shows that the system did not serve them."""
-        failed = np.zeros(len(self.history), np.bool_)
+        failed, sure = np.zeros(len(self.history), np.bool_), self.evidence.facts.get(SURE_KINDS)
         for kind, rows in self.kinds.items():
             function = self.meanings[kind]
             for outcome in outage_outcomes(function, marks_refusals=self.marks_refusals(kind)):
                 failed |= rows & (self.history.outcome == _CODES[outcome])
+            if isinstance(sure, list) and kind in sure:
+                failed |= rows & ~self.ok & (self.started >= self.retry_ns)
             if takes_lock(function) and self.has_retries and self._is_first_on_its_keys(rows):
                 failed |= rows & self.is_final & self.on_unused_keys & ~self.history.took_effect
         slow = np.array([invoke for _, invoke in self.late_successes])

@@ -40,12 +40,17 @@ def of_nodes(checklist: Checklist) -> Iterator[Probe]:
     service = checklist.service
     pending = [it.outage for it in checklist.items if it.is_pending or it.rule is None]
     failing = {outage.kind for outage in pending if outage.keys is None and outage.is_open}
+    absent = {outage.node for outage in pending if outage.kind is None and outage.is_open}
     is_healed = service.started >= service.rejoined_ns
-    for kind, own in _kinds_of_load(service):
+    for kind, own in _retried_kinds(service):
         tried = own & is_healed & (service.is_final | service.history.took_effect)
         has_worked = (own & is_healed & service.worked).any()
         nodes = checklist.excuses.expected_nodes if has_worked else service.nodes
-        due = [it for it in nodes if kind in failing or not tried[service.nodes[it]].any()]
+        due = [
+            it
+            for it in nodes
+            if kind in failing or it in absent or not tried[service.nodes[it]].any()
+        ]
         examples = _examples(service, own) if due else []
         for number, node in enumerate(due):
             first = number % len(examples)
@@ -67,7 +72,7 @@ def of_untried_keys(service: Service, *, only_failed: bool) -> Iterator[Probe]:
     Those that have failed since then come first.
     """
     is_healed = service.started >= service.rejoined_ns
-    for kind, own in _kinds_of_load(service):
+    for kind, own in _retried_kinds(service):
         function = service.meanings[kind]
         if function.only_reads and service.rejoined_ns <= service.final_ns:
             continue  # the final reads have been there
@@ -84,17 +89,24 @@ def of_untried_keys(service: Service, *, only_failed: bool) -> Iterator[Probe]:
                 yield Probe(kind, [service.invocation(row)], keys=keys)
 
 
-def _kinds_of_load(service: Service) -> Iterator[tuple[str, Booleans]]:
-    """Yield the kinds that have worked during the load, with their operations."""
-    of_load = (service.started >= service.periods[0].from_ns) & ~service.is_final
+def untried_writes(service: Service) -> Sequence[str]:
+    """Return the kinds that write, if none of them was tried since healing."""
+    writes = {kind: own for kind, own in _retried_kinds(service) if service.meanings[kind].writes}
+    is_healed = service.started >= service.healed_ns
+    return () if any(is_healed[own].any() for own in writes.values()) else [*writes]
+
+
+def _retried_kinds(service: Service) -> Iterator[tuple[str, Booleans]]:
+    """Yield the kinds that have worked during the load, and the reads that have since."""
+    worked = service.ok & (service.started >= service.periods[0].from_ns)
     for kind, own in service.kinds.items():
-        if (own & of_load & service.ok).any():
+        if (own & worked & (~service.is_final | service.meanings[kind].only_reads)).any():
             yield kind, own
 
 
 def _examples(service: Service, own: Booleans) -> list[Invocation]:
     """Return successful operations, the oldest first: the last faults have hit the newest keys."""
-    rows = _last_on_each_key(service, own & service.ok & ~service.is_final)
+    rows = _last_on_each_key(service, own & service.ok)
     return [service.invocation(row) for row in sorted(_sample(rows, EXAMPLES))]
 
 

@@ -40,8 +40,8 @@ def missing_data(checkers: Sequence[Checker], evidence: Evidence) -> MissingData
             # If a user's checker fails, that is reported once, when it judges the run.
             with supervised(replace(supervision(), report=lambda _: None)):
                 verdict = judge_one(checker, evidence)
-            if of_final_reads(checker, verdict, evidence):
-                return MissingData(needs_bound=is_users(checker))  # it may name only a few keys
+            if found := of_final_reads(checker, verdict, evidence):  # it may name only a few keys
+                return MissingData(anomalies=len(found), needs_bound=is_users(checker))
     return None
 
 

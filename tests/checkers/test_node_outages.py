@@ -278,9 +278,6 @@ def tenths(count, at):
     return "ok" if at % 10 < count else "fail"
 
 
-@pytest.mark.xfail(
-    strict=True, reason="a few last failures at all nodes hide the long outage of one"
-)
 def test_others_have_taken_over_if_their_shares_grew_by_half_of_what_the_node_had():
     """Shares are in tenths. They hold before the fault, or from its healing on."""
     seen = set()

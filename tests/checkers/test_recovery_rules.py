@@ -123,7 +123,6 @@ def test_a_kind_that_still_fails_is_named_and_unknown_if_it_should_have_been_ret
         assert verdict.stats["recovery_s"] is None
 
 
-@pytest.mark.xfail(strict=True, reason="without retries it is only a warning")
 def test_a_kind_that_fails_beyond_the_bound_but_too_seldom_for_a_proof_is_unknown():
     assert judged(writes_fail(19, 99, 29.2), SHORT).status == "unknown"
 

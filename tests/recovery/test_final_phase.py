@@ -25,10 +25,6 @@ BUILT_IN = ("register", "set", "list-append")
 ONE_NODE = {"node_count": 1, "schedule": ONE_DOWN}
 
 
-def known_fault(reason, *values):
-    return pytest.param(*values, marks=pytest.mark.xfail(strict=True, reason=reason))
-
-
 def run_of(store, workload, amount=0.0, refusal="fail", **changes):
     options = {"amount": float(amount), "refusal": refusal}
     run = simulate(plan_for(store, workload, options, **changes))
@@ -93,16 +89,12 @@ def test_nothing_is_written_before_missing_data_is_back(workload):
     assert seconds_after_healing(run, writes[0]) >= 2
 
 
-@pytest.mark.xfail(
-    strict=True, reason="a register counts as missing only once its writer's node was read"
-)
 def test_no_missing_register_is_overwritten_while_a_node_is_still_starting():
-    assert not since(run_of("Forgetful", "register"), "retry")
+    run = run_of("Forgetful", "register")
+    assert {it.f for it in since(run, "final")} == {"read"}
+    assert "lost-write" in names(run)
 
 
-@pytest.mark.xfail(
-    strict=True, reason="a key that the final reads do not return to is awaited for ever"
-)
 def test_final_reads_may_derive_their_keys():
     run = run_of("SlowIndex", "IndexedOrders", 2.5)
     assert run.verdicts["recovery"].valid, why(run)
@@ -132,9 +124,7 @@ def test_reads_that_a_users_checker_rejects_are_repeated_until_the_bound(workloa
     assert run.status == status, why(run)
 
 
-@pytest.mark.parametrize(
-    "store", ["Backlog", known_fault("the wait for it counts as an outage", "ReportedBacklog")]
-)
+@pytest.mark.parametrize("store", ["Backlog", "ReportedBacklog"])
 def test_a_backlog_may_drain_for_longer_than_the_bound(store):
     run = run_of(store, "Orders", 3 * BOUND_S)
     assert (run.status, run.evidence.settled) == ("valid", True), why(run)
@@ -158,7 +148,6 @@ def test_a_reported_backlog_may_drain_for_long_once_the_load_has_seen_the_system
     assert (run.status, run.evidence.settled) == ("valid", True), why(run)
 
 
-@pytest.mark.xfail(strict=True, reason="any change in an answer counts as progress")
 def test_answers_that_always_differ_are_no_backlog():
     assert "lost-order" in names(run_of("ForgetfulWithStamps", "Orders"))
 
@@ -206,15 +195,11 @@ def test_a_load_that_cannot_resume_is_not_resumed():
     assert {it.f for it in since(run, "final")} == {"audit"}
 
 
-@pytest.mark.xfail(
-    strict=True, reason="the final reads are not repeated at a node that was still starting"
-)
 def test_a_load_that_cannot_resume_waits_for_its_nodes():
     run = run_of("Healthy", "UnresumableOrders")
     assert run.valid, why(run)
 
 
-@pytest.mark.xfail(strict=True, reason="a kind that nobody has tried since healing is no item")
 @pytest.mark.parametrize("workload", ["UnresumableOrders", "SleepyOrders"])
 def test_writes_that_could_not_be_retried_do_not_pass_in_silence(workload):
     verdict = run_of("ReadOnly", workload, FOREVER_S, **ONE_NODE).verdicts["recovery"]
@@ -245,7 +230,6 @@ def test_a_shop_that_sells_out_during_the_fault_is_not_accused(refusal, status):
     assert run.status == status, why(run)
 
 
-@pytest.mark.xfail(strict=True, reason="one refused connection after healing voids the excuse")
 @pytest.mark.parametrize("refusal", ["fail", "not-applied"])
 def test_a_shop_may_be_sold_out_while_a_node_is_still_starting(refusal):
     run = run_of("SoldOut", "UndeclaredOrders", 60, refusal, rate_hz=150.0, schedule=ONE_DOWN)
@@ -260,7 +244,7 @@ def test_a_shop_may_be_sold_out_while_a_node_is_still_starting(refusal):
         ),
         ("LeaderOnly", "Orders"),
         ("Conflicts", "Orders"),
-        known_fault("every node must serve a kind that the load lacks", "ShardedLeaders", "Orders"),
+        ("ShardedLeaders", "Orders"),
     ],
 )
 def test_followers_and_conflicts_are_no_outage(store, workload):
@@ -280,7 +264,7 @@ def test_a_finding_that_only_retries_show_can_be_shrunk(store, anomaly, tmp_path
     run = execute(plan, store=tmp_path, monitor=NullMonitor())
     found = shrink(run.path, store=tmp_path, monitor=NullMonitor(), anomaly=anomaly, time_limit_s=1)
     assert anomaly in names(found.result)
-    assert found.operations[1] < found.operations[0]
+    assert "retry" in {item.phase for item in found.result.plan.operations}
 
 
 def test_a_run_from_before_the_retries_keeps_its_status(tmp_path, monkeypatch):

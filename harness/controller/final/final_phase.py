@@ -20,12 +20,21 @@ from splitbrain.controller.experiment import MissingData
 from splitbrain.controller.final.prober import Prober
 from splitbrain.controller.final.settler import DOWN_PATIENCE_S, DRAINING_BOUNDS, POLL_S, Settler
 from splitbrain.controller.timing import Workers
-from splitbrain.core.evidence import DRAINING, LAST_ROUND, REREAD, UNREAD_KEYS, Evidence
+from splitbrain.core.evidence import (
+    DRAINED,
+    DRAINING,
+    LAST_ROUND,
+    REREAD,
+    SURE_KINDS,
+    UNREAD_KEYS,
+    Evidence,
+)
 from splitbrain.core.generator import Generator
 from splitbrain.core.plugin import implemented
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.workload import Load
 from splitbrain.generators.replay import replay
+from splitbrain.plugins.role_systems import reports_settling
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.keys import keys_of
 from splitbrain.service.kinds import ATTEMPTS
@@ -51,6 +60,8 @@ class _Round:
     keys: Sequence[Value] | None = None
     """Those to read again; empty for all, and None for none."""
     probes: Sequence[Probe] = ()
+    is_for_failures: bool = False
+    """Whether those keys could not be read."""
 
 
 @dataclass(kw_only=True)
@@ -75,6 +86,10 @@ class FinalPhase:
     """When the keys were last read again."""
     _pause_s: float = FIRST_PAUSE_S
     _late_rounds: int = 0
+    _fewest: float = math.inf
+    """The least number of anomalies that a checker has found in the final reads."""
+    _awaits_node: bool = False
+    _reads_all: bool = False
     _written: dict[str, Value] = field(default_factory=dict)
     """The keys that retries have written, and that were not read since."""
 
@@ -92,7 +107,7 @@ class FinalPhase:
         settled = settler.settle("it did not settle")
         settler.control.check()
         if settled.is_draining:
-            self.record(DRAINING, settled.reason)
+            self.record(DRAINED if settled.has_settled else DRAINING, settled.reason)
         if not settled.has_settled and self._experiment.patience_s is not None:
             self._limit_s = UNSETTLED_FINAL_S
         self.enter(
@@ -111,14 +126,15 @@ class FinalPhase:
     def _loop(self, *, was_cut_short: bool) -> None:
         self._restart_bound()
         while not self._must_end() and (due := self._next_round()) is not None:
-            if due.keys is not None or (due.probes and self._prober.rounds >= QUICK_ROUNDS):
+            is_quick = self._prober.rounds < self._prober.sampled_after + QUICK_ROUNDS
+            if due.keys is not None or (due.probes and not is_quick):
                 if not self._pause():
                     break
                 self.workers.renew_clients()  # a broken connection is no failure of the system
             self._perform(due)
         if self._written and not self.settler.control.stopped:
             self._read([*self._written.values()])
-        if was_cut_short and (unread := unread_keys(self._service()))[0]:
+        if was_cut_short and not self._must_end() and (unread := unread_keys(self._service()))[0]:
             self.record(UNREAD_KEYS, [*unread])
 
     # What is open.
@@ -151,13 +167,22 @@ class FinalPhase:
         is_over |= any(item.rule is None for item in (failed if self._is_retrying else reads))
         self._is_sound &= all(item.is_excused for item in checklist.items if item.outage.is_open)
         if not is_over and (unread := [item.outage for item in reads if item.is_pending]):
-            keys = keys_of(unread) if all(outage.keys for outage in unread) else ()
-            return self._awaiting("keys to be readable again", _Round(keys))
+            # A workload may read other keys than it is given, so it may have skipped these.
+            are_known = all(
+                it.keys and service.started[it.rows[-1]] >= self._read_s * NS for it in unread
+            )
+            self._reads_all |= not are_known
+            due = _Round(() if self._reads_all else keys_of(unread), is_for_failures=True)
+            return self._awaiting("keys to be readable again", due)
+        if self._awaits_node and not checklist.awaits_node:  # it may have lost what it held
+            self._awaits_node = False
+            return _Round(keys=())
         missing = None if self._written else self._missing(service)
         if missing is not None and self._may_come_back(missing, service):
             return self._awaiting("missing data to come back", _Round(missing.keys))
         can_write = missing is None and all(item.is_excused for item in reads)
         if can_write and not is_over and (probes := self._prober.due(checklist)):
+            self._awaits_node = service.has_retries and not self._prober.has_sampled
             return self._awaiting("all operations to work again", _Round(probes=probes))
         return _Round() if self._written else None
 
@@ -176,7 +201,11 @@ class FinalPhase:
             is_simulated = self._experiment.cluster.cluster_kind.is_simulated
             return not is_simulated and self._read_s == -math.inf
         if service.has_retries:
-            changed_s = last_change_ns(service) / NS
+            has_shrunk, self._fewest = (
+                missing.anomalies < self._fewest,
+                min(self._fewest, missing.anomalies),
+            )
+            changed_s = self._read_s if has_shrunk else last_change_ns(service) / NS
             self._data_due_s = max(self._data_due_s, changed_s + self._bound_s)
         is_in_time = self._read_s < self._data_due_s
         if is_in_time and self._read_s > self._deadline_s + DRAINING_BOUNDS * self._bound_s:
@@ -185,7 +214,7 @@ class FinalPhase:
         return is_in_time
 
     def _reports_settling(self) -> bool:
-        return implemented(self._experiment.system.unsettled) is not None
+        return reports_settling(self._experiment.system)
 
     # Time.
 
@@ -224,7 +253,7 @@ class FinalPhase:
             if self._experiment.plan.retries and not self._is_retrying:
                 self.record(REREAD, self.settler.timing.now_ns())
             self._read(due.keys)
-            self._late_rounds += is_late and self.workers.has_failed
+            self._late_rounds += is_late and due.is_for_failures
             return
         if due.probes:
             self._late_rounds += is_late
@@ -241,6 +270,7 @@ class FinalPhase:
         self.record(LAST_ROUND, now_ns())
         with self.workers.noting_writes() as written:
             self._prober.perform(probes, now_ns, self._limit_s)
+        self.record(SURE_KINDS, [*sorted(self._prober.direct_kinds)])
         self._written |= {canonical(key): key for key in written}
         self._data_due_s = self._now_s() + self._bound_s
         if self._prober.rounds <= self._prober.sampled_after + QUICK_ROUNDS:

@@ -16,7 +16,7 @@ from splitbrain.service import probes
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.probes import Probe
 
-ROUND_S = 0.6
+ROUND_S = 0.5
 """For how long a round begins new operations. Most healthy systems need only one round."""
 NEW_KEYS = 24
 FIRST_TRIES, TRIES = 2, 5
@@ -42,19 +42,30 @@ class Prober:
         self._left: list[Probe] = []
         self._sampled_ns: int | None = None
         """The `rejoined_ns` for which keys were last sampled."""
+        self.direct_kinds: set[str] = set()
+        """The kinds that write, and were retried with the workload's `retry_steps`."""
         self.rounds = 0
         self.sampled_after = 0
         """How many rounds had been performed when keys were last sampled."""
+
+    @property
+    def has_sampled(self) -> bool:
+        return self._sampled_ns is not None
 
     def due(self, checklist: Checklist) -> Sequence[Probe]:
         """Return the probes of the next round; none if nothing is left that it could decide."""
         service, experiment = checklist.service, self._experiment
         of_nodes, of_keys = [*probes.of_nodes(checklist)], [*probes.of_failing_keys(checklist)]
         pending = [item.outage for item in checklist.items if item.is_pending]
+        reads = [
+            it for it in of_nodes if self._meanings[it.kind].only_reads and self._is_direct(it)
+        ]
+        failing = {(it.kind, it.node) for it in pending if it.keys is None}
+        failed_reads = [it for it in reads if (it.kind, it.node) in failing]
         if not service.has_retries:  # such plans have only ever read again at failing nodes
-            failing = {(it.kind, it.node) for it in pending if it.keys is None}
-            reads = (it for it in of_nodes if self._meanings[it.kind].only_reads)
-            return [it for it in reads if (it.kind, it.node) in failing and self._is_direct(it)]
+            return failed_reads
+        if not self.has_sampled and checklist.awaits_node and failed_reads:
+            return reads  # nothing is overwritten before that node has shown what it has
         if self._sampled_ns != service.rejoined_ns:
             self._sampled_ns, self.sampled_after, self._left = service.rejoined_ns, self.rounds, []
             # Overwriting a key would hide from the system's dump that its replicas differ.
@@ -62,8 +73,7 @@ class Prober:
             of_keys += probes.of_untried_keys(service, only_failed=has_dump)
         elif not any(service.is_final[outage.rows[-1]] for outage in pending):
             # A load whose clients sleep may not have come to any write yet.
-            writes = service.meanings.rows(service.history, lambda function: function.writes)
-            of_nodes = [] if service.is_final[writes].any() else of_nodes
+            of_nodes = of_nodes if probes.untried_writes(service) else []
             of_keys = [it for it in of_keys if it.keys and it.keys <= self._direct_keys(it)]
         of_keys += [it for it in self._left if it not in (*of_nodes, *of_keys)]
         can_resume = experiment.workload.can_resume and not self._resumed.is_exhausted
@@ -79,6 +89,7 @@ class Prober:
             self._resumed.end(self._workers.unfinished)
         self._left = []
         if direct:
+            self.direct_kinds |= {it.kind for it in direct if self._meanings[it.kind].writes}
             retries = Retries(
                 self._with_enough_new_keys(direct),
                 self._retry,

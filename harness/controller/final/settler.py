@@ -31,7 +31,7 @@ class Settled:
     reason: str | None = None
     """What the system last reported; None if it settled within its recovery bound."""
     is_draining: bool = False
-    """Whether it was still making progress."""
+    """Whether it was still working off a backlog after its recovery bound."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,14 +57,14 @@ class Settler:
         if implemented(self.system.unsettled) is None:
             return Settled(has_settled=True)
         limit_s, late, down_s, from_s = self.settle_limit_s(), None, math.inf, self.now_s()
-        least, shrunk_s = math.inf, -math.inf
+        least, shrunk_s, is_draining = math.inf, -math.inf, False
         while True:
             began_s = self.now_s()
             with allowing(limit_s):
                 reason = self.system.unsettled(self._topology)
             self.wait_for(f"the system to settle: {reason}" if reason else "")
             if reason is None or self.control.stopped:
-                return Settled(reason is None, reason or late)
+                return Settled(reason is None, reason or late, is_draining and late is not None)
             if self.has_down_daemon():
                 down_s = min(down_s, began_s)
                 if began_s > down_s + DOWN_PATIENCE_S * self._topology.pace:

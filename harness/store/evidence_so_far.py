@@ -1,0 +1,33 @@
+"""The evidence of a run that is still going on, without reading its whole journal each time."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from functools import partial
+
+from splitbrain.core.evidence import Evidence, GrowingEvidence
+from splitbrain.core.journal import RecordStream
+from splitbrain.store.journal_file import mapped_journal
+from splitbrain.store.long_history import history_of
+from splitbrain.store.run_directory import MemoryRun, RunDirectory
+
+
+class EvidenceSoFar:
+    """Follows the journal of a run."""
+
+    def __init__(self, run: RunDirectory | MemoryRun) -> None:
+        join = None if isinstance(run, MemoryRun) else partial(history_of, folder=run.path)
+        self._run, self._evidence, self._offset = run, GrowingEvidence(join), 0
+
+    def read(self) -> Evidence:
+        """Return the evidence. Call it only between phases, when no operation is open."""
+        run = self._run
+        with (
+            nullcontext((run.journal_bytes(), 0))
+            if isinstance(run, MemoryRun)
+            else mapped_journal(run.journal_path)
+        ) as (data, _):
+            records = RecordStream(data, from_offset=self._offset)
+            evidence = self._evidence.extended(records)
+        self._offset = records.end_offset
+        return evidence
