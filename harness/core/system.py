@@ -357,8 +357,9 @@ class System(Plugin):
     def unsettled(self, topology: Topology) -> str | None:
         """Return in one line what has not settled yet, or None if everything has.
 
-        The load and the final reads wait for it, and losses are reported only if it has settled.
-        Without this method, data counts as lost if it is still missing after `recovery_bound_s`.
+        The load and the final reads wait for it, and longer while a number in that line is
+        falling. Built-in checkers report losses only if it has settled. Without this method, data
+        counts as lost if it is still missing after `recovery_bound_s`.
         """
         return None
 

@@ -264,10 +264,10 @@ class Checker(Plugin):
     Default: the history."""
     relies_on_final_reads: bool | None = None
     """Whether it calls data lost or wrong because of the final reads. They are then repeated while
-    it rejects them, up to the recovery bound. None: they are if its anomalies may rest on them."""
+    it rejects them, up to the recovery bound. By default its anomalies decide."""
     judges_retries: bool = False
-    """Whether its history includes the writes with which a run ends, after the final reads. Those
-    who need dumps, traces or logs always get them."""
+    """Whether its history includes the writes with which a run ends, after the final reads. A
+    checker that needs dumps, traces or logs always gets them."""
 
     @method(required=True, duration=Duration.WHILE_COMPUTING, may_raise=True, accepts=object)
     def check(self, evidence: Evidence) -> Verdict:
