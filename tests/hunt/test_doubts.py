@@ -175,7 +175,7 @@ def test_a_run_that_is_stopped_during_an_outage_leaves_it_open(for_s, is_open):
 
 
 def test_a_run_that_is_stopped_while_only_reads_work_leaves_that_open():
-    run = simulate(sickly_plan("read-only", time_limit_s=3.0))
+    run = simulate(sickly_plan("read-only", time_limit_s=3.0, retries=False))
     assert run.verdicts["recovery"].valid
     assert "succeeded in its last" in undecided_outage(replace(run, interrupted=True)).reason
     assert undecided_outage(replace(simulate(sickly_plan()), interrupted=True)) is None
