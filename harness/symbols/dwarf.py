@@ -12,10 +12,11 @@ from elftools.elf.elffile import ELFFile
 
 from splitbrain.core.places import OWN
 from splitbrain.symbols.image import NoLinesError
+from splitbrain.symbols.line_program import sequences
 from splitbrain.symbols.source_files import SourceFiles
 
 LINES_LIMIT_BYTES = 4 * 1024 * 1024
-"""Of the line tables that are read. Reading takes a few seconds for each MiB."""
+"""Of the line tables that are read."""
 NAMES_LIMIT_BYTES = 4 * 1024 * 1024
 """With larger descriptions of functions and types, inlined code is named after its caller."""
 NO_LINES = "has no source lines: build it with -g, or in Rust with debug = 1"
@@ -41,15 +42,14 @@ class Unit:
 
     def rows(self, wholly: re.Pattern[str]) -> Iterator[Row]:
         """Yield where statements begin, and all rows of the files that match a pattern."""
-        start: int | None = None
-        for state in filter(None, (entry.state for entry in self.table.get_entries())):
-            start = state.address if start is None else start
-            file = self.files.get(state.file)
-            if state.end_sequence:
-                start = None
-            # A function that the linker has dropped begins at 0, and may reach into real code.
-            elif start and file and state.line and (state.is_stmt or wholly.search(file)):
-                yield state.address, file, state.line
+        whole = {file for file in self.files.values() if wholly.search(file)}
+        for rows in sequences(self.table):
+            if rows[0][0] == 0:  # the linker has dropped it, and it may reach into real code
+                continue
+            for address, number, line, is_statement in rows:
+                file = self.files.get(number)
+                if file and line and (is_statement or file in whole):
+                    yield address, file, line
 
 
 class Dwarf:

@@ -34,6 +34,7 @@ class Symbol(NamedTuple):
     address: int
     size: int
     name: str
+    is_rust: bool = False
 
 
 class Elf(ELFFile):

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import bisect
 import re
+import struct
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
@@ -35,6 +36,12 @@ _STANDARD_CRATES = re.compile(
 _ATOMIC_FILE = re.compile(r"/(?:atomic\.rs|atomic_base\.h)$")
 _RUST_HASH = re.compile(r"::h[0-9a-f]{16}.*")
 _RUST_ESCAPES = {"LT": "<", "GT": ">", "RF": "&", "BP": "*", "LP": "(", "RP": ")", "C": ","}
+_RUST_SYMBOL = re.compile(r"_R|_ZN.*17h[0-9a-f]{16}E")
+_TEMPLATE_ARGUMENTS = re.compile(r"<(?<=[\w:]<)[^<>]*>")
+"""The innermost ones. A pattern that begins with a fixed character is searched much faster."""
+_SYMBOL = struct.Struct("<IBxHQQ")
+"""`Elf64_Sym`. pyelftools would take most of a minute for those of a large server."""
+_TYPE_BITS, _FUNCTION = 0xF, 2
 
 
 def symbols_of(elf: ELFFile) -> Sequence[Symbol]:
@@ -43,16 +50,16 @@ def symbols_of(elf: ELFFile) -> Sequence[Symbol]:
     tables = tables or [*elf.iter_sections("SHT_DYNSYM")]
     by_address = {}
     for table in tables:
-        for symbol in table.iter_symbols():
-            is_defined = symbol["st_size"] and symbol["st_shndx"] != "SHN_UNDEF"
-            if (
-                is_defined
-                and symbol["st_info"]["type"] == "STT_FUNC"
-                and ".cold" not in symbol.name
-            ):
-                address = symbol["st_value"]
-                by_address[address] = Symbol(address, symbol["st_size"], plain_name(symbol.name))
-    return sorted(by_address.values())
+        names = table.stringtable.data()
+        for start, info, section, address, size in _SYMBOL.iter_unpack(table.data()):
+            if size and section and info & _TYPE_BITS == _FUNCTION:
+                name = names[start : names.index(0, start)].decode(errors="replace")
+                if ".cold" not in name:
+                    by_address[address] = (size, name)
+    return [
+        Symbol(address, size, plain_name(name), is_rust=bool(_RUST_SYMBOL.match(name)))
+        for address, (size, name) in sorted(by_address.items())
+    ]
 
 
 def _own_by_name(symbols: Sequence[Symbol]) -> Sequence[Symbol]:
@@ -61,7 +68,8 @@ def _own_by_name(symbols: Sequence[Symbol]) -> Sequence[Symbol]:
     In Rust they are in the crates whose names begin like that of `main`, and elsewhere in no
     well-known library.
     """
-    crates = [match[1] for symbol in symbols if (match := _RUST_MAIN.fullmatch(symbol.name))]
+    in_rust = (symbol.name for symbol in symbols if symbol.is_rust)  # a class may have a `main` too
+    crates = [match[1] for name in in_rust if (match := _RUST_MAIN.fullmatch(name))]
     if crates:
         own = re.compile(rf"<*(?:{'|'.join(crates)})(?:_\w+)?::")
         return [symbol for symbol in symbols if own.match(symbol.name)]
@@ -80,7 +88,7 @@ def plain_name(symbol: str) -> str:
         name = _RUST_HASH.sub("", name).replace("..", "::").replace("_$", "$")
         return re.sub(r"\$(?:u([0-9a-f]{2})|([A-Z]{1,2}))\$", _unescaped, name)
     name = name.replace("(anonymous namespace)::", "")
-    while (shorter := re.sub(r"(?<=[\w:])<[^<>]*>", "", name)) != name:
+    while (shorter := _TEMPLATE_ARGUMENTS.sub("", name)) != name:
         name = shorter
     name = name.partition("(")[0]
     return name if "operator" in name or name.startswith("<") else name.rpartition(" ")[2]

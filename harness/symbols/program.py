@@ -23,7 +23,7 @@ from splitbrain.symbols.native_functions import symbols_of, with_lines, without_
 logger = logging.getLogger(__name__)
 
 LIMIT_BYTES = 512 * 1024 * 1024
-_EDITION = 5
+_EDITION = 6
 """Rises whenever other places are read from the same file."""
 _KEPT_PROGRAMS = 50
 

@@ -15,6 +15,7 @@ from elftools.elf.elffile import ELFFile
 from splitbrain.core.places import Function, Program, place_text
 from splitbrain.releases.build_tool import go_folders
 from splitbrain.symbols.image import Image
+from splitbrain.symbols.line_program import sequences
 from splitbrain.symbols.native_functions import plain_name
 from splitbrain.symbols.program import LIMIT_BYTES, RemoteFile, cached_program, read_program
 
@@ -41,6 +42,35 @@ def test_the_lines_of_c_are_where_binutils_have_them(tmp_path, flags):
     ours, theirs = lines_by_binutils(file, read(file))
     assert ours == theirs
     assert f"counter.c:{line_of('the race')}" in ours
+
+
+@pytest.mark.parametrize(
+    "flags",
+    [("-gdwarf-3", "-O0"), ("-gdwarf-5", "-ffunction-sections"), ("-g", "-gno-as-loc-support")],
+)
+def test_line_tables_have_the_rows_that_pyelftools_decodes(tmp_path, flags):
+    dwarf = ELFFile(io.BytesIO(compiled(tmp_path, *flags).read_bytes())).get_dwarf_info()
+    table = dwarf.line_program_for_CU(next(dwarf.iter_CUs()))
+    expected = [[]]
+    for state in filter(None, (entry.state for entry in table.get_entries())):
+        if state.end_sequence:
+            expected.append([])
+        else:
+            expected[-1].append((state.address, state.file, state.line, state.is_stmt))
+    assert expected[0]
+    assert [*sequences(table), []] == expected
+
+
+@pytest.mark.parametrize("linked", ["other", "_ZN4core9panicking5panic17h0123456789abcdefE"])
+def test_a_class_with_a_method_main_is_no_crate_even_beside_code_in_rust(tmp_path, linked):
+    (tmp_path / "own.cc").write_text(
+        "struct Script { void main(); }; void Script::main() {}\n"
+        "namespace store { void commit() {} }\n"
+        f'extern "C" void {linked}() {{}}\n'
+        "int main() {}\n"
+    )
+    subprocess.run(["c++", "own.cc"], cwd=tmp_path, check=True)
+    assert "store::commit" in dict(read(tmp_path / "a.out").places()).values()
 
 
 def test_inlined_lines_keep_their_function_and_libraries_have_no_places(tmp_path):
