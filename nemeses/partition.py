@@ -20,6 +20,8 @@ no shape.
 With a role as the target, "one", "group" and "one-way" cut its nodes off from all others. The other
 shapes divide the role, while the nodes of other roles reach both sides. `params["peers"]`, such as
 another role, cuts only the links with these nodes.
+
+With `params["reject"]`, sends across the cut fail at once instead of timing out.
 """
 
 from __future__ import annotations
@@ -59,6 +61,7 @@ _GROUP_TARGETS: Mapping[str, Value] = {
     "one-way": "one",
     "clients": "all",
 }
+_CANNOT_REJECT = "this cluster can only drop packets: leave out `reject`, or use --cluster embedded"
 
 
 class PartitionParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,6 +71,7 @@ class PartitionParameters(msgspec.Struct, frozen=True, kw_only=True):
     direction: Literal["deaf", "mute"] | None = None
     grudge: Any = None
     peers: str | list[str] = "all"
+    reject: bool = False
 
 
 class Partition(NodeFault[PartitionParameters]):
@@ -83,6 +87,8 @@ class Partition(NodeFault[PartitionParameters]):
         return super().unavailable(testbed)
 
     def refused(self, fault: Fault, testbed: Testbed) -> str | None:
+        if self.read_parameters(fault).reject and not hasattr(testbed.network, "reject"):
+            return self.unavailable(testbed) or _CANNOT_REJECT
         return clients_reason(testbed) if fault.params.get("shape") == "clients" else None
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
@@ -166,8 +172,10 @@ class Partition(NodeFault[PartitionParameters]):
         pinned = detail.get("grudge") if isinstance(detail, dict) else None
         sides = testbed.nodes if clients_reason(testbed) else (*testbed.nodes, CLIENTS)
         grudge = grudges.from_value(pinned, sides)
-        proof = network.cut(resolved.fault.id, grudge)
-        return Injection(resolved=resolved, proof=proof)
+        cut = network.cut
+        if self.read_parameters(resolved.fault).reject:
+            cut = required(getattr(network, "reject", None), _CANNOT_REJECT)
+        return Injection(resolved=resolved, proof=cut(resolved.fault.id, grudge))
 
 
 def _only_with(peers: Sequence[str], grudge: Grudge, group: Sequence[str]) -> Grudge:

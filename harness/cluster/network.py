@@ -19,6 +19,8 @@ from splitbrain.core.facets import CLIENTS, Grudge, PacketFault, PacketFaults
 from splitbrain.core.value import Value
 
 T = TypeVar("T")
+_REJECTING = "{} (rejecting)"
+"""The name of the layer that a partition has on the senders."""
 
 
 class AgentNetwork:
@@ -45,6 +47,7 @@ class AgentNetwork:
         self._known = known = NodeAddresses(host, everyone)
         self._cuts = _Cuts(host, known)
         self._cuts.watch = LeakWatch(host, known) if watches else None
+        self._rejections = _Rejections(host, known)
         self._partitions: set[str] = set()
         self._packets = _Packets(host, known)
         self._packets.nodes = tuple(addresses)
@@ -62,6 +65,12 @@ class AgentNetwork:
         self._partitions.add(layer)
         return self._cuts.cut(layer, grudge)
 
+    def reject(self, layer: str, grudge: Grudge) -> Value:
+        """Cut the network, and let sends across the cut fail at once."""
+        proof = self.cut(layer, grudge)
+        assert isinstance(proof, dict)
+        return {**proof, "rejected": self._rejections.reject(_REJECTING.format(layer), grudge)}
+
     def leak(self, layer: str) -> str | None:
         """Return how packets got around a partition that is healed; None if none were seen to."""
         return None if self._cuts.watch is None else self._cuts.watch.leaks.get(layer)
@@ -77,11 +86,13 @@ class AgentNetwork:
 
     def heal(self, layer: str) -> None:
         self._cuts.heal(layer)
+        self._rejections.heal(_REJECTING.format(layer))
         self._packets.heal(layer)
         self._holds.heal(layer)
 
     def apply_again(self, node: str) -> None:
         self._cuts.apply_again(node)
+        self._rejections.apply_again(node)
         self._packets.apply_again(node)
 
 
@@ -154,6 +165,30 @@ class _Cuts(_PeerFacet[frozenset[str]]):
                 ask(self._host(peer), "probe", {"addresses": victims[peer]}, timeout_s=ASK_S)
 
         on_nodes(victims, act)
+
+
+class _Rejections(_PeerFacet[Sequence[str]]):
+    """To which peers the sends of each node fail at once."""
+
+    kind = "partition"
+
+    def reject(self, layer: str, grudge: Grudge) -> Value:
+        """Reject what a partition drops; return by sender to whom a connection was refused."""
+        receivers: dict[str, list[str]] = {}
+        for victim in sorted(grudge):
+            for sender in sorted(grudge[victim] - {victim}):
+                receivers.setdefault(sender, []).append(victim)
+        return self.apply_layer(layer, receivers)
+
+    def _apply(self, node: str, layer: str) -> Value:
+        peers = self._layers.on(node)[layer]
+        main: list[Value] = [self._addresses[peer] for peer in peers]
+        addresses: list[Value] = [*main, *self._known.of_peers(node, peers)]
+        request: dict[str, Value] = {"layer": layer, "addresses": addresses, "probed": main}
+        refused = ask(self._host(node), "cut-reject", request)["refused"]
+        if others := [peer for peer in peers if self._addresses[peer] not in refused]:
+            return {"unproved": f"a connection to {', '.join(others)} was not refused"}
+        return {"refused": [*peers]}
 
 
 class _ProxyFacet(_PeerFacet[T]):

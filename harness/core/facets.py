@@ -87,7 +87,8 @@ class Network(_Layered, Protocol):
     connection among them until the layer is healed. It returns the proof, or None to be called
     again if it has seen no data. The optional method `leak(layer)` says how the system's packets
     got around a partition that is healed, and `unwatched(layer)` why that may have gone unseen;
-    otherwise they return None.
+    otherwise they return None. The optional method `reject(layer, grudge)` is like `cut`, but sends
+    fail at once.
     """
 
     def cut(self, layer: str, grudge: Grudge) -> Value:

@@ -87,6 +87,53 @@ def test_partition_is_directed_and_returns_its_rules(five, arrived):
     assert tables(five, "n1") == ""
 
 
+def test_a_partition_that_rejects_lets_sends_fail_until_it_is_healed(five, arrived):
+    def send(to):
+        argv = ["/usr/bin/python3", "-c", _SEND, "once n1", five.topology.addresses[to]]
+        return five.host("n1").run(argv, check=False).stderr.decode()
+
+    grudge = {"n1": frozenset({"n2"}), "n2": frozenset({"n1"})}
+    proof = five.network.reject("loud", grudge)
+    assert proof["rejected"] == {"n1": {"refused": ["n2"]}, "n2": {"refused": ["n1"]}}
+    assert unproved(proof) is None
+    assert "PermissionError" in send("n2")
+    assert send("n3") == ""
+    assert unproved(five.network.cut("silent", grudge)) is None
+    five.network.heal("loud")
+    assert five.network.leak("loud") is None
+    assert send("n2") == ""
+    five.network.heal("silent")
+    assert arrived(everyone(five)) == everyone(five)
+    assert tables(five, "n1") == ""
+
+
+def test_a_partition_that_rejects_resets_an_open_connection(five, wait_until):
+    server = (
+        "server = socket.create_server(('', 9998)); print('listening', flush=True)\n"
+        "connection, _ = server.accept(); print('connected', flush=True)\n"
+        "while not os.path.exists('/run/send'): time.sleep(0.01)\n"
+        "connection.send(b'x'); connection.recv(1)"
+    )
+    address = five.topology.addresses["n1"]
+    client = f"socket.create_connection(('{address}', 9998)).recv(1)"
+
+    def start(node, code):
+        detached = 'exec >/run/told 2>&1 </dev/null; setsid /usr/bin/python3 -c "$1" &'
+        five.host(node).run(["sh", "-c", detached, "sh", f"import os, socket, time\n{code}"])
+
+    def await_server(word):
+        wait_until(lambda: word in five.host("n1").get("/run/told").decode(), word)
+
+    start("n1", server)
+    await_server("listening")
+    start("n2", client)
+    await_server("connected")
+    five.network.reject("loud", {"n2": frozenset({"n1"})})
+    five.host("n1").run(["touch", "/run/send"])
+    await_server("ConnectionResetError")
+    five.network.heal("loud")
+
+
 def test_layers_add_up_in_any_order_of_healing(five, arrived):
     for first, second in (("a", "b"), ("b", "a")):
         cuts = {

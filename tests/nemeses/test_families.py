@@ -405,6 +405,17 @@ def test_packets_of_clients():
     assert alone.detail["ways"] == {"clients": ["n1"], "n1": ["clients"]}
 
 
+def test_a_partition_rejects_only_on_request_and_where_the_network_can():
+    nemesis, where = Partition(), a_testbed()
+    rejecting, dropping = fault("partition", ["n1"], reject=True), fault("partition", ["n1"])
+    assert "leave out `reject`" in nemesis.refused(rejecting, where)
+    where.network.reject = lambda layer, grudge: "rejected"
+    assert nemesis.refused(rejecting, where) is None
+    for cut in (rejecting, dropping):
+        proof = nemesis.inject(where, through_json(nemesis.resolve(cut, view()))).proof
+        assert (proof == "rejected") == (cut is rejecting)
+
+
 def test_clients_are_a_side_of_a_partition():
     nemesis, where = Partition(), a_testbed()
     cut = fault("partition", ["n1", "n2"], shape="clients")

@@ -69,6 +69,7 @@ class PodNetwork(AgentNetwork):
         with self._lock:
             self._applied.pop(node, None)
             on_nodes(self._addresses, self._cuts.apply_again)
+            on_nodes(self._addresses, self._rejections.apply_again)
             self._vacant.discard(node)
             self._apply()
             on_nodes(self._addresses.keys() - {node}, self._packets.apply_again)

@@ -111,6 +111,7 @@ class EffectRecorder:
             },
             "network": {
                 "cut": lambda layer, grudge: links(grudge, Effect.CUTS_MESSAGES),
+                "reject": lambda layer, grudge: links(grudge, Effect.CUTS_MESSAGES),
                 "shape": lambda layer, faults: links(faults, Effect.DELAYS_MESSAGES),
                 "hold": lambda layer, ways: links(ways, Effect.CUTS_MESSAGES),  # until healing
             },

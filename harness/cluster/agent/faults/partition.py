@@ -6,6 +6,9 @@ and IPv6, except for IPv6 neighbour discovery: like ARP, it is needed for sendin
 
 Packets are dropped before they are routed, since those for a forwarded port, such as that of a
 container, never pass the rules for input.
+
+A partition that rejects has a second layer on the senders, whose own kernel refuses the packets: an
+answer of the receiver would not cross the partition.
 """
 
 from __future__ import annotations
@@ -80,8 +83,34 @@ def felt(request: dict[str, Any]) -> dict[str, Any]:
         time.sleep(0.05)  # each look starts a program
 
 
+def reject(request: dict[str, Any]) -> dict[str, Any]:
+    """Let sends to some addresses fail at once; return those that have "refused" a connection.
+
+    request: "layer" and "addresses". "probed": those to try, which drop this node's packets.
+    """
+    paths.intend(INTENT)
+    chain = short_name(request["layer"])
+    rules = [
+        "oif lo accept",
+        f"udp dport {probe.DISCARD_PORT} accept",  # the proofs of other faults
+        "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept",
+    ]
+    for address in request["addresses"]:
+        to = f"{'ip6' if ':' in address else 'ip'} daddr {address}"
+        rules += [f"{to} meta l4proto tcp reject with tcp reset", f"{to} reject"]
+    nft(
+        f"add table {TABLE}",
+        f"add chain {TABLE} {chain} {{ type filter hook output priority 0; policy accept; }}",
+        f"flush chain {TABLE} {chain}",
+        *expiry.guard(TABLE, chain),
+        *(f"add rule {TABLE} {chain} {rule}" for rule in rules),
+    )
+    return {"refused": [*filter(probe.is_refused, request["probed"])]}
+
+
 COMMANDS = {
     "cut": cut,
+    "cut-reject": reject,
     "cut-felt": felt,
     "probe": probe.probe,
     "reach": probe.reach_further,

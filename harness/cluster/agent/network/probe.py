@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import re
 import select
 import socket
@@ -14,8 +15,9 @@ from typing import Any
 
 from .. import paths
 
-_DISCARD_PORT = 9
+DISCARD_PORT = 9
 _REACH_LIMIT_S = 0.3
+_REFUSAL_LIMIT_S = 2.0
 _LOOPBACK = 0x10
 _UNUSABLE = 0x40 | 0x08  # tentative, or a duplicate of another node's
 
@@ -31,6 +33,13 @@ def probe_all(targets: Iterable[str]) -> None:
     for address in targets:
         with contextlib.suppress(OSError), _socket_to(address) as sender:
             sender.send(b"splitbrain")
+
+
+def is_refused(address: str) -> bool:
+    """Return whether a TCP connection to an IPv4 address is refused, rather than left waiting."""
+    with socket.socket() as attempt:
+        attempt.settimeout(_REFUSAL_LIMIT_S)
+        return attempt.connect_ex((address, DISCARD_PORT)) == errno.ECONNREFUSED
 
 
 def reach(request: dict[str, Any]) -> dict[str, Any]:
@@ -99,7 +108,7 @@ def _socket_to(address: str) -> socket.socket:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     made = socket.socket(family, socket.SOCK_DGRAM)
     try:
-        made.connect((address, _DISCARD_PORT))
+        made.connect((address, DISCARD_PORT))
     except OSError:
         made.close()
         raise
