@@ -67,14 +67,16 @@ class Membership(NodeFault[MembershipParameters]):
     def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
         """Choose among all wishes; more than a minority can never be removed, so it is left out."""
         target = "one" if fault.target in ("majority", "all") else fault.target
-        params: dict[str, Value] = {"wish": rng.choice(("remove", "remove", "add", "transfer"))}
+        last = "transfer" if context.can_transfer_leadership else "remove"
+        params: dict[str, Value] = {"wish": rng.choice(("remove", "remove", "add", last))}
         return msgspec.structs.replace(fault, target=target, params=params)
 
     def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value] | None:
         """Remove a node, or make a follower the leader."""
         if target == "all" or len(context.nodes) < 3:
             return None
-        return {"wish": "transfer" if target != "leader" and rng.integer(2) else "remove"}
+        may_transfer = context.can_transfer_leadership and target != "leader"
+        return {"wish": "transfer" if may_transfer and rng.integer(2) else "remove"}
 
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         wish = self.read_parameters(fault).wish
@@ -89,8 +91,10 @@ class Membership(NodeFault[MembershipParameters]):
         In virtual time the proof is that the system accepted the first change; the others follow.
 
         Raises: NotInjectedYetError until then, HarnessError when a removal would leave no majority,
-        or when none of the nodes is a member.
+        when none of the nodes is a member, or for a transfer that the system does not have.
         """
+        if detail_of(resolved, "wish", str) == "transfer" and not testbed.can_transfer_leadership:
+            raise HarnessError("this system cannot transfer leadership")
         if testbed.later is not None:
             return self._inject(testbed, resolved)
         attempt = partial(self._inject, testbed, resolved)

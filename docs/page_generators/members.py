@@ -44,7 +44,12 @@ _TOPICS: Mapping[type, Mapping[str, tuple[str, ...]]] = {
             "survives_corruption",
             "supports_upgrade",
         ),
-        "the fault `membership`": ("members", "change_members", "can_change_members"),
+        "the fault `membership`": (
+            "members",
+            "change_members",
+            "can_change_members",
+            "can_transfer_leadership",
+        ),
         "restarts after disk faults": ("to_restart",),
         "traces (the first two are required)": ("trace_path", "read_trace", "read_trace_pieces"),
         "options that hunts vary": ("drawable_options",),

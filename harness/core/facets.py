@@ -504,6 +504,8 @@ class Testbed(Facets):
     """The system's commands of administration by name; each takes a node. None if it has none."""
     kept_by_wipe: Sequence[str] | None = None
     """Patterns of the files that a node's new disk has; None if the system may not survive that."""
+    can_transfer_leadership: bool = True
+    """False if `members` can only add and remove."""
     unsettled: Callable[[], str | None] = lambda: None
     """Asks the system what has not settled yet."""
     failpoints: Mapping[str, tuple[str, int]] | None = None

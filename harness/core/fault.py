@@ -271,6 +271,8 @@ class DrawContext:
     """The roles that a kind of fault is to hit, if the user has named any."""
     clients: int = 1
     """How many operations may be under way at a time."""
+    can_transfer_leadership: bool = True
+    """False if the system's members can only be added and removed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -265,6 +265,8 @@ class System(Plugin):
     admin_commands: Annotated[Mapping[str, AdminCommand], _ANY_MAPPING] = {}
     """Commands that the fault `admin` runs under load: `{"compact": "mydb-ctl compact"}`. None of
     them may weaken a guarantee."""
+    can_transfer_leadership: bool = True
+    """False if `change_members` only adds and removes. Random faults then ask for no transfer."""
     failpoint_port: int | None = None
     """The port in the variable `GOFAIL_HTTP` of its daemons, for the fault `failpoint`."""
     kept_by_wipe: Sequence[str] = ()

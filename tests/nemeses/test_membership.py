@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from dataclasses import replace
 
 import pytest
 
@@ -224,3 +225,21 @@ def test_drawn_faults_leave_a_majority():
     drawn = Membership().draw(Keyed.of(3), shape)
     assert {fault.target for fault in drawn} == {"one", "minority", "leader"}
     assert not Membership().draw(Keyed.of(3), DrawContext(nodes=("n1", "n2"), time_limit_s=60.0))
+
+
+@pytest.mark.parametrize("can_transfer", [True, False])
+def test_transfers_are_drawn_only_for_systems_that_have_them(can_transfer):
+    context = DrawContext(nodes=NODES, time_limit_s=60.0, can_transfer_leadership=can_transfer)
+    nemesis, rngs = Membership(), [Keyed.of(seed) for seed in range(40)]
+    fault = resolved(nemesis, "one").fault
+    varied = {nemesis.varied(fault, rng, context).params["wish"] for rng in rngs}
+    aimed = {nemesis.aimed("one-follower", rng, context)["wish"] for rng in rngs}
+    assert ("transfer" in varied, "transfer" in aimed) == (can_transfer, can_transfer)
+
+
+def test_a_system_without_transfers_is_not_asked_for_one():
+    nemesis, members = Membership(), Slow()
+    where = replace(a_testbed(members), can_transfer_leadership=False)
+    with pytest.raises(HarnessError, match="cannot transfer leadership"):
+        nemesis.inject(where, resolved(nemesis, ["n2"], wish="transfer"))
+    assert not members.log

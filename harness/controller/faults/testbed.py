@@ -46,6 +46,7 @@ def make_testbed(
         **{name: getattr(cluster, name, None) for name in _FACETS},
         primaries=None if primaries is None else lambda: primaries(cluster.topology),
         members=_members_of(system, cluster.topology),
+        can_transfer_leadership=system.can_transfer_leadership,
         facts=system.facts,
         roles=cluster.topology.roles,
         daemon_names={node: [spec.name for spec in specs[node]] for node in specs},

@@ -470,6 +470,7 @@ def draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
         roles=cluster.topology.roles,
         aims=_aims(plan, cluster),
         clients=plan.concurrency,
+        can_transfer_leadership=system.can_transfer_leadership,
         **interval,
     )
 

@@ -71,6 +71,7 @@ class ZooKeeper(Database):
     """Java heap size of a server."""
 
     name = "zookeeper"
+    can_transfer_leadership = False
     max_fill_bytes = 24 * 1024 * 1024  # all data is in the heap
     max_value_bytes = 100_000
     """A whole transaction must fit `jute.maxbuffer`, just under 1 MiB (Administrator's Guide)."""
