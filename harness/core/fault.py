@@ -293,6 +293,8 @@ class ClusterView:
     """The names of each node's daemons."""
     cluster: tuple[str, ...] = ()
     """All nodes, if `nodes` may be only some of them."""
+    matched: str | None = None
+    """For the target "matched", the node whose log or trace has started the fault."""
 
     @property
     def everyone(self) -> tuple[str, ...]:

@@ -13,6 +13,8 @@ A target is a list of nodes, or one of these names:
 If there is no leader, the last three match no node: the fault waits for one for `PATIENCE_S`
 (`controller/faults/fault_scheduler.py`) and is then missed. It never hits another node instead.
 
+"matched" is the node whose log or trace has fulfilled the condition that the fault waited for.
+
 {"same": ID} is the nodes that another fault of the schedule hits. {"others": ID, "size": N} is N of
 the nodes that it does not hit, or all of them without a size.
 
@@ -25,7 +27,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from splitbrain.core.errors import HarnessError, NobodyToHitError, UsageError
-from splitbrain.core.fault import ClusterView, Fault, Others, Same, reference_of
+from splitbrain.core.fault import ClusterView, Fault, Others, Same, reference_of, split_role
 from splitbrain.core.value import Value
 
 
@@ -95,6 +97,19 @@ def _one_follower(view: ClusterView) -> Iterable[str]:
     return [view.rng.choice(followers)]
 
 
+def _matched(view: ClusterView) -> Iterable[str]:
+    if view.matched is None:
+        raise HarnessError("no node has matched its condition")
+    if view.matched not in view.nodes:
+        raise HarnessError(f"{view.matched} has matched its condition, but may not be hit by it")
+    return [view.matched]
+
+
+def is_matched(target: Value) -> bool:
+    """Return whether a target is the node that fulfils the fault's condition."""
+    return split_role(target)[1] == "matched"
+
+
 _NAMED: Mapping[str, Callable[[ClusterView], Iterable[str]]] = {
     "one": _one,
     "minority": _minority,
@@ -103,6 +118,7 @@ _NAMED: Mapping[str, Callable[[ClusterView], Iterable[str]]] = {
     "primaries": _primaries,
     "leader": _leader,
     "one-follower": _one_follower,
+    "matched": _matched,
 }
 NAMES = tuple(_NAMED)
 """The targets that have a name."""

@@ -17,7 +17,7 @@ from msgspec import structs
 
 from splitbrain import catalog
 from splitbrain.core.effects import Effect
-from splitbrain.core.fault import After, At, Fault, Same, Schedule, When, reference_of
+from splitbrain.core.fault import After, Fault, Same, Schedule, When, reference_of
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.observed import observed_in
 from splitbrain.core.run import Plan, RunResult
@@ -34,7 +34,7 @@ from splitbrain.core.scenario import (
     Step,
 )
 from splitbrain.core.value import Value
-from splitbrain.shrinking.plan_edits import with_faults, with_fixed_targets
+from splitbrain.shrinking.plan_edits import at_fixed_time, with_faults, with_fixed_targets
 
 LEAD_S = 2.0
 """The load before a fault, so that there is data to lose."""
@@ -293,7 +293,8 @@ class _OfSchedule(Excerpts):
             if not _can_wait(fault, candidate):
                 if can_move:
                     skipped_s += max(0.0, begun_s - quiet_since_s - LEAD_S)
-                moved = structs.replace(moved, start=At(round(begun_s - skipped_s, 2)))
+                start_s = round(begun_s - skipped_s, 2)
+                moved = at_fixed_time(moved, start_s, self.lives[fault.id].nodes)
             quiet_since_s = max(quiet_since_s, healed_s)
             if candidate.only_kills and fault.kind in KILLS:
                 moved = structs.replace(moved, kind=KILLS[fault.kind], duration_s=0.0)

@@ -16,6 +16,7 @@ from splitbrain import catalog
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import At, Fault, Schedule, reference_of
 from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.fault_targets import is_matched
 from splitbrain.core.run import Plan, PlannedOperation
 
 ROOMS_S = (2.0, 1.0, 0.5)
@@ -68,13 +69,20 @@ def at_recorded_times(schedule: Schedule, evidence: Evidence) -> Schedule:
     main_ns = evidence.phase_start_ns("main")
     if main_ns is None:
         return schedule
-    starts = {
-        life.id: At((life.begun_ns - main_ns) / 1e9)
+    begun = {
+        life.id: ((life.begun_ns - main_ns) / 1e9, life.nodes)
         for life in fault_lives(evidence.faults)
         if life.begun_ns is not None
     }
-    injected = (fault for fault in schedule if fault.id in starts)
-    return Schedule(tuple(structs.replace(fault, start=starts[fault.id]) for fault in injected))
+    injected = (fault for fault in schedule if fault.id in begun)
+    return Schedule(tuple(at_fixed_time(fault, *begun[fault.id]) for fault in injected))
+
+
+def at_fixed_time(fault: Fault, start_s: float, hit: Iterable[str]) -> Fault:
+    """Return a fault that waits for nothing. hit: its nodes, in case its condition chose them."""
+    if is_matched(fault.target):
+        fault = structs.replace(fault, target=[*hit])
+    return structs.replace(fault, start=At(start_s))
 
 
 def with_round_times(fault: Fault) -> Iterator[Fault]:

@@ -34,6 +34,9 @@ class Watch(Protocol):
     def look(self) -> bool:
         """Read what is new, and return whether the condition holds by now."""
 
+    def matched(self) -> str | None:
+        """Return the node whose line has made the condition true, if there is one."""
+
 
 @dataclass(slots=True)
 class FileWatch(Generic[F]):
@@ -52,6 +55,11 @@ class FileWatch(Generic[F]):
     seen: int = 0
     new: set[F] = field(default_factory=set)
     """Files whose length at the start of the watch is not known yet."""
+    node_of: Callable[[F], str] = str
+    _matched: str | None = None
+
+    def matched(self) -> str | None:
+        return self._matched
 
     def skip(self) -> None:
         self.new = set(self.files)
@@ -64,8 +72,10 @@ class FileWatch(Generic[F]):
             *lines, self.rest[file] = (self.rest.get(file, b"") + data).split(b"\n")
             for line in lines:
                 record = record_of(line)
-                if record is not None:
-                    self.seen += self.condition.holds_for(record)
+                if record is not None and self.condition.holds_for(record):
+                    self.seen += 1
+                    if self.seen == self.condition.count:
+                        self._matched = self.node_of(file)
         return self.seen >= self.condition.count
 
     def _skip(self, file: F) -> None:
@@ -103,6 +113,9 @@ class BackgroundWatch:
     watch: Watch
     _found: Future[bool] | None = None
 
+    def matched(self) -> str | None:
+        return self.watch.matched()
+
     def look(self) -> bool:
         """Return whether the condition held at the last look, and start another look."""
         if self._found is not None and not self._found.done():
@@ -121,6 +134,9 @@ class JournalWatch:
     source: JournalSource
     offset: int = 0
     seen: int = 0
+
+    def matched(self) -> str | None:
+        return None
 
     def skip(self) -> None:
         _, self.offset = self.source(self.offset)
@@ -164,7 +180,7 @@ def watch_for(
         done = cluster.host(node).run(("stat", "-c", "%s", path), check=False)
         return int(done.stdout) if done.exit_status == 0 else 0
 
-    watch = FileWatch(condition, files, read)
+    watch = FileWatch(condition, files, read, node_of=lambda file: file[0])
     is_real = not cluster.cluster_kind.is_simulated
     if is_real:
         watch.size, watch.width = size, WIDTH

@@ -64,6 +64,7 @@ from splitbrain.core.fault import (
     When,
     reference_of,
 )
+from splitbrain.core.fault_targets import is_matched
 from splitbrain.core.journal import FaultEvent, FaultState, Note
 from splitbrain.core.nemesis import LAYERED, Nemesis, resolved_by
 from splitbrain.core.plugin import Rules
@@ -479,6 +480,7 @@ class ActiveSchedule:
         # Asking takes time, in which the moment that a director has waited for would pass.
         if not entry.is_directed or (reference is None and entry.fault.target != "all"):
             self._leading = self._primaries()
+        watch = entry.watch if is_matched(entry.fault.target) else None
         view = ClusterView(
             nodes=self.testbed.nodes,
             primaries=self._leading,
@@ -486,6 +488,7 @@ class ActiveSchedule:
             victims={other.fault.id: other.nodes for other in self._entries if other.nodes},
             roles=self.testbed.roles,
             daemons=self.testbed.daemon_names,
+            matched=watch.matched() if watch else None,
         )
         try:
             return resolved_by(self.nemeses[entry.fault.kind], entry.fault, view)

@@ -21,6 +21,7 @@ from splitbrain.core.fault import (
     Start,
     When,
 )
+from splitbrain.core.fault_targets import is_matched
 from splitbrain.core.host import Topology
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.nemesis import Nemesis, resolved_by
@@ -57,6 +58,7 @@ def require_faults(
         nemesis = nemeses[fault.kind]
         with plugin_code(f"the fault {fault.id!r}"), naming_fault(fault):
             _require_start(fault.start, system, nodes)
+            _require_matching(fault)
             if nemesis.params is not None:
                 _require_params(
                     nemesis.params, fault, {name for at in daemons.values() for name in at}
@@ -107,6 +109,12 @@ def _require_supported(nemesis: Nemesis, fault: Fault, system: System, cluster: 
     reason = nemesis.refused(fault, make_testbed(system, cluster))
     if reason is not None:
         raise UsageError(reason)
+
+
+def _require_matching(fault: Fault) -> None:
+    watches_nodes = isinstance(fault.start, When) and fault.start.condition.source != "journal"
+    if is_matched(fault.target) and not watches_nodes:
+        raise UsageError('the target "matched" needs a start with "when", on a log or a trace')
 
 
 def _require_start(start: Start, system: System, nodes: Sequence[str]) -> None:
