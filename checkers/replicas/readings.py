@@ -1,4 +1,7 @@
-"""Convergence of a system with `read_replica`: replicas at the same position hold the same."""
+"""Convergence of a system with `read_replica`: replicas at the same position hold the same.
+
+One that stays behind is stuck if the run has watched it for long enough, and has marked it so.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,15 @@ from splitbrain.checkers.shared.phrases import listed
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.core.replica import NodeReadings, Reading, by_part, conflicts, differ, text_of
+from splitbrain.core.replica import (
+    NodeReadings,
+    Reading,
+    by_part,
+    conflicts,
+    differ,
+    numeric_positions,
+    text_of,
+)
 from splitbrain.core.value import Value, require_value
 from splitbrain.core.verdict import Verdict
 
@@ -46,7 +57,10 @@ def compare_readings(evidence: Evidence) -> Verdict | None:
                 findings.notes.append(f"no anomaly, since a fault damaged files: {text}")
             else:
                 findings.add("diverged-replicas", text, proof)
-        if not groups and differ(readings):
+        stuck = [node for node, reading in readings.items() if reading.stuck_s is not None]
+        for node in stuck:
+            findings.add("stuck-replica", *_describe_stuck(of, node, readings))
+        if not groups and not stuck and differ(readings):
             at = ", ".join(f"{node} at {text_of(it.position)}" for node, it in readings.items())
             where = "" if all(it.position is None for it in readings.values()) else f": {at}"
             findings.notes.append(f"the replicas{of} differ, but some may only lag{where}")
@@ -57,6 +71,17 @@ def compare_readings(evidence: Evidence) -> Verdict | None:
     return (
         replace(verdict, judges=bool(findings.anomalies) or not findings.notes) if nodes else None
     )
+
+
+def _describe_stuck(of: str, node: str, readings: Mapping[str, Reading]) -> tuple[str, list[Value]]:
+    """Return a sentence about a replica that stays behind, and all positions as evidence."""
+    own, positions = readings[node], numeric_positions(readings)
+    others = ", ".join(f"{other} at {at}" for other, at in positions.items() if other != node)
+    text = (
+        f"the replica{of} on {node} answers, but has stayed at position {own.position} for "
+        f"{own.stuck_s:g} s without any fault: {others}"
+    )
+    return text, [{"node": node, "positions": {**positions}}]
 
 
 def _describe(of: str, group: Mapping[str, Reading]) -> tuple[str, list[Value]]:

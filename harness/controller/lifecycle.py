@@ -705,9 +705,12 @@ class Lifecycle:
             now_s=self._now_s,
             wait=partial(self._timing.wait, self._control),
             stopped=lambda: self._cut_short() is not None,
+            faults=fault_lives(enumerate(self._scheduler.events if self._scheduler else ())),
+            has_down_daemon=self._has_down_daemon,
         )
         dumps = reader.dumps()
-        self._is_sound &= not reader.has_diverged  # the next run would be accused of it
+        if reader.has_diverged or reader.has_stuck:
+            self._is_sound = False  # the next run would be accused of it
         return dumps
 
     def _tear_down(self) -> None:

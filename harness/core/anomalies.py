@@ -136,6 +136,7 @@ ANOMALIES: Mapping[str, AnomalyKind] = {
     "diverged-replicas": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
     "missing-replica": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
     "undelivered-hint": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
+    "stuck-replica": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
     "false-conflict": AnomalyKind(UNRANKED),
     "duplicate-dot": AnomalyKind(UNRANKED),
     "counter-went-back": AnomalyKind(UNRANKED),

@@ -19,7 +19,8 @@ class Replica:
     """The values by key, or hashes of them; without whatever may differ between replicas."""
     position: Value = None
     """How far the node had applied its log before `content` was read: replicas at the same
-    position must be equal. None: all must be equal once the system has settled."""
+    position must be equal. None: all must be equal once the system has settled. If it is a
+    number, a replica with a smaller one and other content must catch up."""
     part: str = ""
     """The shard, partition or stream, if each has a position of its own."""
     details: Callable[[], Mapping[str, Value]] | None = None
@@ -41,6 +42,8 @@ class Reading(msgspec.Struct, frozen=True):
     is_confirmed: bool = False
     """Whether the node had the same content before it reported this position, so that the two
     belong together; without a position, whether it has also had the time to catch up."""
+    stuck_s: float | None = None
+    """The recovery bound, if it has stood still behind the others for so long without an excuse."""
 
 
 class NodeReadings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -64,6 +67,15 @@ def by_part(nodes: Mapping[str, NodeReadings]) -> Mapping[str, Mapping[str, Read
 def differ(readings: Mapping[str, Reading]) -> bool:
     """Return whether the nodes do not all hold the same, at whatever position."""
     return len({text_of(reading.content) for reading in readings.values()}) > 1
+
+
+def numeric_positions(readings: Mapping[str, Reading]) -> Mapping[str, float]:
+    """Return by node the positions that are numbers. Of others, nobody knows the order."""
+    return {
+        node: it.position
+        for node, it in readings.items()
+        if isinstance(it.position, int | float) and not isinstance(it.position, bool)
+    }
 
 
 def conflicts(

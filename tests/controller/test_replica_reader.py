@@ -8,9 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain import Evidence, Replica, Status
+from splitbrain import Evidence, Replica, Status, System
 from splitbrain.checkers.replicas.convergence import Convergence
 from splitbrain.controller.evidence.replica_reader import ReplicaReader
+from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.host import Topology
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 
@@ -18,7 +19,7 @@ TOPOLOGY = Topology(addresses=dict.fromkeys(("n1", "n2", "n3"), "127.0.0.1"))
 BOUND_S = 30.0
 
 
-def judged(read, *, settled=True, faults=()):
+def judged(read, *, settled=True, faults=(), members=None, is_down=False):
     """Read replicas in virtual time and judge them. read: gets the node and the time."""
     clock = SimpleNamespace(s=0.0, reads=0)
 
@@ -31,7 +32,9 @@ def judged(read, *, settled=True, faults=()):
         clock.s += s
 
     system = SimpleNamespace(
-        read_replica=read_replica, unsettled=lambda topology: None if settled else "no leader"
+        read_replica=read_replica,
+        unsettled=lambda topology: None if settled else "no leader",
+        members=System.members if members is None else lambda topology: members,
     )
     reader = ReplicaReader(
         system=system,
@@ -40,6 +43,8 @@ def judged(read, *, settled=True, faults=()):
         now_s=lambda: clock.s,
         wait=wait,
         stopped=lambda: False,
+        faults=fault_lives(enumerate(faults)),
+        has_down_daemon=lambda: is_down,
     )
     evidence = Evidence(
         dumps=json.loads(json.dumps(reader.dumps())),
@@ -47,7 +52,7 @@ def judged(read, *, settled=True, faults=()):
         faults=tuple(enumerate(faults)),
     )
     verdict = Convergence().check(evidence)
-    assert reader.has_diverged or not verdict.anomalies
+    assert reader.has_diverged or reader.has_stuck or not verdict.anomalies
     return verdict, clock
 
 
@@ -149,4 +154,76 @@ def test_the_verdict_on_replicas_at_rest_is_that_of_comparing_all_pairs(seed):
     }
     pairs = combinations([one for own in held.values() for one in own], 2)
     differs = any(a != b and replace(a, content=b.content) == b for a, b in pairs)
-    assert bool(judged(lambda node, _: held[node])[0].anomalies) == differs
+    names = {anomaly.name for anomaly in judged(lambda node, _: held[node])[0].anomalies}
+    assert ("diverged-replicas" in names) == differs
+
+
+def n2_at(position_at, written=int):
+    """Return a reader of replicas at position 1000, except that of n2 depends on the time."""
+
+    def read(node, now_s):
+        position = int(position_at(now_s)) if node == "n2" else 1000
+        return Replica({"k": position}, written(position))
+
+    return read
+
+
+def fault_on_n2(effect, last=FaultState.HEALED):
+    return [
+        FaultEvent(fault="f", kind="own", state=state, time_ns=0, effects={effect: ["n2"]})
+        for state in (FaultState.INJECTING, last)
+    ]
+
+
+STANDING = n2_at(lambda _: 4)
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"settled": False},
+        {"faults": fault_on_n2("ends-process")},
+        {"faults": fault_on_n2("changes-members"), "members": TOPOLOGY.nodes},
+    ],
+)
+def test_a_replica_that_stands_still_behind_the_others_is_stuck(given):
+    verdict, clock = judged(STANDING, **given)
+    (anomaly,) = verdict.anomalies
+    assert anomaly.name == "stuck-replica"
+    assert "n2 answers, but has stayed at position 4 for 30 s" in anomaly.explanation
+    assert BOUND_S < clock.s < BOUND_S + 2
+
+
+def test_a_replica_may_take_nearly_the_whole_bound_to_move():
+    assert judged(n2_at(lambda now_s: 4 if now_s < BOUND_S else 5))[0].valid
+
+
+NOT_STUCK = {
+    "slow": (n2_at(lambda now_s: now_s), {}),
+    "loads a snapshot": (lambda node, s: Replica({"k": s}, int(node[1])), {}),
+    "no order": (n2_at(lambda _: 4, str), {}),
+    "the same data": (
+        lambda node, _: [Replica({}, int(node[1])), Replica({node: 1}, node, "b")],
+        {},
+    ),
+    "removed": (STANDING, {"members": ("n1", "n3")}),
+    "members unknown": (STANDING, {"members": ()}),
+    "perhaps removed": (STANDING, {"faults": fault_on_n2("changes-members")}),
+    "damaged": (STANDING, {"faults": fault_on_n2("damages-files")}),
+    "wiped": (STANDING, {"faults": fault_on_n2("loses-all-data")}),
+    "not healed": (STANDING, {"faults": fault_on_n2("cuts-messages", FaultState.ACTIVE)}),
+    "a daemon is down": (STANDING, {"is_down": True}),
+}
+
+
+@pytest.mark.parametrize("case", NOT_STUCK)
+def test_other_replicas_that_lag_are_neither_accused_nor_waited_for(case):
+    read, given = NOT_STUCK[case]
+    verdict, clock = judged(read, **given)
+    assert not verdict.anomalies
+    assert clock.s < BOUND_S / 4
+
+
+def test_lag_in_a_run_of_an_earlier_release_stays_a_note():
+    dumps = {f"n{at}": {"replicas": {"": {"content": {"k": at}, "position": at}}} for at in (1, 2)}
+    assert Convergence().check(Evidence(dumps=dumps)).valid

@@ -2,18 +2,25 @@
 
 Usually one round of hashes is all. No system can report content and position in one step, so a
 difference counts only if each node had the same content before and after it gave its position.
+
+A replica that stands still behind the others is watched until it moves, or for the recovery bound.
+Then it is stuck. That needs a whole cluster: while a member is away, it may have nobody to follow.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 import msgspec
 
 from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.evidence.replica_lag import ReplicaLag
+from splitbrain.core.effects import Effect
+from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin import implemented
 from splitbrain.core.replica import NodeReadings, Reading, Replica, by_part, conflicts, differ
 from splitbrain.core.system import System
 from splitbrain.core.value import Value, require_value
@@ -21,7 +28,7 @@ from splitbrain.plugins.calls import call_plugin
 from splitbrain.plugins.tracebacks import client_error_text
 
 LAG_S = 2.0
-"""How long to wait for a replica that lags or does not answer; then it is left out."""
+"""How long to wait for a replica that is catching up or does not answer; then it is left out."""
 FIRST_PAUSE_S = 0.1
 CONFIRMING_PAUSE_S = 1.0
 
@@ -38,13 +45,17 @@ class ReplicaReader:
     wait: Callable[[float], object]
     stopped: Callable[[], bool]
     has_users_system: bool = False
+    faults: Sequence[FaultLife] = ()
+    has_down_daemon: Callable[[], bool] = lambda: False
     has_diverged: bool = False
+    has_stuck: bool = False
 
     def dumps(self) -> Mapping[str, Value]:
         """Return the last readings by node."""
         nodes = dict.fromkeys(self.topology.nodes, NodeReadings({}, "the run ended early"))
         began_s, pace = self.now_s(), self.topology.pace
         suspects: set[str] = set()
+        lag, first_s = ReplicaLag(), None
         while not self.stopped():
             waited_s = self.now_s() - began_s
             is_due = waited_s > self.bound_s and self._has_settled()
@@ -57,11 +68,49 @@ class ReplicaReader:
             suspects = (suspects | open_) & unequal.keys()
             is_complete = not unequal and not any(own.error for own in nodes.values())
             limit_s = self.bound_s if suspects else LAG_S * pace
-            if self.has_diverged or is_complete or waited_s > limit_s:
+            if self.has_diverged or is_complete:
                 break
-            self.wait((CONFIRMING_PAUSE_S if is_lasting else FIRST_PAUSE_S) * pace)
+            lag.note(self._bound_to_catch_up(nodes), self.now_s())
+            first_s = self.now_s() if first_s is None else first_s
+            stuck = lag.still_since(began_s + waited_s - self.bound_s)
+            self._mark_stuck(nodes, stuck)
+            is_late = waited_s > limit_s
+            if is_late and (stuck or not lag.still_since(first_s + LAG_S * pace)):
+                break
+            self.wait((CONFIRMING_PAUSE_S if is_lasting or is_late else FIRST_PAUSE_S) * pace)
         found: Mapping[str, Value] = msgspec.to_builtins(nodes)
         return found
+
+    def _bound_to_catch_up(self, nodes: Mapping[str, NodeReadings]) -> Mapping[str, NodeReadings]:
+        """Return the readings of the nodes that have no reason to stay behind."""
+        is_harmed = any(
+            not it.is_healed or Effect.DAMAGES_FILES in it.effects for it in self.faults
+        )
+        if is_harmed or self.has_down_daemon():
+            return {}
+        members = {node: nodes[node] for node in self._members() if node in nodes}
+        if any(own.error for own in members.values()):
+            return {}
+        wiped = {node for life in self.faults for node in life.hit(Effect.LOSES_ALL_DATA)}
+        return {node: own for node, own in members.items() if node not in wiped}
+
+    def _members(self) -> Collection[str]:
+        """Return the nodes that certainly are members."""
+        if implemented(self.system.members):
+            try:
+                return self.system.members(self.topology)
+            except Exception:  # noqa: BLE001 - as for `read_replica`
+                return ()
+        changed = {node for life in self.faults for node in life.hit(Effect.CHANGES_MEMBERS)}
+        return [node for node in self.topology.nodes if node not in changed]
+
+    def _mark_stuck(
+        self, nodes: Mapping[str, NodeReadings], stuck: Sequence[tuple[str, str]]
+    ) -> None:
+        self.has_stuck = bool(stuck)
+        for node, part in stuck:
+            replicas = nodes[node].replicas
+            replicas[part] = msgspec.structs.replace(replicas[part], stuck_s=self.bound_s)
 
     def _has_settled(self) -> bool:
         return self.system.unsettled(self.topology) is None

@@ -24,7 +24,8 @@ def stored_messages(host: Host, data: str) -> Replica:
     names = host.run(["sh", "-c", _BLOCKS, "blocks", folder]).stdout.decode().split()
     messages = messages_of(host.run(["cat", f"{folder}/{name}"]).stdout for name in names)
     content = {f"message {number}": text for number, text in messages.items()}
-    return hashed(content, max(messages, default=0), "the messages")
+    # Not a number: the files may lag behind what the server has applied.
+    return hashed(content, f"message {max(messages, default=0)}", "the messages")
 
 
 def messages_of(blocks: Iterable[bytes]) -> Mapping[int, str]:

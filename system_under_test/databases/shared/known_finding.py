@@ -50,7 +50,12 @@ LOST_OR_STALE = (
 )
 """What they observe when a system goes on from an earlier state. That invents no value, commits
 nothing that was aborted, and splits no transaction."""
-UNSYNCED = (*LOST_OR_STALE, "recovery: total-loss", "convergence: diverged-replicas")
+UNSYNCED = (
+    *LOST_OR_STALE,
+    "recovery: total-loss",
+    "convergence: diverged-replicas",
+    "convergence: stuck-replica",
+)
 """The same if that state is what each node had synced."""
 STAYS_DOWN = ("logs: crash-in-log", "recovery: no-recovery", "recovery: daemon-down")
 

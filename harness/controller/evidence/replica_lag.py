@@ -1,0 +1,59 @@
+"""Tells from successive readings which replicas are catching up, and which stand still.
+
+The problem: positions may differ for good reasons. Heartbeats and reads can add entries to the log
+of an idle system, so that some replica is always a little behind, and not all positions have an
+order.
+
+The method: only numbers are compared. The goal is the furthest position of the first reading, so a
+working replica reaches it. And a replica that holds the same data as the furthest is not behind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from splitbrain.core.replica import NodeReadings, Reading, by_part, numeric_positions
+
+
+class Behind(NamedTuple):
+    """A replica that lags, and since when it has not changed."""
+
+    position: object
+    content: Mapping[str, object]
+    since_s: float
+
+
+@dataclass(slots=True)
+class ReplicaLag:
+    """Follows the replicas while nothing is written."""
+
+    behind: Mapping[tuple[str, str], Behind] = field(default_factory=dict)
+    """By node and part."""
+    _goals: dict[str, float] = field(default_factory=dict)
+
+    def note(self, nodes: Mapping[str, NodeReadings], now_s: float) -> None:
+        """Take note of a reading of all nodes, which has just ended."""
+        behind = {}
+        for part, readings in by_part(nodes).items():
+            for node in self._lagging(part, readings):
+                state = readings[node].position, readings[node].content
+                before = self.behind.get((node, part))
+                behind[node, part] = (
+                    before if before and before[:2] == state else Behind(*state, now_s)
+                )
+        self.behind = behind
+
+    def still_since(self, moment_s: float) -> list[tuple[str, str]]:
+        """Return node and part of the replicas that lag, and have not changed since then."""
+        return [replica for replica, state in self.behind.items() if state.since_s <= moment_s]
+
+    def _lagging(self, part: str, readings: Mapping[str, Reading]) -> Iterator[str]:
+        if len(positions := numeric_positions(readings)) < 2:
+            return
+        furthest = max(positions, key=positions.__getitem__)
+        goal = min(positions[furthest], self._goals.setdefault(part, positions[furthest]))
+        for node, position in positions.items():
+            if position < goal and readings[node].content != readings[furthest].content:
+                yield node
