@@ -419,6 +419,7 @@ class Lifecycle:
             enter=self._phase,
             record=self._record_fact,
             before_writes=self._compare_replicas,
+            replicas=self._replica_reader(),
         ).perform()
 
     def _record_fact(self, name: str, value: Value) -> None:
@@ -696,8 +697,8 @@ class Lifecycle:
             has_texts=self._experiment.vocabulary.has_texts,
         ).collect()
 
-    def _read_replicas(self) -> Mapping[str, Value]:
-        reader = ReplicaReader(
+    def _replica_reader(self) -> ReplicaReader:
+        return ReplicaReader(
             has_users_system=is_users(self._system),
             system=self._system,
             topology=self._cluster.topology,
@@ -708,6 +709,9 @@ class Lifecycle:
             faults=fault_lives(enumerate(self._scheduler.events if self._scheduler else ())),
             has_down_daemon=self._has_down_daemon,
         )
+
+    def _read_replicas(self) -> Mapping[str, Value]:
+        reader = self._replica_reader()
         dumps = reader.dumps()
         if reader.has_diverged or reader.has_stuck:
             self._is_sound = False  # the next run would be accused of it

@@ -10,10 +10,12 @@ import pytest
 
 from splitbrain import Evidence, Replica, Status, System
 from splitbrain.checkers.replicas.convergence import Convergence
+from splitbrain.controller.evidence.replica_lag import ReplicaLag
 from splitbrain.controller.evidence.replica_reader import ReplicaReader
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.host import Topology
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
+from splitbrain.core.replica import NodeReadings, Reading
 
 TOPOLOGY = Topology(addresses=dict.fromkeys(("n1", "n2", "n3"), "127.0.0.1"))
 BOUND_S = 30.0
@@ -227,3 +229,14 @@ def test_other_replicas_that_lag_are_neither_accused_nor_waited_for(case):
 def test_lag_in_a_run_of_an_earlier_release_stays_a_note():
     dumps = {f"n{at}": {"replicas": {"": {"content": {"k": at}, "position": at}}} for at in (1, 2)}
     assert Convergence().check(Evidence(dumps=dumps)).valid
+
+
+@pytest.mark.parametrize(
+    "positions", [[(1, 2), (2, 3), (3, 4), (4, 5)], [(1, 9), (2, 9), (1, 9), (2, 9)]]
+)
+def test_following_heartbeats_or_starting_over_is_no_catching_up(positions):
+    lag = ReplicaLag()
+    for now_s, pair in enumerate(positions):
+        readings = (NodeReadings({"": Reading({"k": at}, at)}) for at in pair)
+        lag.note(dict(zip(("n1", "n2"), readings, strict=True)), now_s)
+    assert lag.advanced_s == 1

@@ -140,3 +140,19 @@ def test_final_reads_that_all_fail_long_after_healing_get_their_own_bound(for_s,
     assert (names(run), run.valid) == (found, not found)
     stats = run.verdicts["stats"].stats
     assert found or stats["final"]["ok"] >= stats["keys_written"] * 2  # each key at both nodes
+
+
+@pytest.mark.parametrize(
+    ("replica", "for_s", "expected"),
+    [
+        ("catching-up", 2.5 * BOUND_S, set()),
+        ("level", 2.5 * BOUND_S, {"lost-element"}),
+        ("level", BOUND_S - 0.5, set()),
+        ("stuck", 2.5 * BOUND_S, {"lost-element", "stuck-replica"}),
+    ],
+)
+def test_missing_data_gets_more_time_while_a_replica_catches_up(replica, for_s, expected):
+    options = {"illness": "amnesia", "for_s": for_s, "replica": replica}
+    plan = sickly_plan(workload="set", options=options)
+    run = simulate(replace(plan, system=plan.system.replace("SicklyStore", "ReplicatedStore")))
+    assert names(run) - {"stale-read"} == expected

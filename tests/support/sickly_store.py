@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from splitbrain.core.client import Answer, Fail, Info, Ok, Request
 from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.replica import Replica
 from splitbrain.core.run import Plan
 from splitbrain.core.simulated import Booted, OnlySimulated, RequestedBytes, Step
 
@@ -102,6 +103,23 @@ class SicklyStore(OnlySimulated):
 
     def ask_by(self, ask):
         pass
+
+
+class ReplicatedStore(SicklyStore):
+    """While it is ill, n1 reports that it is `catching-up`, `stuck`, or `level` with the others."""
+
+    def __init__(self, *, illness="none", for_s=0.0, replica="level"):
+        super().__init__(illness=illness, for_s=for_s)
+        self.replica, self.now_ns = replica, 0
+
+    def perform(self, now_ns, **request):
+        self.now_ns = now_ns
+        return super().perform(now_ns, **request)
+
+    def read_replica(self, topology, node):
+        left_ns = max(0, self.ill_until_ns - self.now_ns) if node == "n1" else 0
+        lag = {"catching-up": left_ns, "stuck": min(left_ns, 1), "level": 0}[self.replica]
+        return Replica({"lag": int(lag)}, 10**15 - int(lag))
 
 
 class _Node:

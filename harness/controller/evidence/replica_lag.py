@@ -10,6 +10,7 @@ working replica reaches it. And a replica that holds the same data as the furthe
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -31,12 +32,20 @@ class ReplicaLag:
 
     behind: Mapping[tuple[str, str], Behind] = field(default_factory=dict)
     """By node and part."""
+    advanced_s: float = -math.inf
+    """When a replica that lagged was last seen at a further position than ever before."""
     _goals: dict[str, float] = field(default_factory=dict)
+    _reached: dict[tuple[str, str], float] = field(default_factory=dict)
 
     def note(self, nodes: Mapping[str, NodeReadings], now_s: float) -> None:
         """Take note of a reading of all nodes, which has just ended."""
         behind = {}
         for part, readings in by_part(nodes).items():
+            for node, position in numeric_positions(readings).items():
+                if position > self._reached.get((node, part), -math.inf):
+                    self._reached[node, part] = position
+                    if (node, part) in self.behind:
+                        self.advanced_s = now_s
             for node in self._lagging(part, readings):
                 state = readings[node].position, readings[node].content
                 before = self.behind.get((node, part))

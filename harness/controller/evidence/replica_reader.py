@@ -10,7 +10,7 @@ Then it is stuck. That needs a whole cluster: while a member is away, it may hav
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 import msgspec
@@ -49,6 +49,16 @@ class ReplicaReader:
     has_down_daemon: Callable[[], bool] = lambda: False
     has_diverged: bool = False
     has_stuck: bool = False
+    _catching_up: ReplicaLag = field(default_factory=ReplicaLag)
+
+    def advanced_s(self) -> float:
+        """Read each node once; return when such a call last saw a lagging replica advance."""
+        nodes = {
+            node: self._read(node, NodeReadings({}), set(), is_due=False)
+            for node in self.topology.nodes
+        }
+        self._catching_up.note(nodes, self.now_s())
+        return self._catching_up.advanced_s
 
     def dumps(self) -> Mapping[str, Value]:
         """Return the last readings by node."""

@@ -16,6 +16,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from splitbrain.controller.evidence.replica_reader import ReplicaReader
 from splitbrain.controller.experiment import MissingData
 from splitbrain.controller.final.prober import Prober
 from splitbrain.controller.final.settler import DOWN_PATIENCE_S, DRAINING_BOUNDS, POLL_S, Settler
@@ -31,6 +32,7 @@ from splitbrain.core.evidence import (
 )
 from splitbrain.core.generator import Generator
 from splitbrain.core.plugin import implemented
+from splitbrain.core.system import compares_replicas
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.workload import Load
 from splitbrain.generators.replay import replay
@@ -79,6 +81,7 @@ class FinalPhase:
     record: Callable[[str, Value], None]
     """Stores a fact."""
     before_writes: Callable[[], None]
+    replicas: ReplicaReader
     _is_retrying: bool = False
     _is_sound: bool = True
     _has_lost_key: bool = False
@@ -206,12 +209,23 @@ class FinalPhase:
                 min(self._fewest, missing.anomalies),
             )
             changed_s = self._read_s if has_shrunk else last_change_ns(service) / NS
+            changed_s = max(changed_s, self._caught_up_s())
             self._data_due_s = max(self._data_due_s, changed_s + self._bound_s)
         is_in_time = self._read_s < self._data_due_s
         if is_in_time and self._read_s > self._deadline_s + DRAINING_BOUNDS * self._bound_s:
-            self.record(DRAINING, "the final reads were still changing")
+            self.record(DRAINING, "the final reads or the replicas were still changing")
             return False
         return is_in_time
+
+    def _caught_up_s(self) -> float:
+        """Return when replicas were last seen catching up, if the system does not say so itself.
+
+        That only adds time. Equal positions do not prove that missing data will not come back.
+        """
+        system, topology = self._experiment.system, self._experiment.cluster.topology
+        if self._reports_settling() or not compares_replicas(system, topology):
+            return -math.inf
+        return self.replicas.advanced_s()
 
     def _reports_settling(self) -> bool:
         return reports_settling(self._experiment.system)
