@@ -4,7 +4,8 @@ A system that stays down after a partition is as broken as one that returns wron
 "nothing succeeded" proves it only if healing is certain, operations were still tried, and the time
 limit has passed. This module judges the system as a whole. If that serves, `service/checklist.py`
 has what is left: its kinds of operation, its nodes and its keys. One outage shows in several of
-these ways, so only the first that proves it is reported.
+these ways, so only the first that proves it is reported. `failover.py` judges the times
+during faults.
 
 Operations count as tried if at least three that began after the time limit failed, or if they were
 tried throughout it. A run without faults is measured from the start of its load. If nothing ever
@@ -20,6 +21,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from splitbrain.checkers.every_run.down_daemons import judge_daemons
+from splitbrain.checkers.every_run.failover import judge_failovers
 from splitbrain.checkers.every_run.outages import NO_RECOVERY, judge_items, judge_time
 from splitbrain.checkers.every_run.refusals import prompt_refusals
 from splitbrain.checkers.every_run.stats import most_frequent_error
@@ -74,6 +76,8 @@ class Recovery(HistoryChecker):
         if not any(part.anomalies for part in parts):
             parts += judge_items(service, [it for it in items if it.outage.node is not None])
             parts += judge_time(service)
+        if not any(part.anomalies for part in parts):
+            parts += judge_failovers(service)
         return _together(parts)
 
 

@@ -73,6 +73,7 @@ from splitbrain.core.meanings import Meanings
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.observed import OBSERVED
 from splitbrain.core.plugin import Rules, implemented
+from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.scenario import PLAYED, Played
 from splitbrain.core.schedule_validation import without_kinds
@@ -526,10 +527,12 @@ class Lifecycle:
         """Return the pacer with its player; None if the faults and the load have fixed times."""
         overtime = self._experiment.overtime
         groups = needed_groups(self._cluster.topology.client_nodes, self._experiment.roles)
+        is_judged = self._experiment.own_clients is None
         pacer = Pacer(
             service=ServiceWatch(
                 self._run.follow_journal(),
                 groups=groups,
+                quorum=Quorum.of(self._experiment.facts if is_judged else {}),
                 meanings=Meanings.of(self._experiment.facts),
             ),
             time_limit_s=load.time_limit_s,
@@ -550,7 +553,7 @@ class Lifecycle:
             concurrency=load.concurrency,
             succeeded=lambda: self._counts()["ok"],
         )
-        awaits = self._plan.awaits_recovery and self._experiment.own_clients is None
+        awaits = self._plan.awaits_recovery and is_judged
         pacer.follow(player, awaits_kinds=awaits, awaits_stalled_kind=not self._plan.retries)
         return pacer
 

@@ -201,6 +201,7 @@ ANOMALIES: Mapping[str, AnomalyKind] = {
     "failed-assertion": AnomalyKind(UNRANKED),
     "failed-command": AnomalyKind(UNRANKED),
     "no-recovery": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
+    "no-failover": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
     "daemon-down": AnomalyKind(UNRANKED, is_outage=True),
     "no-leader": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
     "unavailable-key": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),

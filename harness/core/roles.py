@@ -44,6 +44,8 @@ class Role(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether the system's `primaries` and `members` are among its nodes."""
     nodes: tuple[str, ...] = ()
     """The names of its nodes, which the run fills in."""
+    tolerates: int | str | None = None
+    """How many of its nodes may fail while the system serves on: "minority", or a number."""
 
 
 Roles: TypeAlias = Mapping[str, Role]

@@ -214,7 +214,9 @@ class Rule(Enum):
         Stage.CHECKER,
         Action.WARN,
         "An operation was only refused at the end, as for an item that is sold out. Or the run "
-        "could not retry it, or had no time to read some of the keys.",
+        "could not retry it, or had no time to read some of the keys. Or the healthy nodes did not "
+        "serve during a fault, but the system does not declare `tolerates`, or the run could not "
+        "prove it.",
     )
     DOWN_DAEMON = Row(Stage.CHECKER, Action.DOUBT, "A daemon stays down, and may not be to blame.")
 

@@ -76,7 +76,8 @@ class Plan:
     """
     retries: bool = True
     """Whether the final phase retries what has not worked since healing, also writes. False in
-    stored plans from before that, whose load goes on instead while a kind of operation fails."""
+    stored plans from before that, whose load goes on instead while a kind of operation fails. Nor
+    do they test `tolerates`."""
     operation_timeout_s: float = 2.0
     """Time after which the outcome of an operation is unknown, on plain hardware."""
     plugin_timeout_s: float | None = None

@@ -50,6 +50,13 @@ class AwaitFailover(msgspec.Struct, frozen=True, tag="await-failover"):
     """Whether the leader cannot take part, so that service after an outage proves a failover."""
 
 
+class AwaitQuorum(msgspec.Struct, frozen=True, tag="await-quorum"):
+    """Wait until the healthy nodes serve, or the recovery bound has passed.
+
+    The scenario ends if the system's `tolerates` does not cover the active faults.
+    """
+
+
 class AwaitWrites(msgspec.Struct, frozen=True, tag="await-writes"):
     """Wait until so many more writes have succeeded, or the time is over."""
 
@@ -111,6 +118,7 @@ Step = (
     Inject
     | AwaitFault
     | AwaitFailover
+    | AwaitQuorum
     | AwaitWrites
     | AwaitRecovery
     | AwaitRejoin

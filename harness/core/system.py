@@ -213,6 +213,11 @@ class System(Plugin):
     failover_s: Annotated[float | None, PROMISE] = None
     """How long it needs to work again without a failed node; random faults last longer. Default: a
     sixth of `recovery_bound_s`."""
+    tolerates: Annotated[int | str | None, PROMISE] = None
+    """How many nodes may be down, paused or cut off: "minority", or a number. The others must then
+    serve within `recovery_bound_s`."""
+    tolerates_partial_partitions: Annotated[bool | None, PROMISE] = None
+    """Whether `tolerates` also holds if those nodes lose only some links, or one direction."""
     detection_bound_s: Annotated[float | None, PROMISE] = None
     """The time in which its nodes notice that another has crashed, for the checker `membership`."""
     availability: Annotated[float | None, _SHARE] = None
@@ -394,6 +399,12 @@ class System(Plugin):
     def survives_wipe(self, topology: Topology) -> bool:
         """Return whether a settled system loses nothing if one node comes back without data."""
         return False
+
+    def tolerates_for(
+        self, workload: str, params: Mapping[str, Value], topology: Topology
+    ) -> int | str | None:
+        """Return what replaces `tolerates` with this workload and these nodes, if anything."""
+        return None
 
     def survives_corruption(self, topology: Topology) -> bool:
         """Return whether clients see no wrong data if bits flip in the files of one follower."""

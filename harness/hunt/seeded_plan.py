@@ -14,7 +14,7 @@ from splitbrain import catalog
 from splitbrain.core.fault import DrawContext
 from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.run import DRAWINGS, LIMITS, Plan
+from splitbrain.core.run import DRAWINGS, FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.value import Value
 from splitbrain.runs.preparation.plan import nodes_of_roles, with_two_clients_per_node
 
@@ -25,6 +25,8 @@ _TIMES: Mapping[str, tuple[float, float]] = {
     "interval_s": (0.3, 1.0),
 }
 """The range of factors for the numbers of a plan."""
+_FAILOVER_EVERY = 9
+"""One in so many simulated runs tests `tolerates`. It is odd, to replace each drawing in turn."""
 _LEAST_NODES = 3
 """Smaller clusters keep their size: they have no majority to lose, and were chosen deliberately."""
 
@@ -59,6 +61,8 @@ def plan_of_seed(
     drawn["parameters"] = {**_drawn_parameters(base, rng.child("parameters")), **base.parameters}
     plan = replace(base, seed=seed, **{name: drawn[name] for name in drawn if name not in fixed})
     plan = replace(plan, node_count=nodes_of_roles(plan) or plan.node_count)
+    if (seed + 1) % _FAILOVER_EVERY == 0 and _may_await_failovers(plan, fixed):
+        plan = replace(plan, drawing=FOR_FAILOVER, overtime=True)
     return plan if "concurrency" in fixed else with_two_clients_per_node(plan)
 
 
@@ -66,6 +70,19 @@ def with_parameter(plan: Plan, name: str, value: Value) -> Plan:
     """Return a plan with this parameter, if its workload could draw it and it is not set."""
     values = catalog.workload(plan.workload).drawable_parameters.get(name, ())
     return replace(plan, parameters={name: value, **plan.parameters}) if value in values else plan
+
+
+def _may_await_failovers(plan: Plan, fixed: Collection[str]) -> bool:
+    """Faults with fixed times are too short to test `tolerates`. Real hosts have scenarios."""
+    is_free = plan.schedule is None and {"drawing", "interval_s"}.isdisjoint(fixed)
+    if not (is_free and catalog.cluster_kind(plan.cluster).is_simulated):
+        return False
+    kinds = catalog.expanded(plan.nemeses)[0]
+    if not (kinds and all(catalog.is_builtin("nemesis", kind) for kind in kinds)):
+        return False  # a user's nemesis may depend on its own times
+    system = catalog.system(plan.system, plan.options, seed=plan.seed)
+    declared = (system.facts.get("tolerates"), *(it.tolerates for it in system.roles.values()))
+    return any(declared) or bool(implemented(system.tolerates_for))
 
 
 def _most_nodes(plan: Plan) -> int:

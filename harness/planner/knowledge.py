@@ -18,6 +18,7 @@ from splitbrain.analysis.can_exist import CanExist, can_exist
 from splitbrain.controller.experiment import Experiment
 from splitbrain.core.effects import Effect
 from splitbrain.core.observed import FileOperation
+from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Plan
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
@@ -153,6 +154,13 @@ class Knowledge:
         if not replicated:
             return self.design_of(None).may_fail_over
         return any(self.design_of(role).may_fail_over for role in replicated)
+
+    def tolerant_roles(self) -> Sequence[str | None]:
+        """Return the roles that promise to serve without a node; None if there are no roles."""
+        quorum, roles = Quorum.of(self.usual.facts), self.usual.roles
+        if roles:
+            return [name for name, role in roles.items() if quorum.promises(role.nodes[:1])]
+        return [None] if quorum.promises(self.usual.cluster.topology.nodes[:1]) else []
 
     def times(self) -> Times:
         return times_of(self.usual.system, self.experience, may_fail_over=self.may_fail_over())

@@ -431,6 +431,7 @@ class Planner:
             # What a power cut loses would hide all else that a workload's first run shows.
             may_end_with_power_cut=self._turns.runs[plan.workload] > 1,
             survey_with=survey_with,
+            tolerant_roles=self._knowledge.tolerant_roles(),
             load_s=plan.time_limit_s,
             has_peers=self._has_peers,
             knows_files=bool(self.experience.observed.data_dirs or self.experience.kinds),

@@ -9,7 +9,8 @@ most urgent first:
 
 Slow links or short pauses of threads may lie under all of them, and a crash of all nodes may end
 the run. A run for races has those pauses alone at first, and then only situations in which a single
-thread is paused for long.
+thread is paused for long. If the system declares `tolerates`, some runs take each node away in turn
+before they end.
 """
 
 from __future__ import annotations
@@ -17,11 +18,12 @@ from __future__ import annotations
 import heapq
 import itertools
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
+from splitbrain.core.effects import Effect
 from splitbrain.core.fault import in_role
 from splitbrain.core.observed import FileOperation
 from splitbrain.core.randomness import Keyed
@@ -40,6 +42,7 @@ from splitbrain.planner.fault_kinds import (
     STRESS,
     THREAD_PAUSE,
     FaultKind,
+    of_role,
     plainest,
 )
 from splitbrain.planner.loads import RunLoad
@@ -60,6 +63,8 @@ SURELY_PLAYED = 3
 """A run has time for so many scenarios, if need be in overtime."""
 ALONE_SHARE = 0.6
 """For this part of a run for races, nothing but short pauses disturbs the load."""
+IN_TURN_SHARE, IN_TURN_ATTEMPTS = 0.25, 3
+"""The share of runs that take each node away in turn, once that has worked or missed so often."""
 LEAST_HEAD_START = 0.3
 """The least random part of a count. From 0, short hunts would often begin with light situations."""
 
@@ -85,6 +90,8 @@ class ScenarioChooser:
     """Whether a run has ended, and so has traced the daemons for their data directories."""
     survey_with: FaultKind | None = None
     """The kind that takes each of its nodes down in turn, if this run is to do that."""
+    tolerant_roles: Collection[str | None] = ()
+    """Those that promise to serve without one of their nodes; None is a system without roles."""
     situation_by_name: dict[str, Situation] = field(default_factory=dict)
     """Filled with the situations of the chosen scenarios."""
     _fault_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
@@ -118,6 +125,8 @@ class ScenarioChooser:
         if self._is_paused():
             scenarios = [*self._thread_pauses(), *scenarios]
         if not damages_files:
+            if all(scenario.when != "throughout" for scenario in scenarios):
+                scenarios += self._each_in_turn()
             scenarios += self._last_crash()
         return tuple(scenarios)
 
@@ -322,6 +331,27 @@ class ScenarioChooser:
             situation = Situation(kind.effect, ALL, State.THROUGHOUT, kind.role)
             writer = self._writer(situation, kind)
             yield writer.throughout(params, alone_s=alone_s if index == len(pausing) else 0.0)
+
+    def _each_in_turn(self) -> Iterator[Scenario]:
+        """Yield a late scenario that tests `tolerates` on what the other faults have left."""
+        kinds = [
+            kind
+            for role in self.tolerant_roles
+            for kind in plainest(of_role(self.kinds, role), *SILENCING)
+            if kind.is_built_in and len(kind.context.nodes) > 1
+            if kind.effects & {Effect.HOLDS_DOWN, Effect.CUTS_MESSAGES}
+        ]
+        if not kinds or self.survey_with is not None:
+            return
+        done, missed = (
+            sum(count for situation, count in counts.items() if situation.state is State.NEEDED)
+            for counts in (self.count_by_situation, self.misses)
+        )
+        rng = self.rng.child("in turn")
+        if (not done and missed < IN_TURN_ATTEMPTS) or rng.uniform(0, 1) < IN_TURN_SHARE:
+            kind = rng.choice(kinds, 1)
+            scenario = self._write(Situation(kind.effect, ONE, State.NEEDED, kind.role), kind)
+            yield structs.replace(scenario, when="last")
 
     def _last_crash(self) -> Iterator[Scenario]:
         if self.rng.child("last").uniform(0, 1) >= self.weights.last_crash_share:

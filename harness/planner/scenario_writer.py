@@ -22,6 +22,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import (
     AwaitFailover,
     AwaitFault,
+    AwaitQuorum,
     AwaitRecovery,
     AwaitRejoin,
     AwaitWrites,
@@ -152,6 +153,7 @@ class ScenarioWriter:
             State.REPEATED: self._repeated,
             State.OVERLAPPING: self._overlapping,
             State.SURVEY: self._survey,
+            State.NEEDED: self._needed,
             State.BESIDE: self._beside,
             State.ROLE_AWAY: self._role_away,
             State.ROLE_CUT: self._role_cut,
@@ -419,6 +421,16 @@ class ScenarioWriter:
             fault = self._inject(kind, kind.victims[0], [node], params={})
             self._steps.append(ProbeOutage(fault, bound_s))
             self._steps.append(Heal(fault, bound_s))
+
+    def _needed(self, kind: FaultKind, _who: str) -> None:
+        """A replica that only seems to take part shows once the quorum needs it."""
+        for node in self._rng().shuffled(kind.context.nodes):
+            fault = self._inject(kind, kind.victims[0], [node], params={})
+            self._steps.append(Sleep(SOME_REQUESTS[0]))  # each kind of operation is tried
+            self._steps.append(AwaitQuorum())
+            self._steps.append(Heal(fault, self.times.recovery_bound_s))
+            self._steps.append(AwaitWrites(SOME_WRITES, self.times.failover_limit_s))
+            self._steps.append(AwaitRecovery())
 
     def _beside(self, kind: FaultKind, who: str) -> None:
         """A node that was paused or down comes back while it still has the other fault."""

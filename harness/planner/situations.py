@@ -84,6 +84,8 @@ class State(StrEnum):
     """Crashes, pauses and network faults overlap."""
     THROUGHOUT = "throughout"
     SURVEY = "survey"
+    NEEDED = "needed"
+    """After the other faults of a run, each node is away in turn until the rest serves."""
     BESIDE = "beside"
     """The node already has another fault, such as a wrong clock."""
     ROLE_AWAY = "role-away"
@@ -110,6 +112,7 @@ WORDING = {
     State.OVERLAPPING: "among random faults",
     State.THROUGHOUT: "throughout",
     State.SURVEY: "each in turn",
+    State.NEEDED: "the rest must serve",
     State.BESIDE: "with {}",
     State.ROLE_AWAY: "{} is away",
     State.ROLE_CUT: "only from {}",

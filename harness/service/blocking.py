@@ -25,7 +25,7 @@ def blocked_groups(fault: FaultLife, groups: Sequence[frozenset[str]]) -> Sequen
     An example is an application's only database. One direction of a link is enough: a request
     needs both.
     """
-    stopped, cut = fault.hit(*BLOCKING), _cut_links(fault)
+    stopped, cut = fault.hit(*BLOCKING), {*map(frozenset, cut_directions(fault))}
 
     def is_cut_off(group: frozenset[str]) -> bool:
         return any(cut.issuperset(map(frozenset, product(group, other))) for other in groups)
@@ -33,14 +33,14 @@ def blocked_groups(fault: FaultLife, groups: Sequence[frozenset[str]]) -> Sequen
     return [group for group in groups if group <= stopped or is_cut_off(group)]
 
 
-def _cut_links(fault: FaultLife) -> set[frozenset[str]]:
-    """Return the pairs of nodes between which a partition drops packets."""
+def cut_directions(fault: FaultLife) -> set[tuple[str, str]]:
+    """Return each node of a partition with each peer whose packets it drops."""
     detail = fault.resolved.get("detail") if isinstance(fault.resolved, dict) else None
     grudge = detail.get("grudge") if isinstance(detail, dict) else None
     if not isinstance(grudge, dict) or Effect.CUTS_MESSAGES not in fault.effects:
         return set()
     return {
-        frozenset((node, str(peer)))
+        (node, str(peer))
         for node, peers in grudge.items()
         if isinstance(peers, list)
         for peer in peers

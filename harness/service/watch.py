@@ -6,13 +6,15 @@ the pacer can ask it many times a second. Both take from `kinds` what counts as 
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource
 from splitbrain.core.meanings import BUILT_IN_MEANINGS, Meanings
+from splitbrain.core.quorum import Quorum
+from splitbrain.service.absences import Absence, absences
 from splitbrain.service.blocking import blocked_groups
 from splitbrain.service.kinds import LEAST_FAILURES, is_awaited, outage_outcomes
 
@@ -37,6 +39,16 @@ class _KindState:
     """Whether one has ended without success."""
     chances: int = 0
     """How many did so although no fault was under way, and others had succeeded since the last."""
+
+
+@dataclass(slots=True)
+class _Stretch:
+    """The operations that began since the last step of a fault, by kind and node."""
+
+    since: int = 0
+    tried: Counter[tuple[str, str | None]] = field(default_factory=Counter)
+    answered: set[tuple[str, str | None]] = field(default_factory=set)
+    succeeded: set[tuple[str, str | None]] = field(default_factory=set)
 
 
 @dataclass(slots=True)
@@ -80,6 +92,7 @@ class ServiceWatch:
     groups: Sequence[frozenset[str]] = ()
     """The groups of nodes that the system needs."""
     meanings: Meanings = BUILT_IN_MEANINGS
+    quorum: Quorum = field(default_factory=Quorum)
     fault_steps: int = 0
     """How often a fault has begun, taken hold or been healed."""
     replies: int = 0
@@ -109,6 +122,10 @@ class ServiceWatch:
     _serving_since: int | None = None
     """The index of the first success since all faults were healed."""
     _events: dict[str, list[tuple[int, FaultEvent]]] = field(default_factory=dict)
+    _lives: dict[str, FaultLife] = field(default_factory=dict)
+    _stretch: _Stretch = field(default_factory=_Stretch)
+    _absence: tuple[int, Absence | None] = (0, None)
+    """The last result of `absence`, after the `fault_steps` for which it holds."""
 
     def restart(self) -> None:
         """Count `replies` and `writes` from now on."""
@@ -149,6 +166,26 @@ class ServiceWatch:
             for kind, state in self._kinds.items()
         )
 
+    def absence(self) -> Absence | None:
+        """Return which nodes are away now, if the system promises to serve without them."""
+        if self._absence[0] != self.fault_steps:
+            found = absences([*self._lives.values()], self.quorum)
+            current = next((it for it in found if it.goes_on and it.is_promised), None)
+            self._absence = self.fault_steps, current
+        return self._absence[1]
+
+    def rest_serves(self, absence: Absence) -> bool:
+        """Return whether a write has succeeded in the current absence, and no kind only fails."""
+        stretch = self._stretch
+        succeeded = {kind for kind, node in stretch.succeeded if node not in absence.isolated}
+        answered = {kind for kind, node in stretch.answered if node not in absence.isolated}
+        for kind, state in self._kinds.items():
+            tried = sum(stretch.tried[kind, node] for node in absence.rest)
+            is_due = is_awaited(self.meanings[kind], tried, marks_refusals=state.marks_refusals)
+            if state.has_worked and is_due and kind not in answered:
+                return False
+        return any(not (self.all_writes and self.meanings[it].only_reads) for it in succeeded)
+
     def writes_again_on(self, nodes: Collection[str]) -> bool:
         """Return whether each of the nodes that ever took a write has taken one since `restart`."""
         last = self._last_write_by_node
@@ -183,6 +220,7 @@ class ServiceWatch:
                 kind = self.meanings.kind(record.f, record.argument)
                 self._in_flight[self._index] = kind, record.node
                 self._kinds[kind].tried += 1
+                self._stretch.tried[kind, record.node] += 1
                 if self._sample.is_open and record.node not in self._sample.down:
                     self._sample.size += 1
                     self._sample.pending.add(self._index)
@@ -197,6 +235,11 @@ class ServiceWatch:
         has_failed = reply.outcome in outage_outcomes(
             self.meanings[kind], marks_refusals=state.marks_refusals
         )
+        if reply.invoke > self._stretch.since and not has_failed:
+            places = {(kind, node), (kind, reply.served_by or node)}
+            self._stretch.answered |= places
+            if reply.outcome == "ok":
+                self._stretch.succeeded |= places
         if reply.invoke in self._sample.pending:
             self._sample.pending.remove(reply.invoke)
             self._sample.failed += has_failed
@@ -237,8 +280,11 @@ class ServiceWatch:
     def _changed(self, event: FaultEvent) -> None:
         events = self._events.setdefault(event.fault, [])
         events.append((self._index, event))
+        (life,) = fault_lives(events)
+        self._lives[life.id] = life
         if event.state in _UNDER_WAY or event.fault in self._under_way:
             self.fault_steps += 1
+            self._stretch = _Stretch(self._index)
             self._serving_since = None
             if self.restarts_at_faults:
                 self._restart()
@@ -251,7 +297,6 @@ class ServiceWatch:
         elif event.state == FaultState.ACTIVE:
             self._active_since = self._active_since if self._active else self._index
             self._active.add(event.fault)
-            (life,) = fault_lives(events)
             blocked = blocked_groups(life, self.groups)
             self._has_spared_sole_nodes |= all(len(group) > 1 for group in blocked)
         else:

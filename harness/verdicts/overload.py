@@ -71,6 +71,11 @@ def _explained(rule: Rule, verdict: Verdict, evidence: Evidence, began_ns: int) 
     reads = [one.operations for one in verdict.anomalies if one.name == "unavailable-key"]
     if any(was_starved(last[-1].start_ns - round(bound_s * NS)) for last in reads if last):
         excused.add("unavailable-key")  # its bound may begin long after the last fault
+    for proof in (one.operations for one in verdict.anomalies if one.name == "no-failover"):
+        lost_s = starved_s(evidence, proof[0].start_ns, proof[-1].start_ns) if proof else 0.0
+        excused.discard("no-failover")  # the time after healing does not matter to it
+        if lost_s >= rule["share"] * bound_s:
+            excused.add("no-failover")
     if any(recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON)):
         excused.discard("no-recovery")  # a daemon that has exited is not just late
     if any(one.prompt_refusals for one in verdict.anomalies):

@@ -1,4 +1,4 @@
-"""Linearizability, causal consistency, quorums and power cuts, each with and without a bug.
+"""Linearizability, causal consistency, quorums, failover and power cuts, with and without a bug.
 
 A test that cannot fail proves nothing. So each case runs twice, with the same load and the same
 faults: the correct system must be valid, and a planted bug must be reported as its own anomaly.
@@ -112,6 +112,20 @@ def test_quorums(check, pace):
         parameters={"concurrent_keys": 10, "ops_per_key": 1500, "reads": 10, "writes": 1},
         seconds=7,
         rate=200,
+    )
+
+
+@with_and_without("unanimous-election")
+def test_failover(check, pace):
+    """Raft's leader is down for longer than the recovery bound, and the others must take over."""
+    check(
+        fault("leader-down", "kill", 2 * pace, 13 * pace, "leader"),
+        caught_as=("recovery", "no-failover"),
+        system="raft",
+        workload="register",
+        operation_timeout=0.5,
+        seconds=16,
+        rate=50,
     )
 
 

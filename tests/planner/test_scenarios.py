@@ -102,6 +102,7 @@ def test_each_state_has_the_steps_of_the_golden_file(tmp_path, with_roles):
     by_state = {
         State.THROUGHOUT: (Situation(PACKETS, ALL, State.THROUGHOUT), plain),
         State.SURVEY: (Situation(CRASH, ONE, State.SURVEY), plain),
+        State.NEEDED: (Situation(CRASH, ONE, State.NEEDED), plain),
         State.IDLE: (Situation(CRASH, ONE, State.IDLE), plain),
         State.AT_FILE: (
             Situation(CRASH, ONE, State.AT_FILE, other="write log"),

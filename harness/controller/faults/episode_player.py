@@ -127,6 +127,10 @@ class EpisodePlayer:
         if episode.is_required:
             self._awaited.add(faults[0].id)
         self._pacer.scheduler.add(Schedule(faults))
+        # Short faults are meant to end in the middle of a failover.
+        is_long = episode.is_required or (faults[0].duration_s or 0.0) >= self._failover_s
+        if is_long and self._pacer.service.quorum.limits:
+            self._pacer.scheduler.entry(faults[0].id).stays_while = self._pacer.awaits_failover
         yield from self._await_calm()
 
     def _await_calm(self) -> Waiting[None]:

@@ -7,7 +7,7 @@
     injecting  injecting  the nemesis says "not yet": tried again for `INJECT_PATIENCE_S`
     injecting  active     the nemesis has observed its effect
     injecting  missed     it failed or took too long; what may have worked is healed first
-    active     healing    its duration is over, or the run is
+    active     healing    its duration is over and nothing prolongs it, or the run is over
     missed     healing    healing that part failed; `is_missed` stays set
     healing    healing    its daemons are not ready again, or another fault is in the way: tried
                           again soon. Or healing failed: tried again after `HEAL_AGAIN_S`
@@ -123,6 +123,8 @@ class ScheduledFault:
     nodes: tuple[str, ...] = ()
     is_directed: bool = False
     """A `Director` decides when it is healed, and its duration is recorded then."""
+    stays_while: Callable[[], bool] | None = None
+    """Prolongs it beyond its duration."""
 
     def ended(self, now_s: float) -> Value:
         """Set the duration of a directed fault; return it as resolved, if that has changed it."""
@@ -356,6 +358,15 @@ class ActiveSchedule:
     def _heal_if_due(self, entry: ScheduledFault, now: float) -> None:
         if entry.state == FaultState.HEALING and entry.heal_at_s is None:  # it failed
             entry.heal_at_s = now + HEAL_AGAIN_S
+        is_due = entry.heal_at_s is not None and now >= entry.heal_at_s and not self._ended
+        if (
+            entry.state == FaultState.ACTIVE
+            and is_due
+            and entry.stays_while
+            and entry.stays_while()
+        ):
+            entry.fault = structs.replace(entry.fault, duration_s=None)
+            entry.is_directed, entry.heal_at_s = True, now + POLL_S
         if entry.state == FaultState.ACTIVE and hasattr(self.testbed.daemons, "why_over"):
             for node, why in self.testbed.daemons.why_over(entry.fault.id).items():
                 entry.heal_at_s = now

@@ -12,6 +12,9 @@ After the time limit, the interpreter asks `goes_on`, from its own thread. The l
 the player has something left to test. It also goes on, without faults, for a kind of operation to
 which the faults have left no time to succeed. Whether all kinds work again is for the final phase
 to prove.
+
+A player may keep a fault that the system declares to tolerate for as long as `awaits_failover`. The
+load goes on meanwhile.
 """
 
 from __future__ import annotations
@@ -73,6 +76,9 @@ class Pacer:
     _lack: str | None = None
     """The kind of operation that the end of the load would wait for, as a reason."""
     _last_fault_s: float = 0.0
+    _awaited_step: int | None = None
+    """The step of a fault after which the failover is awaited."""
+    _has_missed_failover: bool = False
 
     def follow(
         self, player: Player, *, awaits_kinds: bool = False, awaits_stalled_kind: bool = False
@@ -102,7 +108,9 @@ class Pacer:
     def goes_on(self, now_s: float) -> bool:
         """Return whether the load is to go on after its time limit."""
         reason = None
-        if not self._is_last_wait and self._may_go_on(now_s):
+        if self._awaited_step == self.service.fault_steps:
+            reason = "the system had not failed over yet"
+        elif not self._is_last_wait and self._may_go_on(now_s):
             reason = self._player.unfinished()
         reason = reason or self._not_recovered(now_s)
         if reason is None:
@@ -133,6 +141,23 @@ class Pacer:
         if self.has_outage and self.service.has_faults:
             yield from self._heal_and_wait(self.service.serves_all_kinds, is_futile)
         self._awaits_recovery = False
+
+    def awaits_failover(self) -> bool:
+        """Return whether the active faults are to stay; ask again until they are not.
+
+        They stay until the rest serves, or has failed for long enough to prove that it does not.
+        One such proof is enough for a run.
+        """
+        self.service.look()
+        absence, waits = self.service.absence(), False
+        if absence and not self._has_missed_failover and not self.service.rest_serves(absence):
+            from_ns = absence.counts_from_ns(round(self.recovery_bound_s * 1e9))
+            # Twice the usual margin, since each node has to fail after the bound.
+            proof_s = 2 * self.outage_proof_s - self.recovery_bound_s
+            waits = self.scheduler.now_ns() < from_ns + proof_s * 1e9
+            self._has_missed_failover = not waits
+        self._awaited_step = self.service.fault_steps if waits else None
+        return waits
 
     def _may_go_on(self, now_s: float) -> bool:
         # Healing gets as long as the proof of an outage, and may never succeed.

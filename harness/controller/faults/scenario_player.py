@@ -13,6 +13,7 @@ from splitbrain.core.journal import FaultState
 from splitbrain.core.scenario import (
     AwaitFailover,
     AwaitFault,
+    AwaitQuorum,
     AwaitRecovery,
     AwaitRejoin,
     AwaitWrites,
@@ -126,6 +127,8 @@ class ScenarioPlayer:
                 return entry.active_s is not None
             case AwaitWrites():
                 return (yield from self._await_writes(step))
+            case AwaitQuorum():
+                return (yield from self._await_quorum())
             case ProbeOutage():
                 yield from self._probe(step)
             case AwaitRecovery():
@@ -155,12 +158,20 @@ class ScenarioPlayer:
     def _probe(self, step: ProbeOutage) -> Waiting[None]:
         down, probe = self.pacer.scheduler.entry(step.fault).nodes, OutageProbe(self.pacer)
         self.played.service_without[down[0]] = yield from probe.measure(down, step.within_s)
+        yield from self._await_quorum()
+
+    def _await_quorum(self) -> Waiting[bool]:
+        """Keep faults that the system declares to tolerate; return whether there are such."""
+        while self.pacer.awaits_failover():
+            yield
+        return self.pacer.service.absence() is not None
 
     def _await_failover(self, step: AwaitFailover) -> Waiting[bool]:
         service, pace, began_s = self.pacer.service, self.pacer.pace, self.pacer.now_s()
         service.restart()
         if not (yield from self.pacer.until(lambda: service.writes > 0, step.within_s)):
             self.played.no_failovers += step.is_silenced
+            yield from self._await_quorum()
             return False
         while True:
             outage_s = service.outage_s / pace

@@ -61,7 +61,7 @@ FIGURES_FOR_ALL: Mapping[str, Sequence[str]] = {
     "delivery": ("published", "delivered"),
     "stream": ("published", "fetched"),
     "assertions": ("commands", "assertions"),
-    "recovery": ("recovery_s",),
+    "recovery": ("recovery_s", "slowest_failover_s"),
     "stats": (
         *("overlapping_operations", "availability_during_faults", "outage_s"),
         *("keys_written", "keys_read_back", "reads_of_writes_during_faults"),

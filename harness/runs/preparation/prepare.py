@@ -40,6 +40,7 @@ from splitbrain.core.meanings import declaration_facts
 from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implemented
+from splitbrain.core.quorum import QUORUM, Quorum, limits_of
 from splitbrain.core.roles import ROLES, assigned, named, split_aim
 from splitbrain.core.run import ALL_DRAWINGS, CATCH_UP, DRAWINGS, FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.simulated import (
@@ -181,7 +182,7 @@ def _prepared(plan: Plan) -> Prepared:
         *mounts_left_out(system, cluster).values(),
     )
     facts: dict[str, Value] = {} if level is None else {FACT: level.to_value()}
-    facts |= {**contention, **_plan_facts(plan, workload, cluster, values, added)}
+    facts |= {**contention, **_plan_facts(plan, system, workload, cluster, values, added=added)}
     if has_users_workload and isinstance(workload, NewKeys):
         facts[OLD_DATA] = True
     if unpromised is not None:
@@ -220,6 +221,15 @@ def _prepared(plan: Plan) -> Prepared:
     )
 
 
+def _quorum(plan: Plan, system: System, cluster: Cluster) -> Quorum:
+    topology, facts = cluster.topology, system.facts
+    own = system.tolerates_for(plan.workload, plan.parameters, topology)
+    return Quorum(
+        limits_of(facts.get("tolerates") if own is None else own, topology.nodes, topology.roles),
+        covers_partial_partitions=facts.get("tolerates_partial_partitions") is True,
+    )
+
+
 def _own_checkers(plan: Plan, workload: Workload, load: Load) -> Sequence[str]:
     """Return the names of the checkers that only the workload asks for."""
     names = {adapted(checker).name for checker in workload.checkers(load)}
@@ -234,9 +244,11 @@ def _missing_data(checkers: Sequence[Checker], evidence: Evidence) -> MissingDat
 
 def _plan_facts(
     plan: Plan,
+    system: System,
     workload: Workload,
     cluster: Cluster,
     values: sizes.ValueSettings | None,
+    *,
     added: Collection[str],
 ) -> Mapping[str, Value]:
     facts = {**declaration_facts(workload.vocabulary)}
@@ -248,6 +260,8 @@ def _plan_facts(
         facts["rate_hz"] = plan.rate_hz
     if plan.retries and plan.awaits_recovery and plan.operations is None:
         facts[RETRIES] = {"timeout_s": float(plan.operation_timeout_s)}
+    if plan.retries:
+        facts[QUORUM] = json.decode(json.encode(_quorum(plan, system, cluster)))
     if workload.final_read != Workload.final_read:
         facts[OWN_READ] = workload.final_read
     if cluster.topology.roles:

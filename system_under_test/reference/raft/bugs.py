@@ -161,6 +161,16 @@ _ELECTION_BUGS = (
         rate_hz=30.0,
     ),
     _bug(
+        "unanimous-election",
+        "a majority serves while the other nodes are down",
+        "a candidate waits for the votes of all nodes",
+        "recovery: no-failover",
+        # A leader is elected as soon as the old one is back, so the system recovers in time.
+        schedule(fault("leader-away", "kill", WORKING, 14.0, "leader")),
+        time_limit_s=20.0,
+        rate_hz=30.0,
+    ),
+    _bug(
         "votes-always-enough",
         "a term has at most one leader",
         "the first vote counts as a majority",

@@ -37,6 +37,8 @@ from splitbrain.system_under_test.reference.system import (
 
 REGISTERS = Vocabulary.of(*KEYED_STORE, DELETE)
 DATA_TYPES = (REGISTERS, SET, COUNTER, BANK, IDS, QUEUE, LOG, LOCKS, TRANSACTIONS)
+LONGEST_ELECTION_NS = 2_000_000_000
+"""With this timeout, the recovery bound has room for four split votes."""
 
 
 class RaftSystemOptions(SystemOptions, frozen=True, kw_only=True):
@@ -65,6 +67,7 @@ class RaftSystem(ReplicatedSystem[Options]):
     checkers: Sequence[str] = ("raft",)
     thresholds: Mapping[str, int] = {"snapshot_entries": 2}
     recovery_bound_s = 10.0
+    tolerates = "minority"
     consistency_levels = {"queue": "fifo-queue"}
     goals: Mapping[str, Value] = {
         "leader changed": {"match": {"event": "lead"}, "count": 2},
@@ -95,6 +98,14 @@ class RaftSystem(ReplicatedSystem[Options]):
         if not self.common_options.lease_reads:
             options["check_quorum"] = (False,)
         return options
+
+    def tolerates_for(
+        self, workload: str, params: Mapping[str, Value], topology: Topology
+    ) -> int | None:
+        """Promise nothing unless every node votes, and has time for several elections."""
+        timeouts = [it.election_ns for it in (self.common_options, *self.specific_options.values())]
+        all_campaign = all(it and it[1] <= LONGEST_ELECTION_NS for it in timeouts)
+        return None if all_campaign and self.own.voters is None else 0
 
     def configuration(self, node: str, topology: Topology) -> Mapping[str, Value]:
         """Return the content of a node's configuration file.

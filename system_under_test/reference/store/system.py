@@ -20,6 +20,8 @@ from splitbrain.system_under_test.reference.node_client import DUMP_TIMEOUT_S
 from splitbrain.system_under_test.reference.store.client import Sessions, StoreClient
 from splitbrain.system_under_test.reference.system import ReplicatedSystem, SystemOptions
 
+_QUORUM_WORKLOADS = ("register", "quorum-register", "cart", "deletions")
+
 
 class StoreSystemOptions(SystemOptions, frozen=True, kw_only=True):
     """Options that clients use."""
@@ -107,6 +109,22 @@ class StoreSystem(ReplicatedSystem[Options]):
             if workload == "cart":
                 options |= {"sloppy": (True,), "write_availability": ("any",), "r": (1,)}
         return options
+
+    def tolerates_for(self, workload: str, params: Mapping[str, Value], topology: Topology) -> int:
+        """Return how many replicas of a key neither R nor W needs, and at most a minority.
+
+        A causal session waits for what it has seen, which only the lost node may have. So there is
+        no promise for workloads that may use that level.
+        """
+        is_causal = Level.CAUSAL in (self.own.level, params.get("level"))
+        if is_causal or workload not in _QUORUM_WORKLOADS:
+            return 0
+        nodes = len(topology.nodes)
+        spare = min(
+            min(it.n, nodes) - max(it.read_quorum, it.write_quorum)
+            for it in (self.common_options, *self.specific_options.values())
+        )
+        return max(0, min(spare, (nodes - 1) // 2))
 
     def judged_by(self, workload: str, params: Mapping[str, Value]) -> Sequence[str]:
         """Return the checkers of versions, if the workload creates any.

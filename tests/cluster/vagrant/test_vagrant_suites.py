@@ -13,7 +13,11 @@ CASES = (
     "test_messages_and_members[membership]",
 )
 """A case takes minutes on emulated machines. All cases run on embedded hosts."""
-BUGS = ("test_linearizability[bug-stale-read]", "test_store_power_cut[bug-unsynced-ack]")
+BUGS = (
+    "test_linearizability[bug-stale-read]",
+    "test_store_power_cut[bug-unsynced-ack]",
+    "test_failover[bug-unanimous-election]",
+)
 
 
 def test_the_suites_pass(fleet, repository):

@@ -138,6 +138,9 @@ BUGS: Mapping[str, type[Policy]] = {
     "votes-never-enough": overriding(
         Policy, votes_suffice=lambda _, _votes, majority: majority <= 1
     ),
+    "unanimous-election": overriding(
+        Policy, votes_suffice=lambda _, votes, majority: votes >= 2 * majority - 1
+    ),
     # One vote besides the candidate's own.
     "votes-always-enough": overriding(Policy, votes_suffice=lambda _, votes, _majority: votes > 1),
     "half-majority": overriding(Policy, quorum_of=lambda _, count: max(1, count // 2)),

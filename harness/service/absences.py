@@ -1,0 +1,133 @@
+"""Finds the times in which some nodes were away, and the rest had to serve without them.
+
+The problem: faults overlap, take time to inject and to heal, and leave nodes behind that are not
+healthy. A system promises to fail over only if nothing else is wrong.
+
+The method: the run is cut at each step of a fault. A piece is an `Absence` if all faults in it have
+taken hold, and only hold nodes down or cut links. Even slow links rule it out. Nodes whose disks
+were harmed earlier count as lost too. After a change of members, or a fault with unknown effects,
+nobody knows what a quorum is, so nothing counts any more.
+
+The pacer and the checker both ask this module, so a run waits for what it is judged by.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise, product
+
+from splitbrain.core.effects import Effect
+from splitbrain.core.fault_history import FaultLife, nodes_hit
+from splitbrain.core.quorum import Quorum
+from splitbrain.service.blocking import cut_directions
+
+_OPEN = 2**63 - 1
+_HOLDING = frozenset({Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS, Effect.HOLDS_DOWN})
+_HARMING = (Effect.DAMAGES_FILES, Effect.LOSES_ALL_DATA, Effect.DENIES_WRITES)
+_OBSCURING = frozenset({Effect.CHANGES_MEMBERS, Effect.UNKNOWN})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Absence:
+    """A time with the same faults, which leave enough nodes healthy and connected."""
+
+    faults: tuple[str, ...]
+    from_ns: int
+    until_ns: int
+    away: frozenset[str]
+    isolated: frozenset[str]
+    """Those of `away` that run, and reach none of the rest. Their answers do not count."""
+    rest: frozenset[str]
+    is_promised: bool
+    healed_ns: int | None
+    """When the last earlier fault that hit one of the rest was healed."""
+
+    @property
+    def goes_on(self) -> bool:
+        return self.until_ns == _OPEN
+
+    def counts_from_ns(self, bound_ns: int) -> int:
+        """Return when the bound for the failover begins: after that for the rest's own recovery."""
+        if self.healed_ns is None:
+            return self.from_ns
+        return max(self.from_ns, self.healed_ns + bound_ns)
+
+
+def absences(lives: Sequence[FaultLife], quorum: Quorum) -> Iterator[Absence]:
+    """Yield the absences of a run in their order. The last one may still go on."""
+    ahead = [life for life in lives if life.begun_ns is not None and life.effects]
+    ahead.sort(key=lambda life: life.begun_ns or 0, reverse=True)
+    steps = {at for it in ahead for at in (it.begun_ns, it.proved_ns, it.healing_ns, it.healed_ns)}
+    current: list[FaultLife] = []
+    harmed: set[str] = set()
+    healed_ns: dict[str, int] = {}
+    for from_ns, until_ns in pairwise([*sorted(at for at in steps if at is not None), _OPEN]):
+        while ahead and ahead[-1].begun_ns == from_ns:
+            current.append(ahead.pop())
+        if any(_OBSCURING & life.effects.keys() for life in current):
+            return
+        for life in [life for life in current if life.healed_ns == from_ns]:
+            current.remove(life)
+            harmed |= life.hit(*_HARMING)
+            healed_ns |= dict.fromkeys(life.hit(*Effect), from_ns)
+        if not current or not all(_takes_out(life, from_ns) for life in current):
+            continue
+        for connected, isolated in _sides(current, quorum):
+            away, rest = quorum.nodes - connected, connected - harmed
+            if away and quorum.allows(away | harmed):
+                yield Absence(
+                    faults=tuple(life.id for life in current),
+                    from_ns=from_ns,
+                    until_ns=until_ns,
+                    away=away,
+                    isolated=isolated,
+                    rest=rest,
+                    is_promised=quorum.promises(away | harmed),
+                    healed_ns=max((healed_ns[it] for it in rest & {*healed_ns}), default=None),
+                )
+                break
+
+
+def _takes_out(life: FaultLife, at_ns: int) -> bool:
+    """Return whether a fault certainly holds whole nodes down or cuts links, and does no more."""
+    if life.proved_ns is None or life.is_bypassed:
+        return False
+    if not life.proved_ns <= at_ns < (life.healing_ns or _OPEN):
+        return False
+    if life.effects.keys() == {Effect.CUTS_MESSAGES}:
+        return bool(cut_directions(life))
+    match life.resolved:
+        case {"detail": {"daemon": str()}}:
+            return False  # its other daemons may go on saying that the node is well
+        case _:
+            is_held = life.hit(Effect.HOLDS_DOWN) == life.hit(*_HOLDING)
+            return is_held and life.effects.keys() <= _HOLDING
+
+
+def _sides(
+    faults: Sequence[FaultLife], quorum: Quorum
+) -> Sequence[tuple[frozenset[str], frozenset[str]]]:
+    """Return groups of running nodes that all reach each other, each with those that it has lost.
+
+    The largest comes first. Under a partial partition this greedy search may miss a group, which
+    only leaves the partition unjudged.
+    """
+    cut = {link for life in faults for link in cut_directions(life)}
+    if not quorum.nodes.issuperset(end for link in cut for end in link):
+        return ()  # clients are cut off
+    running = sorted(quorum.nodes - nodes_hit(faults, Effect.HOLDS_DOWN))
+
+    def links(node: str, group: set[str]) -> set[tuple[str, str]]:
+        return {*product([node], group), *product(group, [node])}
+
+    sides = []
+    for first in running:
+        group = {first}
+        for node in running:
+            if cut.isdisjoint(links(node, group)):
+                group.add(node)
+        isolated = {node for node in running if links(node, group) <= cut}
+        if quorum.covers_partial_partitions or group | isolated == {*running}:
+            sides.append((frozenset(group), frozenset(isolated)))
+    return sorted(sides, key=lambda side: -len(side[0]))

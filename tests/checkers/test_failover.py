@@ -1,0 +1,156 @@
+"""The rest must serve while a tolerated number of nodes is away, and only then."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from itertools import combinations, permutations
+
+import msgspec
+import pytest
+from timed_runs import NODES, fault, ns, op, timed_run
+
+from splitbrain.checkers.every_run.recovery import Recovery
+from splitbrain.core.errors import ContractError
+from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.quorum import QUORUM, Quorum, limits_of
+from splitbrain.core.roles import Role
+from splitbrain.verdicts import overload
+
+BOUND, BEGIN, END = 5, 20, 29
+KILL = fault("kill", BEGIN, END)
+KINDS = ("read", "write")
+
+
+def cut(links, from_s=BEGIN, until_s=END):
+    grudge = {node: [b for a, b in links if a == node] for node, _ in links}
+    resolved = {"nodes": ["n1"], "detail": {"grudge": grudge}}
+    return fault("partition", from_s, until_s, resolved=resolved)
+
+
+def around(node):
+    return [link for link in permutations(NODES, 2) if node in link]
+
+
+def stands_still(at, f, node):
+    return "fail" if BEGIN <= at < END else "ok"
+
+
+def run_of(faults=(KILL,), outcome=stands_still, tolerates="minority", *, partial=False, **fields):
+    """Each node is asked for each kind once a second, unless the outcome is None."""
+    asked = [(at + 0.5, f, node) for at in range(END + 3) for f in KINDS for node in NODES]
+    operations = [op(at, it, f=f, node=n) for at, f, n in asked if (it := outcome(at, f, n))]
+    quorum = msgspec.to_builtins(Quorum(limits_of(tolerates, NODES, {}), partial))
+    return timed_run(
+        operations, faults, facts={"recovery_bound_s": BOUND, QUORUM: quorum}, **fields
+    )
+
+
+def judged(*arguments, **named):
+    return Recovery().check(run_of(*arguments, **named))
+
+
+def test_the_specimen():
+    (anomaly,) = judged().anomalies
+    assert anomaly.name == "no-failover"
+    assert anomaly.explanation.startswith(
+        "no operation succeeded at n2, n3 for 8.5 s while only n1 was away (kill-20), which the "
+        "system declares that it tolerates; 36 were tried; the recovery bound is 5 s"
+    )
+    assert {it.node for it in anomaly.operations} <= {"n2", "n3"}
+
+
+def test_a_failover_is_timed_by_its_first_write():
+    verdict = judged(outcome=lambda at, f, _: "fail" if f == "write" and 20 < at < 23 else "ok")
+    assert (verdict.valid, verdict.warnings) == (True, ())
+    assert verdict.stats["failovers_s"] == {"kill-20": 3.501}
+
+
+@pytest.mark.parametrize(
+    ("case", "warning"),
+    [
+        ({"tolerates": None}, "declare `tolerates"),
+        ({"tolerates": 0}, None),
+        ({"faults": [KILL, fault("packets", 1, END, ["n2"])]}, None),
+        ({"faults": [KILL, fault("membership", 1, 2)]}, None),
+        ({"faults": [KILL, fault("wipe", 1, 2, ["n2"])]}, None),
+        ({"faults": [fault("restart", BEGIN, END)]}, None),
+        ({"faults": [KILL, cut([("n2", "clients")])]}, None),
+        ({"faults": [KILL, fault("kill", 17, 19, ["n2"])]}, "still have been recovering"),
+        ({"faults": [fault("kill", BEGIN, 25)]}, "too short"),
+        ({"outcome": lambda *it: it[2] != "n3" and stands_still(*it)}, "not every other node"),
+        ({"notes": [Gap(GapKind.ENDED_DAEMON, "gone", "n2", "db").to_note(ns(30))]}, "exited"),
+    ],
+)
+def test_what_is_no_accusation(case, warning):
+    verdict = judged(**case)
+    assert not verdict.anomalies
+    own = [text for text in verdict.warnings if " away " in text]
+    assert [warning in text for text in own] == ([True] if warning else [])
+
+
+@pytest.mark.parametrize("earlier", [fault("kill", 1, 2, ["n2"]), fault("wipe", 17, 19)])
+def test_faults_long_ago_or_of_the_same_node_are_no_excuse(earlier):
+    assert judged([earlier, KILL]).anomalies
+
+
+@pytest.mark.parametrize(("at_s", "status"), [(BEGIN + 2, "unknown"), (END + 1, "invalid")])
+def test_only_overload_during_the_outage_withdraws_it(monkeypatch, at_s, status):
+    def starved_s(evidence, from_ns, until_ns=float("inf")):
+        return 2.0 * (from_ns <= ns(at_s) <= until_ns)
+
+    monkeypatch.setattr(overload, "starved_s", starved_s)
+    assert overload.unless_overloaded(judged(), run_of()).status == status
+
+
+def test_the_limits_of_roles():
+    roles = {
+        "own": Role(nodes=("a", "b", "c")),
+        "pair": Role(nodes=("d", "e")),
+        "sole": Role(nodes=("f",)),
+        "database": Role(nodes=("g", "h", "i"), system="etcd"),
+        "gateway": Role(nodes=("j", "k", "l"), tolerates=2),
+    }
+    quorum = Quorum(limits_of(1, "abcdefghijkl", roles))
+    cases = ("a", "ab", "d", "ad", "f", "g", "ajk", "jkl")
+    assert [away for away in cases if quorum.promises(away)] == ["a", "d", "ajk"]
+
+
+@pytest.mark.parametrize("tolerates", ["majority", -1, True, 0.5])
+def test_a_wrong_declaration_is_refused(tolerates):
+    with pytest.raises(ContractError, match="`tolerates` cannot be"):
+        limits_of(tolerates, NODES, {})
+
+
+def by_brute_force(down, links, partial, serves_from):
+    """Return for each pair of nodes that had to serve whether it did not."""
+    found = set()
+    for rest in combinations(NODES, 2):
+        (away,) = {*NODES} - {*rest}
+        is_isolated = away not in down and {*around(away)} <= {*links}
+        is_away = away in down or is_isolated or (partial and links)
+        if is_away and not {*rest} & {*down} and not {*permutations(rest)} & {*links}:
+            heard = rest if is_isolated else NODES
+            firsts = [min(serves_from[f, node] for node in heard) for f in KINDS]
+            found.add(max(firsts) > BEGIN + BOUND)
+    return found
+
+
+def test_the_verdict_is_that_of_trying_every_majority():
+    counts = Counter()
+    for seed in range(200):
+        rng = random.Random(seed)
+        down, partial = rng.sample(NODES, rng.choice((0, 0, 1, 2))), rng.random() < 0.5
+        some = rng.sample([*permutations(NODES, 2)], rng.randint(1, 3))
+        links = rng.choice([some, around(rng.choice(NODES)), [] if down else some])
+        serves_from = {(f, n): rng.choice((20, 24, 27, END, END)) for f in KINDS for n in NODES}
+        faults = [fault("pause", BEGIN, END, down)] * bool(down) + [cut(links)] * bool(links)
+
+        def outcome(at, f, node, serves_from=serves_from):
+            return "info" if BEGIN <= at < serves_from[f, node] else "ok"
+
+        expected = by_brute_force(down, links, partial, serves_from) == {True}
+        names = [it.name for it in judged(faults, outcome, partial=partial).anomalies]
+        assert names == ["no-failover"] * expected, seed
+        counts[expected] += 1
+    assert min(counts[True], counts[False]) > 30
