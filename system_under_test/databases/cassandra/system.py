@@ -177,6 +177,13 @@ class Cassandra(Database):
         self.write_config(host, "cassandra.yaml", lines)
         host.put(LOGBACK.encode(), f"{self.config}/logback.xml")
 
+    def tolerates_for(
+        self, workload: str, params: Mapping[str, Value], topology: Topology
+    ) -> int | str:
+        """Return how many replicas no consistency level needs; Paxos always needs a quorum."""
+        replicas, levels = self._replicas(topology), (self.read, self.write, "QUORUM")
+        return max(0, replicas - max(_needed(level, replicas) for level in levels))
+
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         replicas = self._replicas(topology)
         for option, level in (("read", self.read), ("write", self.write)):

@@ -123,6 +123,12 @@ class Etcd(Database):
     def install(self, host: Host, topology: Topology) -> None:
         self.install_script(host, __package__, "start.sh")
 
+    def tolerates_for(
+        self, workload: str, params: Mapping[str, Value], topology: Topology
+    ) -> int | str:
+        """A majority serves (FAQ, "What is failure tolerance?"), given time for some elections."""
+        return "minority" if 10 * self.election_ms <= 1000 * self.recovery_bound_s else 0
+
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         address = topology.addresses[node]
         members = (f"{name}=http://{at}:{PEER_PORT}" for name, at in topology.addresses.items())

@@ -131,6 +131,16 @@ class MongoDb(Database):
             lines.append(f"  {_OPLOG_TIMEOUT}: {math.ceil(topology.pace)}")
         self.write_config(host, "mongod.conf", lines)
 
+    def tolerates_for(
+        self, workload: str, params: Mapping[str, Value], topology: Topology
+    ) -> int | str:
+        """A majority elects a primary ("Replica Set Elections"), but a write needs `w` members."""
+        if 5 * self.election_ms > 1000 * self.recovery_bound_s:
+            return 0
+        nodes = len(topology.nodes)
+        needed = max(nodes // 2 + 1, 0 if self.w == "majority" else self.w)
+        return max(0, nodes - needed)
+
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         if isinstance(self.w, int) and self.w > len(topology.nodes):
             message = f"w={self.w} needs {self.w} nodes, and there are {len(topology.nodes)}"

@@ -111,6 +111,7 @@ class Postgres(Database):
     refuses_root = True
     releases = CondaPackage("postgresql")
     recovery_bound_s = 20.0
+    tolerates = 0  # even Patroni promotes only a standby that is recent enough
     consistency_levels = {"queue": "unordered-queue"}
     admin_commands = admin.COMMANDS
     log_lines = LogLines(alarming=CRASHES)

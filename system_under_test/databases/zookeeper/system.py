@@ -13,6 +13,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.system import DaemonSpec, LogLines
+from splitbrain.core.value import Value
 from splitbrain.releases.maven import MavenProject
 from splitbrain.system_under_test.client.every_node import ask_every_node, silent
 from splitbrain.system_under_test.databases.shared.database import Database, LevelsBySetting
@@ -117,6 +118,12 @@ class ZooKeeper(Database):
         host.put(LOG4J.encode(), f"{self.config}/log4j.properties")
         host.put(LOGBACK.encode(), f"{self.config}/logback.xml")
         host.put(f"{topology.nodes.index(host.node) + 1}\n".encode(), f"{self.data}/myid")
+
+    def tolerates_for(
+        self, workload: str, params: Mapping[str, Value], topology: Topology
+    ) -> int | str:
+        """A majority serves (Administrator's Guide), given time for `syncLimit` and `initLimit`."""
+        return "minority" if 15 * self.tick_ms <= 1000 * self.recovery_bound_s else 0
 
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         argv = (
