@@ -69,8 +69,13 @@ class Stats(HistoryChecker):
         during = _within(history, spans)
         of_load = _within(history, [main] if main else [])
         after = _within(history, [final] if final else [])
+        # Retries go to what is failing, so their share of errors says nothing about the client.
+        retries = _within(history, [phases["retry"]] if "retry" in phases else [])
         ok = history.outcome == OK_CODE
-        gaps = [Gap(GapKind.FAILING_OPERATION, text) for text in _mostly_client_errors(history)]
+        gaps = [
+            Gap(GapKind.FAILING_OPERATION, text)
+            for text in _mostly_client_errors(history, ~retries)
+        ]
         gaps += [Gap(GapKind.TOO_LITTLE_LOAD, text) for text in _mostly_paused(evidence)]
         gaps += _failing(history, evidence, of_load)
         outages = _blocked(history, evidence, main)
@@ -189,11 +194,11 @@ def _within(history: History, spans: Sequence[Span]) -> Booleans:
     return inside
 
 
-def _mostly_client_errors(history: History) -> Iterator[str]:
+def _mostly_client_errors(history: History, rows: Booleans) -> Iterator[str]:
     """Yield programming errors in the client that ended most operations of an `f`."""
     errors = client_errors(history)
     for f in sorted(history.functions) if errors.any() else ():
-        tried = history.is_f(f)
+        tried = history.is_f(f) & rows
         failed = errors & tried
         error = most_frequent_error(history, failed)
         if error is not None and 2 * int(failed.sum()) > int(tried.sum()):

@@ -84,7 +84,8 @@ class Excuses:
             return self._doubt_of_key(outage)
         # A hunt looks at millions of series in its loads, but at few retries.
         is_retried = service.started[rows[-1]] >= service.retry_ns
-        if outage.chance > (UNLIKELY if is_retried else CHANCE):
+        is_sure = is_retried and service.has_sure_retries(outage.kind)
+        if not is_sure and outage.chance > (UNLIKELY if is_retried else CHANCE):
             return "too few were tried to be sure: raise --rate"
         node = outage.node
         return self._doubt_of_kind(outage) if node is None else self._doubt_of_node(outage, node)

@@ -166,6 +166,11 @@ class Service:
         """False for plans of releases up to 0.7.0, and those with fixed operations."""
         return RETRIES in self.evidence.facts
 
+    def has_sure_retries(self, kind: str | None) -> bool:
+        """Return whether a healthy system has no reason to refuse the retries of a kind."""
+        kinds = self.evidence.facts.get(SURE_KINDS)
+        return isinstance(kinds, list) and kind in kinds
+
     @property
     def last_round_ns(self) -> int:
         """When the last round of retries began."""
@@ -304,12 +309,12 @@ class Service:
     @cached_property
     def unserved(self) -> Booleans:
         """The operations whose failure shows that the system did not serve them."""
-        failed, sure = np.zeros(len(self.history), np.bool_), self.evidence.facts.get(SURE_KINDS)
+        failed = np.zeros(len(self.history), np.bool_)
         for kind, rows in self.kinds.items():
             function = self.meanings[kind]
             for outcome in outage_outcomes(function, marks_refusals=self.marks_refusals(kind)):
                 failed |= rows & (self.history.outcome == _CODES[outcome])
-            if isinstance(sure, list) and kind in sure:
+            if self.has_sure_retries(kind):
                 failed |= rows & ~self.ok & (self.started >= self.retry_ns)
             if takes_lock(function) and self.has_retries and self._is_first_on_its_keys(rows):
                 failed |= rows & self.is_final & self.on_unused_keys & ~self.history.took_effect

@@ -66,3 +66,9 @@ def test_a_brief_defect_is_never_invalid_and_nearly_always_valid():
 def test_names_wordings_idle_roles_and_rates_change_no_verdict(pair):
     case, twin = pair
     assert status_of(case) is status_of(twin)
+
+
+def test_errors_in_the_retries_do_not_make_a_client_unfit():
+    defect = Defect(symptom="malformed", duration_s=1.5, kind="write")
+    case = Case(workload="register", defect=defect, tail_s=0.1, seed=65)
+    assert simulate(case.plan()).status is Status.VALID
