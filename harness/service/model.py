@@ -317,7 +317,10 @@ class Service:
             if self.has_sure_retries(kind):
                 failed |= rows & ~self.ok & (self.started >= self.retry_ns)
             if takes_lock(function) and self.has_retries and self._is_first_on_its_keys(rows):
-                failed |= rows & self.is_final & self.on_unused_keys & ~self.history.took_effect
+                # The workload must have chosen the key for that. The load may ask for anything.
+                is_chosen = (self.started < self.retry_ns) | self.has_sure_retries(kind)
+                unused = rows & self.is_final & is_chosen & self.on_unused_keys
+                failed |= unused & ~self.history.took_effect
         slow = np.array([invoke for _, invoke in self.late_successes])
         return failed & self.completed & ~np.isin(self.history.invoke_index, slow)
 

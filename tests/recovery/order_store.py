@@ -10,7 +10,7 @@ from dataclasses import replace
 from recovery.defective_store import NODES, DefectiveStore
 from recovery.shops import FIXED_KEYS, DeclaredShop, KeptOrders, Shop
 
-from splitbrain import Anomaly, Checker, Need, Verdict
+from splitbrain import Anomaly, Checker, Function, Need, Verdict, Vocabulary
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.generator import Invocation
 from splitbrain.core.run import Plan
@@ -265,3 +265,15 @@ class IndexedOrders(DeclaredShop):
         return final_reads(
             load, [Invocation("audit", f"index/{key}") for key in keys if key in FIXED_KEYS]
         )
+
+
+class NeverHadTea(Healthy):
+    def reply(self, node, f, key, argument):
+        return self.refusal if f == "add" and key == "tea" else None
+
+
+class OrdersThatTake(Orders):
+    vocabulary = Vocabulary.of(Function(name="order", takes=True), "audit")
+
+    def final(self, load, keys):
+        return super().final(load, ["rice"])

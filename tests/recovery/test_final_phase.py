@@ -253,6 +253,11 @@ def test_followers_and_conflicts_are_no_outage(store, workload):
     assert not names(run)
 
 
+def test_an_article_that_was_never_in_stock_is_no_lock_that_must_be_granted():
+    run = run_of("NeverHadTea", "OrdersThatTake", refusal="not-applied", schedule=CUT)
+    assert run.verdicts["recovery"].valid, why(run)
+
+
 # Stored runs.
 
 

@@ -92,7 +92,9 @@ class FinalPhase:
     _fewest: float = math.inf
     """The least number of anomalies that a checker has found in the final reads."""
     _awaits_node: bool = False
+    """Whether writes are held back for a node that does not answer yet."""
     _reads_all: bool = False
+    """Whether the workload cannot read single keys again."""
     _written: dict[str, Value] = field(default_factory=dict)
     """The keys that retries have written, and that were not read since."""
 
@@ -204,10 +206,8 @@ class FinalPhase:
             is_simulated = self._experiment.cluster.cluster_kind.is_simulated
             return not is_simulated and self._read_s == -math.inf
         if service.has_retries:
-            has_shrunk, self._fewest = (
-                missing.anomalies < self._fewest,
-                min(self._fewest, missing.anomalies),
-            )
+            has_shrunk = missing.anomalies < self._fewest
+            self._fewest = min(self._fewest, missing.anomalies)
             changed_s = self._read_s if has_shrunk else last_change_ns(service) / NS
             changed_s = max(changed_s, self._caught_up_s())
             self._data_due_s = max(self._data_due_s, changed_s + self._bound_s)

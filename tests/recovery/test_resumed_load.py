@@ -1,0 +1,19 @@
+"""A load continues exactly where it was cut off."""
+
+from __future__ import annotations
+
+from splitbrain.controller.clients.event_interpreter import Unfinished
+from splitbrain.controller.final.resumed_load import ResumedLoad
+from splitbrain.core.generator import Context, Invocation
+from splitbrain.core.meanings import Meanings
+from splitbrain.generators import once
+from splitbrain.service.probes import Probe
+
+
+def test_an_operation_that_was_taken_for_later_comes_first_and_keeps_its_time():
+    left = Unfinished(once("acquire"), began_ns=100, held={0: Invocation("release", at_ns=70)})
+    load = ResumedLoad(left, Meanings(), ["n1"])
+    load.begin([Probe("acquire", [])], now_ns=150)
+    steps = [load.step(Context(0, 0, 0, 1, 0))[0] for _ in range(3)]
+    assert steps == [Invocation("release", at_ns=20), Invocation("acquire"), None]
+    assert load.is_exhausted
