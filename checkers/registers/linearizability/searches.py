@@ -43,6 +43,8 @@ class KeyResult:
 
 def search_keys(request: Request) -> tuple[Sequence[KeyResult], float]:
     """Return the result of each partition, and the seconds of the time limit that were used."""
+    if not request.partitions:
+        return (), 0.0
     began_s, limit_s = time.monotonic(), request.time_limit_ms / 1000
     short = _in_rounds(request, _SHORT_ROUNDS, began_s + limit_s * _SHORT_SHARE)
     results = [KeyResult(answer=answer) for answer in short]
