@@ -12,7 +12,7 @@ from scaling import scaled
 
 from splitbrain import catalog
 from splitbrain.core.plugin import implemented
-from splitbrain.core.run import DRAWINGS, Plan
+from splitbrain.core.run import DRAWINGS, FOR_FAILOVER, Plan
 from splitbrain.hunt.seeded_plan import plan_of_seed
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
 from splitbrain.runs.preparation.prepare import prepare
@@ -47,7 +47,8 @@ def test_a_seed_is_enough_and_every_plan_can_be_carried_out(base: Plan, seed: in
 def test_everything_varies_and_ways_to_draw_take_turns() -> None:
     plans = [plan_of_seed(BASE, seed) for seed in range(60)]
     assert [plan.drawing for plan in plans[: len(DRAWINGS)]] == [*DRAWINGS]
-    assert {plan.drawing for plan in plans[:: len(DRAWINGS)]} == {DRAWINGS[0]}
+    assert {plan.drawing for plan in plans[:: len(DRAWINGS)]} == {DRAWINGS[0], FOR_FAILOVER}
+    assert [plan.seed for plan in plans if plan.drawing == FOR_FAILOVER] == [*range(8, 60, 9)]
     for name in ("time_limit_s", "rate_hz", "concurrency", "interval_s", "node_count"):
         assert len({getattr(plan, name) for plan in plans}) > 2, name
     system = catalog.system("raft", {}, seed=0)

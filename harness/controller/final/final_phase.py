@@ -233,7 +233,7 @@ class FinalPhase:
     # Time.
 
     def _restart_bound(self) -> None:
-        """Give a whole recovery bound to what has just been tried for the first time."""
+        """Start the recovery bound anew, for what has just been tried for the first time."""
         self._deadline_s = self._now_s() + self._bound_s
         self._pause_s, self._late_rounds = FIRST_PAUSE_S, 0
 

@@ -103,6 +103,7 @@ class System:
     def judged_by(self, workload, params):
         return ()
 
+    def tolerates_for(self, workload, params, topology): ...
     def guarantee(self, workload, topology): ...
     def drawable_options(self, workload):
         return {}
