@@ -48,7 +48,7 @@ def misbehave():
         PLAN.release.wait()
     while PLAN.how == "spin":
         pass
-    return 42
+    return 4.2 if PLAN.culprit == "System.tolerates_for" else 42  # that one may return an integer
 
 
 def unreliable(cls):
