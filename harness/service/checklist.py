@@ -22,6 +22,7 @@ from functools import cached_property
 
 import numpy as np
 
+from splitbrain.core.columns import Booleans
 from splitbrain.core.rules import Rule
 from splitbrain.service.excuses import CHANCE, Excuses
 from splitbrain.service.failover import others_serve
@@ -126,7 +127,8 @@ class Checklist:
         if not worked.any() or service.started[worked].max() >= proved_ns:
             return None  # later failures are those of single keys
         worked_ns = int(service.ended[worked].max())
-        rows = np.flatnonzero(own & (service.started >= max(worked_ns, service.healed_ns)))
+        failed = own & (service.started >= max(worked_ns, service.healed_ns))
+        rows = np.flatnonzero(failed if node is None else failed & ~self._of_unreadable_keys)
         if not len(rows):
             return None
         chance = service.chance(len(rows), worked, own & ~worked, worked_ns)
@@ -136,6 +138,14 @@ class Checklist:
             chance = min(chance, usual ** len(rows))  # a retry is cheap, and decides it
         is_usual = outage.is_relapse or (usual > 1 / 2 and (node or not service.has_retries))
         return None if is_usual and chance > UNLIKELY else outage
+
+    @cached_property
+    def _of_unreadable_keys(self) -> Booleans:
+        """The final reads of the keys that no node serves. They say nothing about one node."""
+        service = self.service
+        lost = [it.rows[0] for it in self.failing_keys if it.keys and service.is_of_final_reads(it)]
+        is_read = service.is_final & (service.started < service.retry_ns)
+        return is_read & np.isin(service.keys, service.keys[lost])
 
     def _current_keys(self) -> Iterator[Outage]:
         """Yield the outages of keys that the final reads have met, or the last round of retries.

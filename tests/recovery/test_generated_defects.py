@@ -72,3 +72,8 @@ def test_errors_in_the_retries_do_not_make_a_client_unfit():
     defect = Defect(symptom="malformed", duration_s=1.5, kind="write")
     case = Case(workload="register", defect=defect, tail_s=0.1, seed=65)
     assert simulate(case.plan()).status is Status.VALID
+
+
+def test_a_node_is_not_accused_for_keys_that_time_out_everywhere():
+    case = Case(workload="Shop", defect=Defect(symptom="timeout", shard=1), rate_hz=150.0)
+    assert simulate(case.plan()).status is Status.UNKNOWN
