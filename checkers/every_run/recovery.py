@@ -69,7 +69,7 @@ class Recovery(HistoryChecker):
         by_default = self.bound_s is None and has_default_recovery_bound(evidence.facts)
         whole = _judge_system(service, by_default=by_default)
         parts, checklist = [whole], Checklist(service)
-        items = checklist.items if service.has_served_again and not whole.anomalies else ()
+        items = checklist.items if service.has_answered and not whole.anomalies else ()
         parts += judge_items(service, [it for it in items if it.outage.node is None])
         serves = _together(parts).stats.get("recovery_s", 0) is not None
         parts.insert(0, judge_daemons(history, evidence, others_serve=serves))

@@ -69,12 +69,11 @@ class Stats(HistoryChecker):
         during = _within(history, spans)
         of_load = _within(history, [main] if main else [])
         after = _within(history, [final] if final else [])
-        # Retries go to what is failing, so their share of errors says nothing about the client.
         retries = _within(history, [phases["retry"]] if "retry" in phases else [])
         ok = history.outcome == OK_CODE
         gaps = [
             Gap(GapKind.FAILING_OPERATION, text)
-            for text in _mostly_client_errors(history, ~retries)
+            for text in _mostly_client_errors(history, after | retries)
         ]
         gaps += [Gap(GapKind.TOO_LITTLE_LOAD, text) for text in _mostly_paused(evidence)]
         gaps += _failing(history, evidence, of_load)
@@ -194,11 +193,16 @@ def _within(history: History, spans: Sequence[Span]) -> Booleans:
     return inside
 
 
-def _mostly_client_errors(history: History, rows: Booleans) -> Iterator[str]:
-    """Yield programming errors in the client that ended most operations of an `f`."""
+def _mostly_client_errors(history: History, is_final: Booleans) -> Iterator[str]:
+    """Yield programming errors in the client that ended most operations of an `f`.
+
+    The final phase repeats what is failing, so it counts only for an `f` that the load lacks.
+    """
     errors = client_errors(history)
     for f in sorted(history.functions) if errors.any() else ():
-        tried = history.is_f(f) & rows
+        tried = history.is_f(f)
+        if not is_final[tried].all():
+            tried = tried & ~is_final
         failed = errors & tried
         error = most_frequent_error(history, failed)
         if error is not None and 2 * int(failed.sum()) > int(tried.sum()):

@@ -335,6 +335,11 @@ class Service:
         """Whether an operation began after the last healing, and succeeded."""
         return bool(self.ok[self.started >= self.healed_ns].any())
 
+    @property
+    def has_answered(self) -> bool:
+        """Whether a success ended after the last healing. If none did, all of it is down."""
+        return bool(self.ok[self.ended >= self.healed_ns].any())
+
     def marks_refusals(self, kind: str) -> bool:
         """Return whether the client has returned `Ok(applied=False)` for a kind."""
         return bool((self.kinds[kind] & self.ok & ~self.history.applied).any())

@@ -77,3 +77,14 @@ def test_errors_in_the_retries_do_not_make_a_client_unfit():
 def test_a_node_is_not_accused_for_keys_that_time_out_everywhere():
     case = Case(workload="Shop", defect=Defect(symptom="timeout", shard=1), rate_hz=150.0)
     assert simulate(case.plan()).status is Status.UNKNOWN
+
+
+def test_one_answer_at_the_moment_of_healing_hides_no_outage():
+    case = Case(workload="queue", defect=Defect(symptom="timeout"))
+    assert simulate(case.plan()).status is Status.INVALID
+
+
+def test_errors_in_repeated_final_reads_do_not_make_a_client_unfit():
+    defect = Defect(symptom="malformed", duration_s=1.5)
+    case = Case(workload="set", defect=defect, seed=99, has_new_keys=True)
+    assert simulate(case.plan()).status is Status.VALID

@@ -158,7 +158,7 @@ class FinalPhase:
         is_in_time = self._now_s() < self._data_due_s or -math.inf < self._read_s < self._data_due_s
         if not self._is_sound and is_in_time and not has_had_time:
             return self._awaiting("the system to answer", _Round(keys=()))
-        is_down = is_silent and not service.has_served_again
+        is_down = is_silent and not service.has_answered
         is_judged = self._experiment.plan.awaits_recovery and self._experiment.own_clients is None
         if is_down or self._has_lost_key or not is_judged:
             return None
