@@ -28,10 +28,15 @@ def sample(count: int) -> settings:
     )
 
 
-def status_of(case: Case) -> Status:
+def status_of(case: Case, *, is_compared: bool = False) -> Status:
     result = simulate(case.plan())
     assert result.failure is None
     assume(case.is_decidable(result))
+    if is_compared and case.defect.shard is not None:
+        # If a slow load has keys of the broken shard only, it meets another defect: a total outage.
+        shard = Defect(symptom="error", shard=case.defect.shard)
+        history = result.evidence.history
+        assume(not all(shard.hits(it.node, it.f, it.key, it.argument) for it in history))
     return result.status
 
 
@@ -65,7 +70,7 @@ def test_a_brief_defect_is_never_invalid_and_nearly_always_valid():
 @given(twins())
 def test_names_wordings_idle_roles_and_rates_change_no_verdict(pair):
     case, twin = pair
-    assert status_of(case) is status_of(twin)
+    assert status_of(case, is_compared=True) is status_of(twin, is_compared=True)
 
 
 def test_errors_in_the_retries_do_not_make_a_client_unfit():
