@@ -65,10 +65,10 @@ install: $(STAMP) $(LINKED) $(VENV)/.helper
 help:
 	@sed -n 's/^## \{0,1\}//p' Makefile
 
-$(STAMP): pyproject.toml constraints.txt harness/system_packages.sh harness/install_packages.sh
-	@sh harness/system_packages.sh || \
+$(STAMP): pyproject.toml constraints.txt harness/cluster/system_packages.sh harness/cluster/install_packages.sh
+	@sh harness/cluster/system_packages.sh || \
 	    echo "packages: going on, since only embedded hosts need them; see \`splitbrain doctor\`"
-	@PYTHON=$(PYTHON) sh harness/make_environment.sh $(VENV)
+	@PYTHON=$(PYTHON) sh tools/make_environment.sh $(VENV)
 	@rm -f $(VENV)/.linked-* && touch $@
 
 $(LINKED): $(STAMP)
@@ -304,7 +304,7 @@ test-light-databases: install
 	$(ON_HOSTS) -m 'slow and $(WITH_HOSTS)' -k 'not ($(HEAVY))' $(DATABASES)
 
 test-box-builds: container-engines
-	sh harness/install_packages.sh qemu-system-arm qemu-efi-aarch64
+	sh harness/cluster/install_packages.sh qemu-system-arm qemu-efi-aarch64
 	@$(MAKE) --no-print-directory test-vagrant TESTS=tests/cluster/vagrant/test_vagrant_builds.py
 
 test-with-wheel: install
@@ -315,7 +315,7 @@ databases: install
 
 test-packages: databases
 	$(BIN)/splitbrain doctor --fix --cluster replay
-	sh harness/install_packages.sh go-dqlite
+	sh harness/cluster/install_packages.sh go-dqlite
 	sh vagrant/packages.sh
 
 DEFAULTS := $(DATABASES)/test_defaults_are_valid.py

@@ -35,7 +35,7 @@ _PUBLIC = {
         "splitbrain.workloads.workload": "Workload",
         "splitbrain.checkers.registers.linearizable": "Linearizable",
         "splitbrain.checkers.every_run.stats": "Stats",
-        "splitbrain.recorder": "Recorder",
+        "splitbrain.formats.recorder": "Recorder",
         "splitbrain.verdicts.check": "judge load_evidence",
         "splitbrain.core.literal_history": "op",
         "splitbrain.system_under_test.client.connected_client": "ConnectedClient Meaning",
@@ -196,9 +196,9 @@ if TYPE_CHECKING:
     from splitbrain.core.value import Value
     from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict
     from splitbrain.core.workload import Floor, Load
+    from splitbrain.formats.recorder import Recorder
     from splitbrain.generators.processes import Completion, Process
     from splitbrain.nemeses.node_fault import require_ready
-    from splitbrain.recorder import Recorder
     from splitbrain.releases.conda import CondaPackage
     from splitbrain.system_under_test.client.connected_client import ConnectedClient, Meaning
     from splitbrain.system_under_test.client.every_node import ask_every_node, no_common_leader

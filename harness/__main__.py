@@ -13,7 +13,7 @@ import sys
 from typing import NoReturn
 
 from splitbrain.cluster.embedded.network_namespace import enter_program_network
-from splitbrain.signals import is_interruption, note_interruptions
+from splitbrain.util.signals import is_interruption, note_interruptions
 
 _UNKNOWN = 2
 """As in `splitbrain.core.exit_code`, which is not imported yet."""

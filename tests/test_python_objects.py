@@ -11,9 +11,9 @@ from splitbrain.cli.hunt import hunt
 from splitbrain.cli.run import run
 from splitbrain.core.verdict import valid
 from splitbrain.parallel.calls.origin import origin_of
-from splitbrain.pytest_arguments import HuntArguments, RunArguments
+from splitbrain.plugins.references import passing
 from splitbrain.pytest_plugin import Runner
-from splitbrain.references import passing
+from splitbrain.pytest_plugin.arguments import HuntArguments, RunArguments
 
 SHORT = {"nemesis": [], "time_limit": 1, "rate": 50}
 Raft = type(catalog.system("raft", {}, seed=0))

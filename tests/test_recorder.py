@@ -121,7 +121,7 @@ def test_a_killed_test_leaves_what_it_did_and_the_file_needs_no_library(
     repository: Path, tmp_path: Path
 ) -> None:
     copy = tmp_path / "recorder.py"
-    copy.write_text((repository / "harness" / "recorder.py").read_text())
+    copy.write_text((repository / "harness/formats/recorder.py").read_text())
     code = f"""
 import os, sys
 sys.path.insert(0, {str(tmp_path)!r})

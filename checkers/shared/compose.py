@@ -24,8 +24,8 @@ from splitbrain.plugins.calls import (
     supervised,
 )
 from splitbrain.plugins.tracebacks import definition_location, error_text, located_error, own_frames
-from splitbrain.signals import is_interruption
 from splitbrain.util.resource_limits import Limits, within
+from splitbrain.util.signals import is_interruption
 
 logger = logging.getLogger(__name__)
 

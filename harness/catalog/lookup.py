@@ -49,9 +49,9 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
 from splitbrain.deprecated.forwarding import former_argument
 from splitbrain.plugins.calls import call_plugin
+from splitbrain.plugins.references import names_object
 from splitbrain.plugins.role_systems import WithRoleSystems
 from splitbrain.plugins.tracebacks import located_error
-from splitbrain.references import names_object
 
 if TYPE_CHECKING:
     from splitbrain.core.cluster import Cluster

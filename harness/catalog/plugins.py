@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.plugin import is_harness_module
+from splitbrain.plugins.references import module_name_of, named_object, names_object
 from splitbrain.plugins.tracebacks import located_error
-from splitbrain.references import module_name_of, named_object, names_object
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoints

@@ -177,9 +177,9 @@ def check(
 ) -> int:
     """Check stored runs, or histories from Jepsen, JSON, CSV and other files; - reads stdin."""
     from splitbrain.core.value import canonical  # noqa: PLC0415
+    from splitbrain.parallel.check_many import check_paths  # noqa: PLC0415
     from splitbrain.util.resource_limits import Limits  # noqa: PLC0415
     from splitbrain.verdicts.check import require_options  # noqa: PLC0415
-    from splitbrain.verdicts.check_many import check_paths  # noqa: PLC0415
     from splitbrain.verdicts.options import CheckOptions  # noqa: PLC0415
 
     if dask is not None:

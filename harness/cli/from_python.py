@@ -30,9 +30,9 @@ from splitbrain.core.fault import Schedule
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.run import RunResult
 from splitbrain.findings.by_name import run_meant
-from splitbrain.references import passing
+from splitbrain.plugins.references import passing
 from splitbrain.runs.replay import load_replay
-from splitbrain.signals import end_despite_threads, note_interruptions
+from splitbrain.util.signals import end_despite_threads, note_interruptions
 from splitbrain.verdicts.check import show_path
 
 _PLUGIN_OPTIONS = ("--system", "--workload", "--nemesis", "--checker", "--cluster")

@@ -22,9 +22,9 @@ from splitbrain.cli.hunt import hunt
 from splitbrain.cli.output import CollectedSummaries
 from splitbrain.cli.project_system import with_project_system
 from splitbrain.core.errors import HarnessError
-from splitbrain.references import passing
-from splitbrain.signals import note_interruptions
+from splitbrain.plugins.references import passing
 from splitbrain.store.summary_file import HuntSummary
+from splitbrain.util.signals import note_interruptions
 
 
 def hunt_with(arguments: Mapping[str, object], folders: Sequence[Path] = ()) -> HuntSummary:

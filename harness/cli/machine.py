@@ -17,7 +17,7 @@ from splitbrain.cluster.embedded.network_namespace import (
 )
 from splitbrain.core.errors import ContractError
 from splitbrain.core.system import needed_packages
-from splitbrain.linux import IS_LINUX, thread_count
+from splitbrain.util.linux import IS_LINUX, thread_count
 
 if TYPE_CHECKING:
     from splitbrain.core.cluster_kind import ClusterKind

@@ -28,8 +28,8 @@ from splitbrain.cli.output import (
 from splitbrain.cluster.embedded.network_namespace import enter_program_network
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, UNKNOWN, VALID
-from splitbrain.heartbeat import HEARTBEAT
-from splitbrain.signals import end_despite_threads, is_interruption, note_interruptions
+from splitbrain.plugins.heartbeat import HEARTBEAT
+from splitbrain.util.signals import end_despite_threads, is_interruption, note_interruptions
 from splitbrain.version import __version__
 
 

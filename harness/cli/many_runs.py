@@ -16,8 +16,8 @@ from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.report.terminal.many_runs import show_many_runs
 from splitbrain.report.terminal.progress_line import ProgressLine
 from splitbrain.report.terminal.short_summary import Example, show_short_summary
-from splitbrain.signals import collected_interrupts
 from splitbrain.store.summary_file import HuntedFailure, HuntSummary, Summary
+from splitbrain.util.signals import collected_interrupts
 from splitbrain.verdicts.check import show_path
 
 

@@ -18,7 +18,7 @@ from splitbrain.core.findings import Symptom, Tally
 from splitbrain.core.run import Plan
 from splitbrain.runs.preparation.plan import PlanOptions
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.signals import note_interruptions
+from splitbrain.util.signals import note_interruptions
 
 if TYPE_CHECKING:
     from splitbrain.shrinking.recheck import Recheck

@@ -23,7 +23,7 @@ from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.ssh.login import Login, SshConnections
 from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.core.errors import RemoteError, SetupError
-from splitbrain.linux import dying_with_parent
+from splitbrain.util.linux import dying_with_parent
 
 LEASE_S = 15
 RENEW_EVERY_S = 1.0

@@ -79,7 +79,7 @@ def run_script(name: str, arguments: Sequence[str], report: Callable[[str], None
 
 
 def _script(name: str) -> Traversable:
-    return resources.files("splitbrain") / name
+    return resources.files("splitbrain.cluster") / name
 
 
 def missing_on(hosts: Mapping[str, Host], packages: Sequence[str]) -> Mapping[str, Sequence[str]]:

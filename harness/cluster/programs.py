@@ -16,7 +16,7 @@ from pathlib import Path
 
 from splitbrain.cluster.agent.tool import errors_as, wait_until
 from splitbrain.core.errors import InterruptedRunError, SetupError
-from splitbrain.linux import children_of
+from splitbrain.util.linux import children_of
 
 _TAIL = 12
 _SHOWN = 300

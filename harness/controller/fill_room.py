@@ -15,7 +15,7 @@ from splitbrain.controller.hosts import Specs
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.host import Host
 from splitbrain.core.system import FILL_BYTES
-from splitbrain.machine_load import free_memory
+from splitbrain.util.machine_load import free_memory
 from splitbrain.values.sizes import FACT, KIB, MIB
 
 DISK_PARTS = 6

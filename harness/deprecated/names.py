@@ -60,6 +60,7 @@ REGROUPED: Mapping[tuple[str, str], str] = {
     ("core", "util"): "delta_debugging digits log_encodings passwords polling resource_limits "
     "spill_file text_files",
     ("core", "store"): "arrow parquet string_limits",
+    ("verdicts", "parallel"): "check_many check_on_workers",
 }
 """By former and present package: the modules that moved from one to the other."""
 
@@ -87,6 +88,18 @@ MOVED: Mapping[str, str] = {
     "splitbrain.report.message_svg": "splitbrain.report.messages.svg",
     "splitbrain.core.plugin_calls": "splitbrain.plugins.calls",
     "splitbrain.core.crash": "splitbrain.plugins.tracebacks",
+    "splitbrain.linux": "splitbrain.util.linux",
+    "splitbrain.machine_load": "splitbrain.util.machine_load",
+    "splitbrain.signals": "splitbrain.util.signals",
+    "splitbrain.sources": "splitbrain.util.sources",
+    "splitbrain.event_loop": "splitbrain.plugins.event_loop",
+    "splitbrain.heartbeat": "splitbrain.plugins.heartbeat",
+    "splitbrain.references": "splitbrain.plugins.references",
+    "splitbrain.recorder": "splitbrain.formats.recorder",
+    "splitbrain.pytest_arguments": "splitbrain.pytest_plugin.arguments",
+    "splitbrain.pytest_cluster_option": "splitbrain.pytest_plugin.cluster_option",
+    "splitbrain.pytest_debugging": "splitbrain.pytest_plugin.debugging",
+    "splitbrain.pytest_failure": "splitbrain.pytest_plugin.failure",
 }
 """Modules and packages that moved with all that they hold."""
 
@@ -192,7 +205,7 @@ MODULES: Mapping[str, tuple[str, ...]] = {
     ),
     "splitbrain.foreign.judged": ("splitbrain.formats.export",),
     "splitbrain.core.arrow_numbers": ("splitbrain.store.arrow",),
-    "splitbrain.core.interruption": ("splitbrain.signals",),
+    "splitbrain.core.interruption": ("splitbrain.util.signals",),
     "splitbrain.nemeses.complete": ("splitbrain.nemeses.adapter",),
     "splitbrain.nemeses.draw": ("splitbrain.nemeses.schedules.even_schedule",),
     "splitbrain.nemeses.mix": ("splitbrain.nemeses.schedules.even_schedule",),

@@ -1,1 +1,1 @@
-"""Spreads work over cores and Dask workers: plain `calls`, and runs on several `clusters`."""
+"""Spreads work over cores and Dask workers: plain `calls`, checks, and runs on many `clusters`."""

@@ -36,7 +36,7 @@ from splitbrain.core.plugin import Duration, Member, Rules, is_harness_module
 from splitbrain.plugins.tracebacks import definition_location, error_location, located_error
 from splitbrain.plugins.type_checks import ANYTHING, expected, is_list
 from splitbrain.plugins.watchdog import Abandoned, OverdueError, Step, TimeLimits, watched
-from splitbrain.signals import is_interruption
+from splitbrain.util.signals import is_interruption
 
 logger = logging.getLogger(__name__)
 

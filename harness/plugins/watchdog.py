@@ -30,8 +30,8 @@ from types import FrameType
 from typing import Any, TypeVar
 
 from splitbrain.core.plugin import is_harness_module
-from splitbrain.heartbeat import HEARTBEAT
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
+from splitbrain.plugins.heartbeat import HEARTBEAT
 from splitbrain.plugins.tracebacks import stack_location, user_frames
 from splitbrain.util.thread_frames import thread_frames
 

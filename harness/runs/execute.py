@@ -41,7 +41,6 @@ from splitbrain.runs.hosts.kept_hosts import on_kept_hosts
 from splitbrain.runs.late_stop import LateStop
 from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.runs.run_log import logging_to
-from splitbrain.signals import collected_interrupts, raise_noted
 from splitbrain.store.dump_file import long_dumps
 from splitbrain.store.journal_file import append_to_finished
 from splitbrain.store.result_file import RESULT, result_to_value
@@ -52,6 +51,7 @@ from splitbrain.store.run_directory import (
     create_run,
     resolved_of,
 )
+from splitbrain.util.signals import collected_interrupts, raise_noted
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.judge import failed_later, judge_run
 

@@ -44,7 +44,7 @@ from splitbrain.runs.hosts.attached_service import UnfitService, unfit_service
 from splitbrain.runs.hosts.kept_hosts import keeping_hosts
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.shrinking.excerpts import MOST_COMPANIONS, id_in_first_round
-from splitbrain.signals import collected_interrupts
+from splitbrain.util.signals import collected_interrupts
 
 STOPPING_S = 3.0
 """Runs are stopped this long before the deadline, since healing and tearing down take time."""

@@ -31,10 +31,10 @@ from splitbrain.shrinking.oracle import EmulatedOracle, Oracle, SimulatedOracle,
 from splitbrain.shrinking.plan_edits import at_recorded_times, with_faults
 from splitbrain.shrinking.real_nodes import shrink_on_real_nodes
 from splitbrain.shrinking.shrinker import Shrinker
-from splitbrain.signals import collected_interrupts
 from splitbrain.store.needs_file import origin_of, read_needs, write_needs
 from splitbrain.store.run_directory import load_run, resolved_of
 from splitbrain.util.resource_limits import USUAL, within
+from splitbrain.util.signals import collected_interrupts
 from splitbrain.verdicts.check import show_path
 
 TIME_LIMIT_S = 50.0

@@ -33,8 +33,8 @@ from splitbrain.core.journal import (
     encode,
     read_record,
 )
-from splitbrain.linux import reserve_space
 from splitbrain.store.reading import open_regular, read_regular, readable
+from splitbrain.util.linux import reserve_space
 
 CHUNK_BYTES = 4 * 1024 * 1024
 RESERVE_BYTES = 128 * 1024

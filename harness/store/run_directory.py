@@ -35,7 +35,6 @@ from splitbrain.core.names import file_name
 from splitbrain.core.run import Plan, PlannedOperation
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value, require_value
-from splitbrain.linux import reserve_space
 from splitbrain.store.dump_file import DUMPS, encode_dumps, long_dumps
 from splitbrain.store.expected_files import SIZES, changed_files, evidence_sizes
 from splitbrain.store.history_cache import read_columns, write_columns
@@ -58,6 +57,7 @@ from splitbrain.store.reading import (
 )
 from splitbrain.store.seal import seal
 from splitbrain.store.trace_file import path_of, read_trace, write_trace
+from splitbrain.util.linux import reserve_space
 
 T = TypeVar("T")
 

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from splitbrain.core.errors import CheckerError, UsageError
-from splitbrain.linux import data_bytes, trim_heap
+from splitbrain.util.linux import data_bytes, trim_heap
 
 TIME_S = 600.0
 MEMORY_MB = 4096

@@ -27,7 +27,7 @@ from splitbrain.core.verdict import Checker, Verdict, valid
 from splitbrain.formats.imported import Imported
 from splitbrain.formats.read import read_history
 from splitbrain.formats.recognize import history_in
-from splitbrain.references import passing
+from splitbrain.plugins.references import passing
 from splitbrain.store.expected_files import disk_bytes
 from splitbrain.store.reading import named, read_json_file, readable
 from splitbrain.store.result_file import (

@@ -18,8 +18,8 @@ from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import AppliedRule, Checker, Status, Verdict, valid, worst
 from splitbrain.findings.crash_signatures import with_logged_signatures
 from splitbrain.findings.explained import known_findings
-from splitbrain.signals import raise_noted
 from splitbrain.util.resource_limits import no_collection
+from splitbrain.util.signals import raise_noted
 from splitbrain.util.spill_file import drop_mapped_pages
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.failed_plugins import first_mistake

@@ -28,9 +28,9 @@ from starlette.responses import FileResponse, HTMLResponse, Response
 from starlette.routing import Route
 
 from splitbrain.core.errors import HarnessError
-from splitbrain.signals import end_with_parent, interrupts_blocked
 from splitbrain.store.reading import require_no_links
 from splitbrain.store.run_directory import is_under_way
+from splitbrain.util.signals import end_with_parent, interrupts_blocked
 from splitbrain.web.listing import Listing, named
 from splitbrain.web.pages import comparison_page, run_page, store_page
 from splitbrain.web.summary_page import campaign_page

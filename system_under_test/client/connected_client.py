@@ -18,7 +18,7 @@ from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 from splitbrain.plugins.tracebacks import call_error_text
 
 if TYPE_CHECKING:
-    from splitbrain.event_loop import EventLoop
+    from splitbrain.plugins.event_loop import EventLoop
 
 C = TypeVar("C")
 T = TypeVar("T")
@@ -211,7 +211,7 @@ class ConnectedClient(ABC, Generic[C]):
 
     def __started_loop(self) -> EventLoop:
         if self.__loop is None:
-            from splitbrain.event_loop import EventLoop  # noqa: PLC0415 - asyncio is slow to import
+            from splitbrain.plugins.event_loop import EventLoop  # noqa: PLC0415 - asyncio is slow to import
 
             self.__loop = EventLoop()
         return self.__loop

@@ -15,7 +15,7 @@ import time
 from collections import deque
 from collections.abc import Mapping, Sequence
 
-from splitbrain.linux import dying_with_parent, give_all_processors
+from splitbrain.util.linux import dying_with_parent, give_all_processors
 
 logger = logging.getLogger(__name__)
 

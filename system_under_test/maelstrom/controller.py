@@ -12,9 +12,9 @@ import socket
 import threading
 from collections.abc import Mapping, Sequence
 
-from splitbrain.linux import TCP_KEEP_IDLE
 from splitbrain.system_under_test.maelstrom.bridge import PORT, Message, line_of
 from splitbrain.system_under_test.maelstrom.services import Services
+from splitbrain.util.linux import TCP_KEEP_IDLE
 
 NODE_LOGS = logging.getLogger("splitbrain.progress.nodes")
 """At the level DEBUG it shows what nodes log. That is no option, which `shrink` would inherit."""

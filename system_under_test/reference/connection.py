@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from splitbrain.core.value import Value
-from splitbrain.linux import TCP_KEEP_IDLE
 from splitbrain.system_under_test.reference.node.wire import FrameDecoder, encode_frame
+from splitbrain.util.linux import TCP_KEEP_IDLE
 
 _KEEPALIVE = ((TCP_KEEP_IDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 3))
 

@@ -37,7 +37,7 @@ from splitbrain.core.operation import REGISTER
 from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Plan
 from splitbrain.plugins.adapter import warnings_of
-from splitbrain.references import passing
+from splitbrain.plugins.references import passing
 from splitbrain.runs.simulate import simulate
 from splitbrain.system_under_test.databases.etcd.system import Etcd
 from splitbrain.system_under_test.protocols.etcd import EtcdProtocol

@@ -15,8 +15,8 @@ import pytest
 IMITATION = Path(__file__).with_name("as_on_macos")
 MACOS = runpy.run_path(str(IMITATION / "macos_imitation.py"))
 MAY_USE_LINUX = (
-    "harness/linux.py",
-    "harness/heartbeat.py",  # runs as a program that imports nothing of ours, and can do without
+    "harness/util/linux.py",
+    "harness/plugins/heartbeat.py",  # runs as a program that imports nothing of ours
     # What runs on nodes.
     "harness/cluster/agent/",
     "harness/templates/system_server.py",
@@ -72,7 +72,7 @@ def test_the_controller_uses_linux_through_one_module(repository):
         if not str(file.relative_to(repository)).startswith(MAY_USE_LINUX)
         for use in uses_of_linux(file.read_text())
     ]
-    assert uses == [], "move these to harness/linux.py"
+    assert uses == [], "move these to harness/util/linux.py"
 
 
 def macos(folder, *words, program="splitbrain"):

@@ -140,5 +140,5 @@ def test_script_passes_shellcheck():
     from importlib import resources
 
     for name in (SCRIPT, "system_packages.sh"):
-        with resources.as_file(resources.files("splitbrain") / name) as path:
+        with resources.as_file(resources.files("splitbrain.cluster") / name) as path:
             subprocess.run(["shellcheck", "--severity=warning", str(path)], check=True)

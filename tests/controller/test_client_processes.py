@@ -38,9 +38,9 @@ from splitbrain.core.journal import Complete, Invoke, Note, Observe, Record, enc
 from splitbrain.core.operation import Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.generators import from_function, limit, once, repeat, sequence
-from splitbrain.linux import children_of
 from splitbrain.runs import client_process
 from splitbrain.store.journal_file import JournalWriter, MemoryJournal, read_journal
+from splitbrain.util.linux import children_of
 
 DEADLINE_S = 60.0
 

@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from splitbrain.signals import collected_interrupts
+from splitbrain.util.signals import collected_interrupts
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])

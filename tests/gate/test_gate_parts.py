@@ -19,7 +19,7 @@ from splitbrain.gate.outcome import Outcome, outcome_of, run_until_conclusive
 from splitbrain.gate.results import StoredOutcomes
 from splitbrain.gate.summary import bug_rows, done_columns, pair_rows, unfinished
 from splitbrain.gate.task import ENOUGH, Kind, Task
-from splitbrain.sources import sources_hash
+from splitbrain.util.sources import sources_hash
 
 BUG = catalog.bug("lone-commit")
 WANTED = BUG.checker, BUG.anomaly

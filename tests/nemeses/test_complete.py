@@ -17,7 +17,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.nemeses.adapter import NemesisAdapter
 from splitbrain.nemeses.partition import Partition
 from splitbrain.nemeses.schedules.even_schedule import draw_schedule
-from splitbrain.references import passing
+from splitbrain.plugins.references import passing
 
 NODES = ("n1", "n2", "n3")
 BED = Testbed(nodes=NODES, host=lambda node: None, daemons=None)

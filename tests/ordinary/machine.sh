@@ -37,7 +37,7 @@ make_base() {
     rm -rf "$base"
     mkdir -p "$base/etc/dpkg/dpkg.cfg.d" "$cache/debootstrap"
     echo force-unsafe-io >"$base/etc/dpkg/dpkg.cfg.d/no-sync"
-    sh "$(dirname "$self")/../../harness/install_packages.sh" debootstrap
+    sh "$(dirname "$self")/../../harness/cluster/install_packages.sh" debootstrap
     mirror=$(sh "$(dirname "$self")/../../vagrant/box/mirror.sh" "$suite")
     echo "machine: installing Debian $suite, once"
     unshare --mount --pid --fork debootstrap --variant=minbase --cache-dir="$cache/debootstrap" \

@@ -20,7 +20,7 @@ step_test() { offline "make test"; }
 step_databases() {
     packaged="etcd redis postgres patroni galera zookeeper rabbitmq nats"
     online "splitbrain doctor --fix --system $(echo "$packaged" | tr ' ' ,)"
-    online "sh harness/install_packages.sh valkey-server valkey-sentinel uidmap maven"
+    online "sh harness/cluster/install_packages.sh valkey-server valkey-sentinel uidmap maven"
     # Cassandra is not packaged, but depends on the version of Java that is.
     online "python -c 'from splitbrain.core.run import Plan; from splitbrain.cli.machine import fetch_releases
 fetch_releases(Plan(system=\"cassandra\", workload=\"\"))'"

@@ -9,7 +9,7 @@ trap 'machine stop' EXIT
 trap 'exit 130' INT TERM
 machine start
 machine online "git clone -q /srv/splitbrain.git && cd splitbrain && make install &&
-    sh harness/install_packages.sh qemu-system-x86"
+    sh harness/cluster/install_packages.sh qemu-system-x86"
 machine offline "cat >failure.tar" <"$1"
 machine offline "splitbrain/.venv/bin/splitbrain run --replay failure.tar --trust --json" |
     grep -o 'the same run as failure.tar: the trace hashes are equal'

@@ -21,6 +21,7 @@ BROKEN = {
         ("checkers/every_run/stats.py", "import splitbrain.workloads"),
         ("report/terminal/console.py", "import splitbrain.catalog"),
         ("catalog/plugins.py", "import splitbrain.cli.main"),
+        ("runs/emulator/guest.py", "import splitbrain.parallel.calls.job"),
     ],
     "formats-without-circles": [("formats/field_names.py", "import splitbrain.formats.read")],
     "node-imports-nobody": [

@@ -13,7 +13,8 @@ SOURCES = {
     "checkers": "splitbrain.checkers",
     "nemeses": "splitbrain.nemeses",
     "system_under_test": "splitbrain.system_under_test",
-    "tools": "splitbrain",
+    "tools/demos": "splitbrain.demos",
+    "tools/gate": "splitbrain.gate",
     "workloads": "splitbrain.workloads",
 }
 DATA = {"vagrant": "splitbrain.vagrant_files"}

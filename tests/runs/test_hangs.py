@@ -21,7 +21,7 @@ from splitbrain.core.errors import RemoteError
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.heartbeat import Heartbeat
+from splitbrain.plugins.heartbeat import Heartbeat
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.util.polling import tries
@@ -61,13 +61,14 @@ class BreaksAgent:
     def heal(self, testbed, injection): ...
 """
 COMMAND = """
-from splitbrain import __main__, heartbeat
+from splitbrain import __main__
+from splitbrain.plugins import heartbeat
 heartbeat.GRACE_S = 2.0
 __main__.entry()
 """
 IS_SUSPENDED = """
 import os, signal, time
-from splitbrain import heartbeat
+from splitbrain.plugins import heartbeat
 heartbeat.GRACE_S = 1.0
 heartbeat.HEARTBEAT.enable()
 heartbeat.HEARTBEAT.beat(0.5)
@@ -76,7 +77,7 @@ heartbeat.HEARTBEAT.beat(0)
 time.sleep(4)
 """
 IN_PYTEST = """
-from splitbrain import heartbeat
+from splitbrain.plugins import heartbeat
 heartbeat.GRACE_S = 2.0
 
 def test_it(splitbrain):

@@ -10,7 +10,7 @@ from splitbrain.hunt.campaign import Campaign
 from splitbrain.hunt.runner import ExecutorRunner
 from splitbrain.hunt.search import search
 from splitbrain.parallel.calls import open_executor
-from splitbrain.signals import collected_interrupts
+from splitbrain.util.signals import collected_interrupts
 
 
 def simulate_seeds(

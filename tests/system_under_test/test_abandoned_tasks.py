@@ -13,7 +13,7 @@ from splitbrain.controller.clients.client_thread import ClientThread
 
 CATCHES_EVERYTHING = """
 import asyncio, gc, os
-from splitbrain.event_loop import EventLoop
+from splitbrain.plugins.event_loop import EventLoop
 
 async def retry(leave=os._exit, freed=GeneratorExit):
     while True:

@@ -9,7 +9,7 @@ from typing import NoReturn
 
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, UNKNOWN
-from splitbrain.signals import note_interruptions
+from splitbrain.util.signals import note_interruptions
 
 
 class Parser(argparse.ArgumentParser):

@@ -39,7 +39,7 @@ from splitbrain.gate.summary import (
     unfinished,
 )
 from splitbrain.gate.task import Kind, Task
-from splitbrain.sources import sources_hash
+from splitbrain.util.sources import sources_hash
 
 REPORT_S = 10.0
 SHOWN = 20

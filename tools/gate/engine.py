@@ -13,7 +13,7 @@ from splitbrain.gate.results import StoredOutcomes
 from splitbrain.gate.task import Kind, Task
 from splitbrain.parallel.calls import Executor, open_executor, run_calls
 from splitbrain.parallel.calls.executor import SerialExecutor
-from splitbrain.signals import collected_interrupts
+from splitbrain.util.signals import collected_interrupts
 
 ROUND = 5
 """Number of seeds of a task before the next task's turn."""

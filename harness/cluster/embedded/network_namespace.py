@@ -21,7 +21,7 @@ from pathlib import Path
 
 from splitbrain.cluster.agent.tool import errors_as, require_success
 from splitbrain.core.errors import SetupError
-from splitbrain.linux import IS_LINUX
+from splitbrain.util.linux import IS_LINUX
 
 STAYS = "_SPLITBRAIN_STAYS"
 """The variable with the id of a process that needs the machine's network, and could not return."""

@@ -18,7 +18,7 @@ from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.cluster.local_agent import LocalAgent
 from splitbrain.cluster.programs import has_program
 from splitbrain.core.errors import SetupError
-from splitbrain.linux import dying_with_parent
+from splitbrain.util.linux import dying_with_parent
 
 # The threads of a run are in the clients' network. This one starts before, and stays outside.
 _OUTSIDE = ThreadPoolExecutor(1, thread_name_prefix="kubectl")

@@ -33,7 +33,7 @@ from splitbrain.cluster.replay.kernel import ensure_kernel
 from splitbrain.cluster.replay.machine import Machine, Saved, is_running, qemu_version
 from splitbrain.cluster.replay.preflight import require_room
 from splitbrain.core.errors import InterruptedRunError, SetupError
-from splitbrain.sources import sources_hash
+from splitbrain.util.sources import sources_hash
 
 KEPT = 4
 """Number of images that are kept, the most recently used ones."""

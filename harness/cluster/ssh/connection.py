@@ -18,7 +18,7 @@ from splitbrain.cluster.ssh.host_trust import HostTrust
 from splitbrain.cluster.ssh.known_hosts import NewKeys
 from splitbrain.cluster.ssh.proxy import ProxyError, ProxySocket
 from splitbrain.cluster.ssh.transport import SharedTransport
-from splitbrain.linux import limit_unacknowledged
+from splitbrain.util.linux import limit_unacknowledged
 
 _PARAMIKO_LOG = "splitbrain.ssh"
 logging.getLogger(_PARAMIKO_LOG).addHandler(logging.NullHandler())

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from splitbrain.cluster.agent.paths import read_text
 from splitbrain.cluster.programs import try_tool
-from splitbrain.linux import dying_with_parent
 from splitbrain.releases.architecture import architecture, own_architecture
+from splitbrain.util.linux import dying_with_parent
 
 KVM = Path("/dev/kvm")
 SECTOR_LIMIT_S = 6.0

@@ -25,7 +25,7 @@ from splitbrain.cluster.agent.tool import errors_as, start_detached, wait_until
 from splitbrain.cluster.embedded.network_namespace import closing, moved_to
 from splitbrain.cluster.programs import output_tail, search_path, try_tool
 from splitbrain.core.errors import SetupError
-from splitbrain.linux import children_of
+from splitbrain.util.linux import children_of
 from splitbrain.util.polling import tries
 
 GROUP = "libvirt"

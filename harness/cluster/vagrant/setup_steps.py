@@ -189,7 +189,7 @@ def _installing(manager: str, packages: Sequence[str]) -> list[Step]:
         options = "-qq -o DPkg::Lock::Timeout=300 --no-remove --no-install-recommends"
         return [_UPDATE, Step(f"apt-get install -y {options} {names} >/dev/null")]
     # Nothing could stop the services that packages start, and this script lets them start none.
-    script = shlex.quote(str(resources.files("splitbrain") / "install_packages.sh"))
+    script = shlex.quote(str(resources.files("splitbrain.cluster") / "install_packages.sh"))
     return [_UPDATE, Step(f"sh {script} {names}")]
 
 

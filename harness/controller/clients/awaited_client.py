@@ -21,7 +21,7 @@ class AwaitedClient:
     """Calls all methods of a client in one event loop, and cancels operations at their timeout."""
 
     def __init__(self, client: Client | AsyncClient) -> None:
-        from splitbrain.event_loop import EventLoop  # noqa: PLC0415 - asyncio is slow to import
+        from splitbrain.plugins.event_loop import EventLoop  # noqa: PLC0415 - asyncio is slow to import
 
         self.__wrapped__, self._loop = client, EventLoop()
 

@@ -27,8 +27,8 @@ from splitbrain.core.host import Topology
 from splitbrain.core.journal import FRAME, Complete, Invoke, Note, Observe, encode
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.roles import Role
-from splitbrain.linux import children_of, keep_to_one_processor
 from splitbrain.plugins.client_exceptions import ClientException, ClientExceptions
+from splitbrain.util.linux import children_of, keep_to_one_processor
 from splitbrain.values.sizes import ValueSettings
 from splitbrain.values.translation import Translation
 

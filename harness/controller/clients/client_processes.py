@@ -25,7 +25,7 @@ from splitbrain.controller.clients.client_process import (
 )
 from splitbrain.controller.clients.client_thread import CLOSE_LIMIT_S
 from splitbrain.core.errors import HarnessError
-from splitbrain.signals import interrupts_blocked
+from splitbrain.util.signals import interrupts_blocked
 
 BEGIN_LIMIT_S = 60.0
 SEND_LIMIT_S = 5.0

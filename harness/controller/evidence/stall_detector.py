@@ -14,8 +14,8 @@ from splitbrain.analysis.controller_pause import NS, debugger_note, overload_not
 from splitbrain.controller.background import repeating
 from splitbrain.core.journal import Note
 from splitbrain.core.simulated import SimulatedCluster
-from splitbrain.machine_load import Load, Sample, sample
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
+from splitbrain.util.machine_load import Load, Sample, sample
 from splitbrain.util.thread_frames import thread_frames
 
 TICK_S = 0.25

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, TypeVarTuple
 
 from splitbrain.core.errors import UsageError
-from splitbrain.machine_load import sample
 from splitbrain.parallel.calls.job import Executor, Job, executed
+from splitbrain.util.machine_load import sample
 
 if TYPE_CHECKING:
     from splitbrain.parallel.calls.dask_executor import DaskExecutor

@@ -12,9 +12,9 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import Any
 
-from splitbrain.heartbeat import HEARTBEAT
 from splitbrain.parallel.calls.job import Executor, Job, WorkerDiedError, executed, failed
-from splitbrain.signals import end_despite_threads, end_with_parent, interrupts_blocked
+from splitbrain.plugins.heartbeat import HEARTBEAT
+from splitbrain.util.signals import end_despite_threads, end_with_parent, interrupts_blocked
 
 CALLS_PER_WORKER = 500
 """After this many calls a process is replaced, to free its memory."""

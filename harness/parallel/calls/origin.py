@@ -6,17 +6,14 @@ import os
 import pickle
 import platform
 import tempfile
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from splitbrain.core.errors import HarnessError, UsageError
-from splitbrain.references import require_portable
-from splitbrain.sources import sources_hash
+from splitbrain.core.errors import HarnessError
+from splitbrain.plugins.portable_files import Files, files_of, plugin_files, write_files
+from splitbrain.util.sources import sources_hash
 from splitbrain.version import __version__
-
-Files = Mapping[str, bytes]
-"""The contents of files, by path relative to the working directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,21 +63,6 @@ def origin_of(names: Iterable[str]) -> Origin:
     return Origin(installed(), files_of(plugin_files(names)))
 
 
-def plugin_files(names: Iterable[str]) -> Iterator[Path]:
-    """Yield all Python files beside those that names refer to, and in the working directory.
-
-    Raises: UsageError for a plug-in that is in no file.
-    """
-    names = [*names]
-    require_portable(names)
-    modules = {name if name.endswith(".py") else name.rpartition(":")[0] for name in names}
-    folders = {Path(module).parent for module in modules if module.endswith(".py")}
-    if folders:
-        folders.add(Path())
-    for folder in sorted(folders):
-        yield from sorted(folder.glob("*.py"))
-
-
 def execute_in(origin: bytes, folder: str, call: bytes) -> object:
     """Execute a packed call from another machine, and return its result.
 
@@ -103,34 +85,3 @@ def _enter(origin: Origin, folder: str) -> None:
     os.chdir(folder)
     os.environ["TMPDIR"] = folder
     tempfile.tempdir = None  # so that the new TMPDIR is used
-
-
-def files_of(paths: Iterable[Path]) -> Files:
-    """Read files, and all files in directories.
-
-    Raises: OSError when one cannot be read, UsageError as `require_relative`.
-    """
-    found: dict[str, bytes] = {}
-    for path in paths:
-        require_relative(path)
-        files = (file for file in path.rglob("*") if file.is_file()) if path.is_dir() else (path,)
-        found |= {file.as_posix(): file.read_bytes() for file in files}
-    return found
-
-
-def require_relative(path: Path) -> None:
-    """Refuse a path that is not relative to the working directory.
-
-    Raises: UsageError, since it would be another path on a worker.
-    """
-    if path.is_absolute() or ".." in path.parts:
-        message = f"{path} cannot be sent to the workers of a cluster"
-        raise UsageError(message, advice="use a path relative to the working directory")
-
-
-def write_files(files: Files, root: Path) -> None:
-    """Write files below a directory."""
-    for name, data in files.items():
-        file = root / name
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_bytes(data)

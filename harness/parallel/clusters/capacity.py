@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.machine_load import Load, Sample
+from splitbrain.util.machine_load import Load, Sample
 
 WAITING = 0.98
 """Clusters are removed if processes wait for this share of the time. It is high, so that one heavy

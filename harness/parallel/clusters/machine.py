@@ -11,12 +11,12 @@ from pathlib import Path
 
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.controller.background import in_background
-from splitbrain.linux import free_shared_memory
-from splitbrain.machine_load import free_memory, sample
 from splitbrain.parallel.calls.job import Job
 from splitbrain.parallel.calls.local_executor import LEAVING_S, LocalExecutor
 from splitbrain.parallel.clusters.capacity import Capacity
 from splitbrain.parallel.clusters.process import Shared, working
+from splitbrain.util.linux import free_shared_memory
+from splitbrain.util.machine_load import free_memory, sample
 
 SAMPLE_S = 0.5
 RESTORING_S = 150.0

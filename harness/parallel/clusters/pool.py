@@ -23,8 +23,8 @@ from splitbrain.parallel.clusters.sent_files import archive_of
 from splitbrain.runs.batch import Pending, starting_with
 from splitbrain.runs.deadline import is_interrupted, time_is_up
 from splitbrain.runs.hosts.kept_hosts import release_hosts
-from splitbrain.signals import collected_interrupts
 from splitbrain.store.run_directory import load_run
+from splitbrain.util.signals import collected_interrupts
 
 if TYPE_CHECKING:
     from splitbrain.parallel.clusters.dask_machines import RemoteMachine

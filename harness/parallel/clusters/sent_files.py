@@ -13,7 +13,7 @@ from splitbrain import catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.core.plugin import unwrapped
 from splitbrain.core.run import Plan
-from splitbrain.parallel.calls.origin import plugin_files
+from splitbrain.plugins.portable_files import plugin_files
 
 FOLDER_BYTES = 200 * 2**20
 """Of a plug-in's folder that is larger, only Python files and named programs are sent."""

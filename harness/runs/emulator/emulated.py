@@ -42,8 +42,8 @@ from splitbrain.core.system import needed_packages
 from splitbrain.core.value import Value
 from splitbrain.nemeses.branch import Branch
 from splitbrain.nemeses.upgrade import Upgrade
-from splitbrain.parallel.calls.origin import plugin_files, require_relative, write_files
 from splitbrain.plugins.calls import is_users
+from splitbrain.plugins.portable_files import plugin_files, require_relative, write_files
 from splitbrain.runs.emulator.guest import (
     FILES,
     OUTCOME,
@@ -54,8 +54,8 @@ from splitbrain.runs.emulator.guest import (
     Settings,
 )
 from splitbrain.runs.preparation.plan import default_workload
-from splitbrain.sources import sources_hash
 from splitbrain.store.run_directory import RunDirectory, load_run, plan_from_value, plan_to_value
+from splitbrain.util.sources import sources_hash
 
 CONSOLE = "machine.log"
 """The file in the run directory with what the emulated machine wrote to its console."""

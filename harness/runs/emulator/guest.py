@@ -32,7 +32,7 @@ from splitbrain.controller.experiment import Experiment, RunOutcome
 from splitbrain.controller.hosts import FreshHosts, Specs
 from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.run import Plan, Progress
-from splitbrain.parallel.calls.origin import Files, write_files
+from splitbrain.plugins.portable_files import Files, write_files
 from splitbrain.runs.preparation.prepare import drawn_later, prepare
 from splitbrain.store.run_directory import RunDirectory, resolved_of
 

@@ -12,7 +12,7 @@ from splitbrain.controller.background import in_background
 from splitbrain.controller.hosts import CleanEnd, FreshHosts, RunHosts, Specs, T
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
-from splitbrain.signals import collected_interrupts
+from splitbrain.util.signals import collected_interrupts
 
 _WAIT_S = 0.1
 

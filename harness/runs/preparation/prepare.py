@@ -63,8 +63,8 @@ from splitbrain.nemeses.schedules.drawing import draw
 from splitbrain.nemeses.schedules.failover_schedule import FailoverEpisodes
 from splitbrain.plugins.adapter import warnings_of
 from splitbrain.plugins.calls import is_users, with_timeout
+from splitbrain.plugins.references import why_only_here
 from splitbrain.plugins.role_systems import leading_roles, parts_of
-from splitbrain.references import why_only_here
 from splitbrain.runs import client_process
 from splitbrain.runs.preparation.client_roles import assign_clients
 from splitbrain.runs.preparation.contention import contention_facts

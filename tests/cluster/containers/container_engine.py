@@ -252,7 +252,7 @@ def _remove_groups(name: str) -> None:
 
 def install() -> None:
     """Install what the engine needs: Debian packages, and Docker Compose from conda-forge."""
-    script = str(Path(__file__).parents[3] / "harness/install_packages.sh")
+    script = str(Path(__file__).parents[3] / "harness/cluster/install_packages.sh")
     subprocess.run(("sh", script, *PACKAGES), check=True)
     fetch_release(COMPOSE, COMPOSE_VERSION, print)
     if DOCKER.is_dir():

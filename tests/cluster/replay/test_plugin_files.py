@@ -10,7 +10,7 @@ import pytest
 from splitbrain import catalog
 from splitbrain.catalog.plugins import load_reference
 from splitbrain.cluster.replay.guest_files import files_of_plugin
-from splitbrain.parallel.calls.origin import plugin_files
+from splitbrain.plugins.portable_files import plugin_files
 
 _SYSTEM = """
 from pathlib import Path

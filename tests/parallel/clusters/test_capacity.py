@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.machine_load import Sample, free_memory, sample
 from splitbrain.parallel.clusters.capacity import Capacity
+from splitbrain.util.machine_load import Sample, free_memory, sample
 
 GB = 2**30
 

@@ -14,7 +14,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Phase
 from splitbrain.core.verdict import Anomaly, invalid
-from splitbrain.machine_load import Sample
+from splitbrain.util.machine_load import Sample
 from splitbrain.verdicts.judge import judge_all
 
 EXITED = Gap(GapKind.DOWN_DAEMON, "it has exited", "n1", "own").to_note(20 * NS)

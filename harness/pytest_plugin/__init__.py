@@ -28,7 +28,7 @@ import pytest
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, VALID, code_of
-from splitbrain.pytest_cluster_option import OPTION, cluster_before_conftests, define_short
+from splitbrain.pytest_plugin.cluster_option import OPTION, cluster_before_conftests, define_short
 
 if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
     from rich.console import Console
@@ -37,7 +37,7 @@ if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
     from splitbrain.core.history import History
     from splitbrain.core.run import Plan, RunResult
     from splitbrain.core.verdict import Status, Verdict
-    from splitbrain.pytest_arguments import HuntArguments, RunArguments
+    from splitbrain.pytest_plugin.arguments import HuntArguments, RunArguments
     from splitbrain.runs.hosts.kept_hosts import KeptHosts
     from splitbrain.shrinking.recheck import Recheck
     from splitbrain.store.summary_file import HuntedFailure, HuntSummary
@@ -272,7 +272,7 @@ class Runner:
     def _terminal(self, *, debug: bool) -> AbstractContextManager[None]:
         if not debug or self.config is None:
             return nullcontext()
-        from splitbrain.pytest_debugging import with_terminal  # noqa: PLC0415 - keeps pytest quick
+        from splitbrain.pytest_plugin.debugging import with_terminal  # noqa: PLC0415 - keeps pytest quick
 
         return with_terminal(self.config)
 
@@ -287,7 +287,7 @@ class Runner:
 
     @contextmanager
     def _running(self) -> Iterator[None]:
-        from splitbrain.heartbeat import HEARTBEAT  # noqa: PLC0415 - keeps pytest quick
+        from splitbrain.plugins.heartbeat import HEARTBEAT  # noqa: PLC0415 - keeps pytest quick
 
         with (
             nullcontext() if self.hosts is None else self.hosts.in_use(),
@@ -388,7 +388,7 @@ def pytest_runtest_makereport(
         return report
     wants_more = option("tbstyle", "auto") in ("long", "native") or option("showlocals", None)
     if isinstance(error.value, AssertionError) and not wants_more:
-        from splitbrain.pytest_failure import shorten_failure  # noqa: PLC0415 - keeps pytest quick
+        from splitbrain.pytest_plugin.failure import shorten_failure  # noqa: PLC0415 - keeps pytest quick
 
         with suppress(OSError, HarnessError):  # pytest's own report stays
             if explanation := _explanation_for(str(error.value), runner):

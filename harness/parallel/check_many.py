@@ -45,7 +45,7 @@ def check_paths(
         return
     options = replace(options, is_perhaps_part=is_alike)
     if dask is not None or workers is not None:
-        from splitbrain.verdicts import check_on_workers  # noqa: PLC0415 - most checks need none
+        from splitbrain.parallel import check_on_workers  # noqa: PLC0415 - most checks need none
 
         if dask is not None:
             yield from check_on_workers.of_dask(paths, options, dask)

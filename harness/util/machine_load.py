@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from statistics import fmean
 
-from splitbrain.linux import usable_processors
+from splitbrain.util.linux import usable_processors
 
 ROOT = Path("/")
 

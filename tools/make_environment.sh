@@ -35,7 +35,7 @@ if [ ! -x "$target/bin/pip" ]; then
         exit 1
     }
     for package in "$cache"/python3-pip-whl_*.deb; do dpkg -x "$package" "$cache/unpacked"; done
-    wheel=$(ls "$cache"/unpacked/usr/share/python-wheels/pip-*.whl | tail -n 1)
+    wheel=$(printf '%s\n' "$cache"/unpacked/usr/share/python-wheels/pip-*.whl | tail -n 1)
     "$target/bin/python" "$wheel/pip" install --quiet --no-index "$wheel"
 fi
 "$target/bin/python" -c '

@@ -22,7 +22,7 @@ APART = (
 
 def sources_hash(package: Path | None = None) -> str:
     """Return the hash of the current sources, as 16 hex digits."""
-    root = package or Path(__file__).parent
+    root = package or Path(__file__).parents[1]
     digest = hashlib.blake2b(digest_size=8)
     for name, path in sorted(_sources(root)):
         data = path.read_bytes()

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from splitbrain.core.run import RunResult
 from splitbrain.parallel.calls import Job, open_executor, run_calls
-from splitbrain.parallel.calls.origin import Files, files_of, require_relative, write_files
+from splitbrain.plugins.portable_files import Files, files_of, require_relative, write_files
 from splitbrain.verdicts.check import check_path
 from splitbrain.verdicts.options import CheckOptions
 

@@ -129,7 +129,8 @@ def _end_child(pid: int) -> None:
 def _library_folders() -> list[str]:
     """Return the folders whose code is not the user's: ours, Python's, and installed packages."""
     installed = [path for path in sys.path if path.endswith("-packages")]
-    return [f"{path}/" for path in (Path(__file__).parent, Path(os.__file__).parent, *installed)]
+    ours, pythons = Path(__file__).parents[1], Path(os.__file__).parent
+    return [f"{path}/" for path in (ours, pythons, *installed)]
 
 
 def _monitor(pid: int, grace_s: float, libraries: tuple[str, ...]) -> None:
