@@ -14,11 +14,10 @@ from splitbrain.core.plugin import (
     PROMISE,
     STRICT,
     Duration,
+    MemberSpec,
     Plugin,
-    Rules,
     derived,
     hyphenated_name,
-    method,
 )
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
@@ -30,7 +29,7 @@ from splitbrain.generators.timing import in_bursts
 from splitbrain.values.shapes import OpaqueValues, is_declaration
 from splitbrain.workloads.final_reads import final_reads
 
-_SHAPES = Rules(
+_SHAPES = MemberSpec(
     only_own=True, check=('a mapping such as {"write": {"argument": "value"}}', is_declaration)
 )
 
@@ -68,15 +67,15 @@ class Workload(Plugin):
     """Values of parameters that hunts may try. No combination may change what is guaranteed."""
     hunt_parameters: Mapping[str, Value] = {}
     """Parameters that every run of a hunt gets, unless the user sets them."""
-    level_parameter: Annotated[str | None, Rules(needs="level")] = None
+    level_parameter: Annotated[str | None, MemberSpec(needs="level")] = None
     """The parameter that selects the level of consistency; None if there is only one level."""
 
-    @method(strict=True, only_inherited=True, is_guarded=False)
+    @MemberSpec(strict=True, only_inherited=True, is_guarded=False)
     async def process(self, client: Process) -> None:
         """Do what one client does. It is called again when it returns, until the time is up."""
         raise NotImplementedError
 
-    @method(strict=True)
+    @MemberSpec(strict=True)
     def checkers(self, load: Load) -> Sequence[Checker]:
         """Return the checkers of the history; those of the system and of every run are added."""
         raise NotImplementedError
@@ -85,7 +84,7 @@ class Workload(Plugin):
         """Return the level of consistency that a load is checked for; None: the checker chooses."""
         return None
 
-    @method(strict=True)
+    @MemberSpec(strict=True)
     def setup(self, load: Load) -> Generator | None:
         """Return the operations before the faults begin, or None.
 
@@ -93,14 +92,14 @@ class Workload(Plugin):
         """
         return None
 
-    @method(strict=True)
+    @MemberSpec(strict=True)
     def main(self, load: Load) -> Generator:
         """Return the operations during the faults; by default those of `process`, at the rate."""
         hz, rng = load.rate_hz or self.rate_hz, Keyed.of(load.seed, "rate")
         paced = in_bursts(processes(self.process, load), hz, rng, nodes=len(load.nodes))
         return time_limit(paced, load.time_limit_s)
 
-    @method(strict=True)
+    @MemberSpec(strict=True)
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         """Return the operations after healing; by default `final_read` of each key, with retries.
 
@@ -109,7 +108,7 @@ class Workload(Plugin):
         latest_first = reversed(keys or [None])
         return final_reads(load, (Invocation(self.final_read, key) for key in latest_first))
 
-    @method(only_inherited=True, only_own=True)
+    @MemberSpec(only_inherited=True, only_own=True)
     def retry_steps(
         self, load: Load, operation: Invocation, number: int
     ) -> Sequence[Invocation] | None:
@@ -130,6 +129,6 @@ class Workload(Plugin):
     def precheck(self, load: Load, cluster: Cluster) -> None:
         """With `clients`: check the parameters before there are hosts. Raises: UsageError."""
 
-    @method(duration=Duration.LONG)
+    @MemberSpec(duration=Duration.LONG)
     def before_up(self, cluster: Cluster) -> None:
         """With `clients`: configure the cluster, which is about to come up."""

@@ -96,6 +96,6 @@ def table(base: type, links: Mapping[str, str]) -> str:
             label = f"`{name}({', '.join(member.parameters)})`"
             text = str(inspect.getdoc(getattr(base, name))).partition("Raises:")[0]
         label = f"[{label}]({links[name]})" if name in links else label
-        text += f" Needs `{member.rules.needs}`." if member.rules.needs else ""
+        text += f" Needs `{member.spec.needs}`." if member.spec.needs else ""
         rows.append(f"| {label} | {' '.join(text.split())} |")
     return "\n".join(rows)

@@ -76,7 +76,7 @@ from splitbrain.core.journal import (
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.observed import OBSERVED
-from splitbrain.core.plugin import Rules, implemented
+from splitbrain.core.plugin import MemberSpec, implemented
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Activity, Monitor, Plan
 from splitbrain.core.scenario import PLAYED, CheckService, CompareReplicas, Played, Step
@@ -216,7 +216,7 @@ class Lifecycle:
             agent_command=self._agents.watching,
         )
         has_users_clients = is_users(self._system) or is_users(self._workload)
-        heartbeat = with_heartbeat(own.limits(Rules())) if has_users_clients else nullcontext()
+        heartbeat = with_heartbeat(own.limits(MemberSpec())) if has_users_clients else nullcontext()
         with supervised(own), heartbeat:
             return self._supervised()
 
@@ -583,7 +583,7 @@ class Lifecycle:
             failover_s=failover_s(facts, recovery_bound_s(facts)),
             floor=overtime.floor if overtime else None,
             leaders=self._timing.leaders(leaders) if primaries else tuple,
-            has_exited_daemon=self._daemons.has_exited if self._daemons else bool,
+            has_exited_daemon=self._daemons.has_exited if self._daemons else lambda: False,
             checks=self._checks(pacer),
             played=played,
         )
@@ -627,7 +627,7 @@ class Lifecycle:
         self._run.write_json("facts.json", self._facts())
 
     def _perform(
-        self, generator: Generator | None, limit_s: float, ends: Callable[[], bool] = bool
+        self, generator: Generator | None, limit_s: float, ends: Callable[[], bool] = lambda: False
     ) -> None:
         if generator is not None and self._interpreter is not None:
             self._timing.run_phase(

@@ -195,7 +195,7 @@ KILL: tuple[Effect, ...] = (Effect.ENDS_PROCESS, Effect.HOLDS_DOWN)
 REBOOT: tuple[Effect, ...] = (Effect.ENDS_PROCESS, Effect.REBOOTS)
 POWER_CUT = (*REBOOT, Effect.LOSES_UNSYNCED)
 
-OF_OLDER_RUNS: Mapping[str, tuple[Effect, ...]] = {
+BUILT_IN_FAULTS: Mapping[str, tuple[Effect, ...]] = {
     **dict.fromkeys(("kill", "stop", "file-crash"), KILL),
     **dict.fromkeys(("restart", "pod-delete", "pod-evict"), (Effect.ENDS_PROCESS,)),
     **dict.fromkeys(("power", "file-power"), POWER_CUT),
@@ -217,7 +217,11 @@ OF_OLDER_RUNS: Mapping[str, tuple[Effect, ...]] = {
     "thread-pause": (Effect.PAUSES_THREADS,),
     "branch": (),
 }
-"""By kind, the effects of faults whose journal records none."""
+"""Every built-in kind of fault, with its usual effects.
+
+Reports name these faults by their effects, and users' faults by their kinds. The effects here are
+used only where a journal records none, as in runs of early releases.
+"""
 
 
 def gravest(effects: Container[Effect]) -> Effect:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from splitbrain.core.effects import OF_OLDER_RUNS, Effect
+from splitbrain.core.effects import BUILT_IN_FAULTS, Effect
 from splitbrain.core.fault import is_bypassed, unproved
 from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.places import EVERYWHERE
@@ -68,7 +68,7 @@ class FaultLife:
             return {effect: self.recorded[effect] for effect in Effect if effect in self.recorded}
         if self.begun_ns is None and not self.nodes:
             return {}
-        return dict.fromkeys(OF_OLDER_RUNS.get(self.kind, (Effect.UNKNOWN,)), self.nodes)
+        return dict.fromkeys(BUILT_IN_FAULTS.get(self.kind, (Effect.UNKNOWN,)), self.nodes)
 
     def hit(self, *effects: Effect) -> frozenset[str]:
         """Return the nodes on which it had one of these effects."""

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from splitbrain.core.anomalies import ANOMALIES
-from splitbrain.core.effects import EFFECTS, OF_OLDER_RUNS, Effect
+from splitbrain.core.effects import BUILT_IN_FAULTS, EFFECTS, Effect
 from splitbrain.core.effects import Trigger as Trigger  # noqa: PLC0414 - findings are named by it
 from splitbrain.core.places import place_text
 from splitbrain.core.verdict import Anomaly, Failure, Verdict, found_anomalies
@@ -118,7 +118,7 @@ class NeededFault(msgspec.Struct, frozen=True):
         if isinstance(self.place, str):
             return f"a thread paused {place_text(self.place)}"
         # A user's fault keeps its name: "a partition" would name a fault that was never planned.
-        row = EFFECTS[self.effect if self.kind in OF_OLDER_RUNS else Effect.UNKNOWN]
+        row = EFFECTS[self.effect if self.kind in BUILT_IN_FAULTS else Effect.UNKNOWN]
         name = row.noun or f"the fault {self.kind}"
         return f"{name} {row.preposition} {self.target}" if self.target else name
 

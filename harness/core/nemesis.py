@@ -25,11 +25,10 @@ from splitbrain.core.plugin import (
     REASON,
     STRICT,
     Duration,
+    MemberSpec,
     Plugin,
-    Rules,
     class_name,
     derived,
-    method,
 )
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.roles import named
@@ -57,7 +56,7 @@ def _are_effects(names: object) -> bool:
     return isinstance(names, Collection) and all(name in [*Effect] for name in names)
 
 
-_EFFECTS = Rules(strict=True, check=(f"a list of some of {', '.join(Effect)}", _are_effects))
+_EFFECTS = MemberSpec(strict=True, check=(f"a list of some of {', '.join(Effect)}", _are_effects))
 
 
 class Nemesis(Plugin):
@@ -81,7 +80,7 @@ class Nemesis(Plugin):
     at_file_operations: bool = False
     """Whether it takes the parameters of `file-crash`, so that hunts may use it in its place."""
 
-    @method(required=True, accepts=object)  # a proof that is not JSON leaves the fault unproved
+    @MemberSpec(required=True, accepts=object)  # a proof that is not JSON leaves the fault unproved
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Proof | Injection:
         """Inject the fault on `resolved.nodes`, and return the proof once it is active.
 
@@ -91,7 +90,9 @@ class Nemesis(Plugin):
         """
         raise NotImplementedError
 
-    @method(strict=True, may_raise=True, undoes_faults=True, synonyms=("undo", "recover", "stop"))
+    @MemberSpec(
+        strict=True, may_raise=True, undoes_faults=True, synonyms=("undo", "recover", "stop")
+    )
     def heal(self, testbed: Testbed, injection: Injection) -> None:
         """Undo the fault. It must be safe to call twice, or after `inject` failed halfway.
 
@@ -103,21 +104,21 @@ class Nemesis(Plugin):
             if (facet := getattr(testbed, name)) is not None:
                 facet.heal(injection.layer)
 
-    @method(strict=True, accepts=REASON)
+    @MemberSpec(strict=True, accepts=REASON)
     def unavailable(self, testbed: Testbed) -> str | None:
         """Return why the cluster cannot run this nemesis, or None. A reason prevents the run."""
         return None
 
-    @method(accepts=REASON)
+    @MemberSpec(accepts=REASON)
     def refused(self, fault: Fault, testbed: Testbed) -> str | None:
         """Return why the cluster cannot inject this fault, or None. Called before hosts exist."""
         return None
 
-    @method(strict=True, duration=Duration.LONG, synonyms=("setup", "set_up"))
+    @MemberSpec(strict=True, duration=Duration.LONG, synonyms=("setup", "set_up"))
     def prepare(self, testbed: Testbed) -> None:
         """Prepare the cluster; called once, before the daemons start."""
 
-    @method(strict=True, accepts=Sequence[object])  # each is checked when the schedule is drawn
+    @MemberSpec(strict=True, accepts=Sequence[object])  # each is checked when the schedule is drawn
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
         """Return the faults for one run, all of this `kind`.
 
@@ -127,7 +128,7 @@ class Nemesis(Plugin):
         """
         return [slot.fault(self.kind, "one") for slot in slots(rng, shape)]
 
-    @method(strict=True)
+    @MemberSpec(strict=True)
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         """Choose the nodes to hit, without side effects. Default: those of the fault's target.
 
@@ -135,7 +136,7 @@ class Nemesis(Plugin):
         """
         return ResolvedFault(fault=fault, nodes=fault_targets.nodes_of(fault, view))
 
-    @method(strict=True)
+    @MemberSpec(strict=True)
     def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
         """Return the fault with random `params`. Without this method, those of `draw` are used.
 
@@ -158,7 +159,7 @@ class Nemesis(Plugin):
         """Return `params` under which only some messages arrive, for hunts."""
         return None
 
-    @method(only_inherited=True)
+    @MemberSpec(only_inherited=True)
     def repeated(self, rng: Keyed) -> Mapping[str, Value] | None:
         """Return `params` under which it pauses threads again and again, for hunts."""
         return None

@@ -3,7 +3,7 @@
 A member is an annotated attribute or a public method of such a class. Its type, default and
 docstring are written only there. `members_of` reads them for the checks of users' classes
 (`plugins/adapter.py`) and for the tables of the manual. What a type cannot say, such as a time
-limit, is added with `Annotated` or with the decorator `method`.
+limit, is in a `MemberSpec`.
 """
 
 from __future__ import annotations
@@ -47,8 +47,11 @@ class Duration(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rules:
-    """What holds for a member beside its type. As a decorator, it is called `method`."""
+class MemberSpec:
+    """How a member of a plug-in is checked and called, beyond what its type says.
+
+    It decorates a method, or is the second argument of an attribute's `Annotated`.
+    """
 
     required: bool = False
     """Whether every plug-in must define it."""
@@ -83,13 +86,12 @@ class Rules:
         return function
 
 
-method = Rules
 REASON = Collection | Exception | None  # type: ignore[type-arg]
 """What is accepted from a method that returns why something does not hold, or None."""
-STRICT = Rules(strict=True)
-PROMISE = Rules(strict=True, only_inherited=True, is_promise=True)
+STRICT = MemberSpec(strict=True)
+PROMISE = MemberSpec(strict=True, only_inherited=True, is_promise=True)
 
-_DEFAULTS: dict[object, Rules] = {}
+_DEFAULTS: dict[object, MemberSpec] = {}
 """The methods of the base classes."""
 
 
@@ -100,7 +102,7 @@ class Member:
     name: str
     type: Any
     """That of an attribute, or of a method's result."""
-    rules: Rules
+    spec: MemberSpec
     parameters: tuple[str, ...] | None = None
     """Those of a method, without self; None for an attribute."""
 
@@ -115,7 +117,7 @@ class Plugin:
         base = base_of(cls)
         public = {name: item for name, item in vars(base).items() if not name.startswith("_")}
         for function in filter(inspect.isfunction, public.values()):
-            _DEFAULTS.setdefault(function, Rules())
+            _DEFAULTS.setdefault(function, MemberSpec())
         # In `class Mine(System, Mixin)`, a default must not hide what the mixin defines.
         for name in public if cls.__mro__[-2] is not Plugin else ():
             owners = [owner for owner in cls.__mro__ if name in vars(owner)]
@@ -134,8 +136,8 @@ def members_of(base: type) -> Mapping[str, Member]:
     members = []
     for name, text in inspect.get_annotations(base).items():
         hint = _evaluated(text, base)
-        hint, rules = get_args(hint) if get_origin(hint) is Annotated else (hint, Rules())
-        members.append(Member(name, hint, rules))
+        hint, spec = get_args(hint) if get_origin(hint) is Annotated else (hint, MemberSpec())
+        members.append(Member(name, hint, spec))
     for name, function in vars(base).items():
         if inspect.isfunction(function) and function in _DEFAULTS:
             signature = inspect.signature(function)
@@ -199,7 +201,7 @@ def promises_of(plugin: object) -> Mapping[str, Value]:
     for member in members_of(
         base_of(plugin if isinstance(plugin, type) else type(plugin))
     ).values():
-        if member.rules.is_promise:
+        if member.spec.is_promise:
             facts |= as_facts(member, getattr(plugin, member.name))
     return facts
 

@@ -23,13 +23,12 @@ from splitbrain.core.plugin import (
     REASON,
     STRICT,
     Duration,
+    MemberSpec,
     Plugin,
-    Rules,
     class_name,
     derived,
     implemented,
     is_harness_module,
-    method,
     promises_of,
 )
 from splitbrain.core.randomness import Keyed
@@ -136,8 +135,10 @@ def _are_checkers(value: object) -> bool:
 
 NameOrObject = str | type | Plugin
 """A plug-in by its name, class or instance. Once a system is loaded, it has only names."""
-_WORKLOAD = Rules(check=("a workload or its name", lambda value: _is_name_or_has("main", value)))
-_CHECKERS = Rules(check=("a list of checkers or their names", _are_checkers))
+_WORKLOAD = MemberSpec(
+    check=("a workload or its name", lambda value: _is_name_or_has("main", value))
+)
+_CHECKERS = MemberSpec(check=("a list of checkers or their names", _are_checkers))
 
 
 def _is_dump(result: object) -> bool:
@@ -166,20 +167,22 @@ def _are_thresholds(found: object) -> bool:
     )
 
 
-_PACKAGES = Rules(strict=True, check=("a list of names of Debian packages", _are_packages))
-_NAMES = Rules(check=("a list of names", _are_names))
-_THRESHOLDS = Rules(strict=True, check=("a mapping of options to least values", _are_thresholds))
+_PACKAGES = MemberSpec(strict=True, check=("a list of names of Debian packages", _are_packages))
+_NAMES = MemberSpec(check=("a list of names", _are_names))
+_THRESHOLDS = MemberSpec(
+    strict=True, check=("a mapping of options to least values", _are_thresholds)
+)
 _SHARE = replace(
     PROMISE, check=("a share from 0 to 1", lambda it: type(it) in (int, float) and 0 <= it <= 1)
 )
 _SECONDS = replace(
     PROMISE, check=("a number of seconds", lambda it: type(it) in (int, float) and it >= 0)
 )
-_ANY_MAPPING = Rules(accepts=Mapping)
+_ANY_MAPPING = MemberSpec(accepts=Mapping)
 LEAST_VALUE_BYTES = 32
 """Any number fits into a text of this length."""
-_FILL_BYTES = Rules(check=("an integer from 0 on", lambda it: type(it) is int and it >= 0))
-_VALUE_BYTES = Rules(
+_FILL_BYTES = MemberSpec(check=("an integer from 0 on", lambda it: type(it) is int and it >= 0))
+_VALUE_BYTES = MemberSpec(
     only_own=True,
     check=(
         f"an integer from {LEAST_VALUE_BYTES} on",
@@ -197,7 +200,9 @@ class System(Plugin):
 
     name: Annotated[str, STRICT] = derived(lambda system: class_name(system).lower())
     """The name in reports. Default: the class name in lower case."""
-    client_class: Annotated[ClientFactory | None, Rules(strict=True, only_inherited=True)] = None
+    client_class: Annotated[ClientFactory | None, MemberSpec(strict=True, only_inherited=True)] = (
+        None
+    )
     """The class of its clients, which are created without arguments."""
     functions: Collection[str] | None = derived(_operations)
     """The names of the supported operations; clients are asked for no others. Default: the methods
@@ -255,12 +260,13 @@ class System(Plugin):
     """Files and directories of this machine that hosts need, read-only at the same paths."""
     refuses_root: bool = False
     """Whether the daemons refuse to run as root."""
-    home: Annotated[str | None, Rules(accepts=object)]
+    home: Annotated[str | None, MemberSpec(accepts=object)]
     """Set it to None to support `--home`, which puts the path of a program or directory here."""
     packages_with_home: Sequence[str] = ()
     """The Debian packages that are still needed with `--home`."""
     releases: Annotated[
-        ReleaseSource | None, Rules(check=("a source of releases", lambda it: hasattr(it, "fetch")))
+        ReleaseSource | None,
+        MemberSpec(check=("a source of releases", lambda it: hasattr(it, "fetch"))),
     ] = None
     """Where `--release` fetches from, such as `CondaPackage("postgresql")`. Needs `home` too."""
     default_release: str | None = None
@@ -293,16 +299,16 @@ class System(Plugin):
     """Options that shrinking may lower to make an event happen sooner, each with its minimum:
     `{"snapshot_entries": 2}`."""
 
-    @method(strict=True, duration=Duration.LONG, synonyms=("setup", "set_up"))
+    @MemberSpec(strict=True, duration=Duration.LONG, synonyms=("setup", "set_up"))
     def install(self, host: Host, topology: Topology) -> None:
         """Install the program and its configuration on one host; may be called again."""
 
-    @method(strict=True, may_raise=True)
+    @MemberSpec(strict=True, may_raise=True)
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         """Return the daemons of a node. Not needed for containers, or roles with a `system`."""
         return ()
 
-    @method(strict=True, may_raise=True)
+    @MemberSpec(strict=True, may_raise=True)
     def client(self, vocabulary: Vocabulary, topology: Topology) -> ClientFactory:
         """Return a function without arguments that creates a client. Default: `client_class`.
 
@@ -323,18 +329,18 @@ class System(Plugin):
         """Return whether clients of these operations share memory, and so need one process."""
         return False
 
-    @method(may_raise=True)
+    @MemberSpec(may_raise=True)
     def after_start(self, topology: Topology) -> None:
         """Create what clients need, such as a schema, once all daemons are ready.
 
         If it raises an exception, it is retried for up to `settle_limit_s`.
         """
 
-    @method(synonyms=("teardown", "tear_down", "cleanup"))
+    @MemberSpec(synonyms=("teardown", "tear_down", "cleanup"))
     def after_end(self, topology: Topology) -> None:
         """Stop any threads of its own. Called before the hosts are removed, however a run went."""
 
-    @method(may_raise=True, accepts=object)
+    @MemberSpec(may_raise=True, accepts=object)
     def version(self, topology: Topology) -> str:
         """Return the program and version that a node reports, such as "PostgreSQL 18.6".
 
@@ -354,7 +360,7 @@ class System(Plugin):
         """Return the names of further checkers for a workload with these parameters."""
         return ()
 
-    @method(accepts=Mapping[str, Collection])  # type: ignore[type-arg]
+    @MemberSpec(accepts=Mapping[str, Collection])  # type: ignore[type-arg]
     def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:
         """Return values that hunts may try, by option: `{"snapshot_entries": (10, 1000)}`.
 
@@ -363,7 +369,7 @@ class System(Plugin):
         """
         return {}
 
-    @method(only_inherited=True)
+    @MemberSpec(only_inherited=True)
     def hunt_scenarios(self, rng: Keyed, context: DrawContext) -> Sequence[Scenario]:
         """Return your own sequences of faults, which hunts on real nodes add to the built-in ones.
 
@@ -371,7 +377,9 @@ class System(Plugin):
         """
         return ()
 
-    @method(may_raise=True, accepts=Sequence[str] | None, synonyms=("primary", "leader", "leaders"))
+    @MemberSpec(
+        may_raise=True, accepts=Sequence[str] | None, synonyms=("primary", "leader", "leaders")
+    )
     def primaries(self, topology: Topology) -> tuple[str, ...]:
         """Return the nodes that consider themselves leader, the newest first.
 
@@ -379,7 +387,7 @@ class System(Plugin):
         """
         return ()
 
-    @method(may_raise=True, accepts=REASON)
+    @MemberSpec(may_raise=True, accepts=REASON)
     def unsettled(self, topology: Topology) -> str | None:
         """Return a line that describes unfinished work, such as replication, or None if done.
 
@@ -389,12 +397,12 @@ class System(Plugin):
         """
         return None
 
-    @method(may_raise=True, accepts=Sequence[str] | None)
+    @MemberSpec(may_raise=True, accepts=Sequence[str] | None)
     def members(self, topology: Topology) -> tuple[str, ...]:
         """Return the current members; none if they are unknown."""
         return ()
 
-    @method(may_raise=True, accepts=REASON, needs="members")
+    @MemberSpec(may_raise=True, accepts=REASON, needs="members")
     def change_members(self, topology: Topology, wish: str, node: str) -> str | None:
         """Ask to "add" or "remove" a node, or to "transfer" leadership to it.
 
@@ -406,7 +414,7 @@ class System(Plugin):
         """Return whether `change_members` works with this run's options and nodes."""
         return True
 
-    @method(may_raise=True, accepts=Sequence[str] | None)
+    @MemberSpec(may_raise=True, accepts=Sequence[str] | None)
     def to_restart(self, topology: Topology, node: str) -> Sequence[str]:
         """Return the names of a node's daemons that run, but work again only after a restart.
 
@@ -414,7 +422,7 @@ class System(Plugin):
         """
         return ()
 
-    @method(needs="unsettled")
+    @MemberSpec(needs="unsettled")
     def survives_wipe(self, topology: Topology) -> bool:
         """Return whether a settled system loses nothing if one node comes back without data."""
         return False
@@ -433,27 +441,29 @@ class System(Plugin):
         """Return whether clients see no wrong data if bits flip in the files of one follower."""
         return False
 
-    @method(may_raise=True, duration=Duration.WHILE_COMPUTING)
+    @MemberSpec(may_raise=True, duration=Duration.WHILE_COMPUTING)
     def read_replica(self, topology: Topology, node: str) -> Replica | Iterable[Replica]:
         """Return what one node holds, so that replicas are compared. Not used beside `dump`."""
         return ()
 
-    @method(duration=Duration.WHILE_COMPUTING, check=("a mapping of JSON values by node", _is_dump))
+    @MemberSpec(
+        duration=Duration.WHILE_COMPUTING, check=("a mapping of JSON values by node", _is_dump)
+    )
     def dump(self, topology: Topology) -> Mapping[str, Value]:
         """Return the content of each replica that answers at the end of the run, by node."""
         return {}
 
-    @method(needs="read_trace")
+    @MemberSpec(needs="read_trace")
     def trace_path(self, node: str) -> str:
         """Return the path at which a node writes its trace."""
         raise NotImplementedError
 
-    @method(needs="trace_path", duration=Duration.WHILE_COMPUTING)
+    @MemberSpec(needs="trace_path", duration=Duration.WHILE_COMPUTING)
     def read_trace(self, node: str, data: bytes) -> Trace:
         """Parse a trace and report its gaps; never raises because of its content."""
         raise NotImplementedError
 
-    @method(needs="read_trace", duration=Duration.WHILE_COMPUTING, accepts=Iterable)
+    @MemberSpec(needs="read_trace", duration=Duration.WHILE_COMPUTING, accepts=Iterable)
     def read_trace_pieces(
         self, node: str, pieces: Iterable[bytes]
     ) -> Iterator[Mapping[str, Value] | str]:

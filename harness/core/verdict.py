@@ -7,14 +7,12 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Annotated, Any, NamedTuple, TypeAlias
 
-import msgspec
-
 from splitbrain.core.anomalies import Severity as Severity  # noqa: PLC0414 - exported
 from splitbrain.core.anomalies import severity_of as severity_of  # noqa: PLC0414
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.gaps import Gap
 from splitbrain.core.operation import Operation
-from splitbrain.core.plugin import STRICT, Duration, Plugin, derived, hyphenated_name, method
+from splitbrain.core.plugin import STRICT, Duration, MemberSpec, Plugin, derived, hyphenated_name
 from splitbrain.core.value import Value
 
 
@@ -269,12 +267,12 @@ class Checker(Plugin):
     """Whether its history includes the writes that test recovery after the final reads. A
     checker that needs dumps, traces or logs always gets them."""
 
-    @method(required=True, duration=Duration.WHILE_COMPUTING, may_raise=True, accepts=object)
+    @MemberSpec(required=True, duration=Duration.WHILE_COMPUTING, may_raise=True, accepts=object)
     def check(self, evidence: Evidence) -> Verdict:
         """Return a verdict. Any exception is reported as an unknown verdict."""
         raise NotImplementedError
 
-    @method(duration=Duration.WHILE_COMPUTING)
+    @MemberSpec(duration=Duration.WHILE_COMPUTING)
     def keys_to_read_again(self, evidence: Evidence) -> Sequence[Value]:
         """Return the keys whose final reads should be retried, for up to `recovery_bound_s`.
 
@@ -286,9 +284,3 @@ class Checker(Plugin):
     def parameters(self) -> Mapping[str, Value]:
         """Return its constructor arguments, which are stored so that it can be created again."""
         return {}
-
-
-def verdict_to_value(verdict: Verdict) -> Value:
-    """Return a verdict as JSON."""
-    value: Value = msgspec.to_builtins(verdict)
-    return value

@@ -52,20 +52,20 @@ class Adapter:
         given = {
             name: value for name in members if (value := self._given(members[name])) is not None
         }
-        wanted = [name for name in members if members[name].rules.required]
+        wanted = [name for name in members if members[name].spec.required]
         wanted += self._also_required(given)
         if missing := [name for name in wanted if name not in given]:
             raise ContractError(f"{source} is not a {self._role}: it lacks {', '.join(missing)}")
         usable = {name: value for name, value in given.items() if self._fits(members[name], value)}
         for name, value in usable.items():
-            if members[name].parameters is not None and members[name].rules.is_guarded:
+            if members[name].parameters is not None and members[name].spec.is_guarded:
                 usable[name] = guard(self._role, plugin, members[name], value)
         usable = self._completed(usable)
         for name, value in usable.items():
-            if members[name].rules.needs in (None, *usable):
+            if members[name].spec.needs in (None, *usable):
                 state[name] = value
             else:
-                self._warn(f"{name!r} is not used without {members[name].rules.needs!r}")
+                self._warn(f"{name!r} is not used without {members[name].spec.needs!r}")
         for name, meant in misspelt_members(plugin, members):
             self._warn(f"{name!r} is not used: did you mean {meant!r}?")
 
@@ -87,9 +87,9 @@ class Adapter:
         """Return a member as the plug-in has it; None if it has none, or only the default."""
         if self._inherits and self._has_default(member.name):
             return None
-        if member.rules.only_own and member.name not in self._own_names():
+        if member.spec.only_own and member.name not in self._own_names():
             return None
-        if member.rules.only_inherited and not self._inherits:
+        if member.spec.only_inherited and not self._inherits:
             if hasattr(type(self.__wrapped__), member.name):
                 base = f"splitbrain.{self._base.__name__}"
                 self._warn(f"{member.name!r} counts only in a class that inherits from {base}")
@@ -119,7 +119,7 @@ class Adapter:
             wanted = "a string"
         if wanted is None:
             return True
-        if member.rules.strict or member.rules.required:
+        if member.spec.strict or member.spec.required:
             found = "" if is_method and callable(value) else f", not {value!r}"
             raise ContractError(f"{self._source}: {member.name!r} must be {wanted}{found}")
         # What the constructor stores under a method's name is an option: `self.version = "1.2"`.
@@ -158,7 +158,7 @@ class AdapterWithFacts(Adapter):
     def __init__(self, plugin: object, source: str) -> None:
         super().__init__(plugin, source)
         facts, members = self._all_facts(), members_of(self._base)
-        promises = [name for name in members if members[name].rules.is_promise]
+        promises = [name for name in members if members[name].spec.is_promise]
         for name, meant in misspelt_facts(facts, (*promises, *self._known_facts)):
             self._warn(f"fact {name!r} is not known: did you mean {meant!r}?")
         for name, value in self._own_promises():
@@ -176,7 +176,7 @@ class AdapterWithFacts(Adapter):
         """Yield the user's promises. Those of a built-in parent are replaced by own `facts`."""
         own = self._own_names()
         for name, member in members_of(self._base).items():
-            if member.rules.is_promise and name in own:
+            if member.spec.is_promise and name in own:
                 yield from as_facts(member, getattr(self, name)).items()
 
 

@@ -32,7 +32,7 @@ from splitbrain.core.errors import (
     PluginTimeoutError,
     RemoteError,
 )
-from splitbrain.core.plugin import Duration, Member, Rules, is_harness_module
+from splitbrain.core.plugin import Duration, Member, MemberSpec, is_harness_module
 from splitbrain.plugins.tracebacks import definition_location, error_location, located_error
 from splitbrain.plugins.type_checks import ANYTHING, expected, is_list
 from splitbrain.plugins.watchdog import Abandoned, OverdueError, Step, TimeLimits, watched
@@ -63,9 +63,9 @@ class Supervision:
     option: str = "--plugin-timeout"
     """The option that sets it."""
     pace: Callable[[], float] = lambda: 1.0
-    is_stopped: Callable[[], bool] = bool
+    is_stopped: Callable[[], bool] = lambda: False
     """Returns whether the run is to end; calls then get `STOP_GRACE_S`, except those that heal."""
-    is_interrupted: Callable[[], bool] = bool
+    is_interrupted: Callable[[], bool] = lambda: False
     """Returns whether a signal has asked for that; healing then gets `HEAL_GRACE_S`."""
     report: Callable[[PluginError], None] = lambda _: None
     say: Callable[[str], None] = lambda _: None
@@ -76,7 +76,7 @@ class Supervision:
     in_progress: list[tuple[str, object, float]] = field(default_factory=list)
     """The name, function and start of each call that has not returned."""
 
-    def limits(self, method: Rules, least_s: float = 0.0) -> TimeLimits:
+    def limits(self, spec: MemberSpec, least_s: float = 0.0) -> TimeLimits:
         """Return the limits of a call. A timeout below the usual one shortens the long one too."""
         pace, timeout_s = max(1.0, self.pace()), self.timeout_s or USUAL_S
         is_lowered = timeout_s < USUAL_S
@@ -86,16 +86,16 @@ class Supervision:
             idle_s *= AFTER_A_HANG_SHARE
 
         def hurried_s() -> float | None:
-            if method.undoes_faults:
+            if spec.undoes_faults:
                 return HEAL_GRACE_S * pace if self.is_interrupted() else None
             return STOP_GRACE_S * pace if self.is_stopped() else None
 
         return TimeLimits(
-            idle_s=total_s if method.duration is Duration.LONG else idle_s,
+            idle_s=total_s if spec.duration is Duration.LONG else idle_s,
             total_s=total_s,
             hurried_s=hurried_s,
             notice_s=NOTICE_S * pace,
-            may_compute=method.duration is Duration.WHILE_COMPUTING,
+            may_compute=spec.duration is Duration.WHILE_COMPUTING,
         )
 
 
@@ -162,9 +162,9 @@ def guard(
     return guarded
 
 
-def _returning(result: object, rules: Rules | None = None) -> Member:
+def _returning(result: object, spec: MemberSpec | None = None) -> Member:
     """Return the declaration of code that is no member of a base class."""
-    return Member("", result, rules or Rules(), ())
+    return Member("", result, spec or MemberSpec(), ())
 
 
 def call_plugin(
@@ -173,7 +173,7 @@ def call_plugin(
     *,
     may_compute: bool = False,
     step: Callable[[], Step | None] | None = None,
-    give_up: Callable[[], object] = bool,
+    give_up: Callable[[], object] = lambda: None,
 ) -> T:
     """Call other code of users than a method, such as an import. what: begins the messages.
 
@@ -183,7 +183,9 @@ def call_plugin(
     Raises: PluginError if the code hangs, exits or raises.
     """
     duration = Duration.WHILE_COMPUTING if may_compute else Duration.USUAL
-    method = _returning(object, Rules(duration=duration, may_raise=may_compute or step is not None))
+    method = _returning(
+        object, MemberSpec(duration=duration, may_raise=may_compute or step is not None)
+    )
     result: T = _Call(what, None, method, "", step, give_up).make(act)
     return result
 
@@ -203,14 +205,14 @@ class _Call:
     method: Member
     role: str
     step: Callable[[], Step | None] | None = None
-    give_up: Callable[[], object] = bool
+    give_up: Callable[[], object] = lambda: None
 
     def make(self, act: Callable[[], object]) -> Any:  # noqa: ANN401
         current, entry = supervision(), (self.what, self.function, time.monotonic())
         current.in_progress.append(entry)
         try:
             limits = replace(
-                current.limits(self.method.rules, _LEAST_S.get()),
+                current.limits(self.method.spec, _LEAST_S.get()),
                 notice=lambda at: current.say(f"still waiting for {self.what}{_in_brackets(at)}"),
             )
             result = watched(lambda: self._whole(act()), limits, self.step)
@@ -221,7 +223,7 @@ class _Call:
             if not self._is_mistake(error):
                 raise
             logger.debug("%s raised", self.what, exc_info=error)  # for --debug
-            if isinstance(error, Exception) and self.method.rules.may_raise:
+            if isinstance(error, Exception) and self.method.spec.may_raise:
                 if self.function is not None or error_location(error) is not None:
                     vars(error).setdefault(_CULPRIT, self)
                 raise

@@ -25,7 +25,7 @@ def misspelt_members(plugin: object, members: Mapping[str, Member]) -> Iterator[
     own = [vars(cls) for cls in classes if not is_harness_module(cls.__module__)]
     inherited = [name for cls in classes if is_harness_module(cls.__module__) for name in vars(cls)]
     known = tuple(name for name in (*members, *inherited) if not name.startswith("_"))
-    synonyms = {word: name for name, member in members.items() for word in member.rules.synonyms}
+    synonyms = {word: name for name, member in members.items() for word in member.spec.synonyms}
     called = names_used_by(classes[0])
     stored = {} if isinstance(plugin, type) else getattr(plugin, "__dict__", {})
     defined = {*stored, *vars(classes[0])}

@@ -32,15 +32,15 @@ _SIMPLE: Mapping[object, tuple[str, Callable[[object], bool]]] = {
 
 def expected(member: Member) -> tuple[str, Callable[[Any], bool]]:
     """Return what the value or result of a member must be, in words and as a test."""
-    rules, is_method = member.rules, member.parameters is not None
-    if rules.check is not None:
-        return rules.check
-    if rules.accepts is object or (is_method and member.type in (None, bool)):
+    spec, is_method = member.spec, member.parameters is not None
+    if spec.check is not None:
+        return spec.check
+    if spec.accepts is object or (is_method and member.type in (None, bool)):
         return _SIMPLE[object]
     # An attribute that is None counts as not given.
     options = [one for one in _options(member.type) if is_method or one is not NoneType]
     words = " or ".join(map(_described, options))
-    return words, lambda value: _fits(value, rules.accepts or member.type)
+    return words, lambda value: _fits(value, spec.accepts or member.type)
 
 
 def misfit(member: Member, value: Any) -> str | None:  # noqa: ANN401

@@ -21,7 +21,7 @@ from splitbrain.plugins.tracebacks import own_location
 T = TypeVar("T")
 
 _HOOK = "_warn_unawaited_coroutine"
-_warn = getattr(warnings, _HOOK, bool)
+_warn = getattr(warnings, _HOOK, lambda _: None)
 _MISTAKES: ContextVar[list[str] | None] = ContextVar("unawaited", default=None)
 
 

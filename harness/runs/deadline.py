@@ -7,7 +7,9 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 
 _IS_LATE: ContextVar[Callable[[], bool]] = ContextVar("is_late", default=lambda: False)
-_IS_INTERRUPTED: ContextVar[Callable[[], bool]] = ContextVar("is_interrupted", default=bool)
+_IS_INTERRUPTED: ContextVar[Callable[[], bool]] = ContextVar(
+    "is_interrupted", default=lambda: False
+)
 
 
 @contextmanager

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import structs
 
-from splitbrain.core.effects import OF_OLDER_RUNS
+from splitbrain.core.effects import BUILT_IN_FAULTS
 from splitbrain.core.fault import After, DrawContext, Fault
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.plugin import implemented
@@ -33,7 +33,7 @@ def with_crashes(
 ) -> Iterator[Fault]:
     """Yield the faults, and after most that invite it a crash of the same nodes while they last."""
     kinds = [kind for kind in CRASHES if kind in nemeses]
-    added = sorted(nemeses.keys() - OF_OLDER_RUNS.keys())
+    added = sorted(nemeses.keys() - BUILT_IN_FAULTS.keys())
     blind = [*BLIND_CRASHES, *(kind for kind in added if only_ends_daemons(nemeses[kind]))]
     kinds = kinds or [kind for kind in blind if kind in nemeses]
     for fault in faults:

@@ -54,8 +54,8 @@ def guarded_methods(base: type) -> set[str]:
     return {
         name
         for name, member in members_of(base).items()
-        if member.parameters is not None and member.rules.is_guarded
-        if not member.rules.only_inherited
+        if member.parameters is not None and member.spec.is_guarded
+        if not member.spec.only_inherited
     }
 
 
@@ -134,7 +134,7 @@ def misbehaving(plugins: Any, plan: Plan, culprit: str, how: str, skipped: int =
 
 def test_each_declared_method_is_guarded() -> None:
     for base in (System, Nemesis, Checker):
-        assert all(member.rules.is_guarded for member in members_of(base).values())
+        assert all(member.spec.is_guarded for member in members_of(base).values())
 
 
 @pytest.mark.thorough(after=1)

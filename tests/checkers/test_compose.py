@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import msgspec
 import numpy as np
 import pytest
 
@@ -13,7 +14,6 @@ from splitbrain.core.verdict import (
     Verdict,
     invalid,
     valid,
-    verdict_to_value,
     worst,
 )
 from splitbrain.store.result_file import result_from_value
@@ -110,7 +110,7 @@ def test_unstorable_values_are_converted_to_text():
     assert verdict.stats == {"count": 7, "rate": 0.5, "none": "nan", "what": "{3}", "ok": [1]}
     assert verdict.anomalies[0].explanation == "gone \\udcff"
     assert verdict.anomalies[0].evidence == ("{1, 2}", {"n": 1})
-    stored = from_canonical(canonical(verdict_to_value(verdict)))
+    stored = from_canonical(canonical(msgspec.to_builtins(verdict)))
     assert (
         result_from_value({"status": "invalid", "verdicts": {"a": stored}}).verdicts["a"] == verdict
     )

@@ -6,13 +6,13 @@ import random
 from itertools import permutations
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from splitbrain.checkers.registers.linearizability.longest_order import searched
 from splitbrain.checkers.registers.models import CasRegister
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.verdict import verdict_to_value
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.page.document import page
 from splitbrain.report.terminal.legal_order import order_lines
@@ -89,7 +89,7 @@ def test_a_violation_without_a_name_has_its_order_also_when_stored(name):
     (anomaly,) = verdict.anomalies
     ordered = [*(step.operation for step in anomaly.order.steps), anomaly.order.blocked]
     assert all(item in anomaly.operations for item in ordered)
-    stored = {"status": "invalid", "verdicts": {"x": verdict_to_value(verdict)}}
+    stored = {"status": "invalid", "verdicts": {"x": msgspec.to_builtins(verdict)}}
     assert result_from_value(stored).verdicts["x"].anomalies[0].order == anomaly.order
     assert "Longest legal order" in page(result)
     assert "no certain outcome" not in anomaly.explanation  # both have only completed operations

@@ -8,7 +8,6 @@ import pytest
 from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.run import Plan
-from splitbrain.core.verdict import verdict_to_value
 from splitbrain.coverage.coverage import RunCoverage
 from splitbrain.store.log_file import log_of, read_log
 from splitbrain.store.run_directory import create_run
@@ -35,7 +34,7 @@ def test_any_byte_can_be_reported_and_is_stored_as_it_was(tmp_path):
     evidence = Evidence(logs=(log_of("n1", "db", data),))
     verdict = Logs().check(evidence)
     assert verdict.anomalies
-    encoded = msgspec.json.encode([verdict_to_value(verdict), RunCoverage.of(evidence, ())])
+    encoded = msgspec.json.encode([msgspec.to_builtins(verdict), RunCoverage.of(evidence, ())])
     assert "caf\u00e9 ouvert" in encoded.decode()
     run = create_run(tmp_path, Plan(system="raft", workload="register"))
     run.write_evidence(evidence)

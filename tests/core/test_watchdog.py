@@ -107,7 +107,7 @@ def test_the_limit_applies_to_each_step(call: Callable[..., Any]) -> None:
 
 
 def test_limits_scale_with_the_pace_and_can_be_raised() -> None:
-    install, unsettled = MEMBERS["install"].rules, MEMBERS["unsettled"].rules
+    install, unsettled = MEMBERS["install"].spec, MEMBERS["unsettled"].spec
     assert Supervision().limits(install).idle_s == LONG_S
     assert Supervision(pace=lambda: 4.0).limits(unsettled).idle_s == 4 * USUAL_S
     assert Supervision().limits(unsettled, least_s=200.0).idle_s == 200.0

@@ -16,7 +16,7 @@ from splitbrain.catalog.builtins import NEMESES
 from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.checkers.protocols.members.outages import Outages
 from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
-from splitbrain.core.effects import OF_OLDER_RUNS, Effect, declared_effects
+from splitbrain.core.effects import BUILT_IN_FAULTS, Effect, declared_effects
 from splitbrain.core.errors import ContractError
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.facets import Facets, Testbed
@@ -113,7 +113,7 @@ def test_a_built_in_nemesis_is_judged_alike_under_another_name(kind, monkeypatch
     effects = fault_lives(found.faults)[0].effects
     assert effects == fault_lives(expected.faults)[0].effects
     assert effects.keys() <= declared_effects(built_in)
-    assert effects.keys() & {*OF_OLDER_RUNS.get(kind, effects)}
+    assert effects.keys() & {*BUILT_IN_FAULTS[kind]}
     lines = {"disk": FULL, "fsync": FULL, "corruption": DAMAGED}
     panics = {("n2", lines[kind])} if kind in lines else set()
     assert excused(found) == excused(expected) == panics

@@ -133,7 +133,7 @@ def probed(down, works):
         pace=1,
         recovery_bound_s=5,
         outage_proof_s=5,
-        has_down_daemon=bool,
+        has_down_daemon=lambda: False,
     )
     pacer.scheduler = SimpleNamespace(elapsed_s=lambda: now_s)
     for tick in count(-100):

@@ -71,7 +71,7 @@ from splitbrain.core.fault import (
 from splitbrain.core.fault_targets import is_matched
 from splitbrain.core.journal import FaultEvent, FaultState, Note
 from splitbrain.core.nemesis import LAYERED, Nemesis, resolved_by
-from splitbrain.core.plugin import Rules
+from splitbrain.core.plugin import MemberSpec
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.plugins.calls import as_plugin_error, is_users, supervision
@@ -289,7 +289,7 @@ class ActiveSchedule:
 
     def _overdue(self, entry: ScheduledFault, why: str, waited_s: float) -> str | None:
         """Give up a user's `heal` that says "not yet" for longer than a call may take."""
-        limit_s = supervision().limits(Rules()).idle_s
+        limit_s = supervision().limits(MemberSpec()).idle_s
         if waited_s <= limit_s or not is_users(self.nemeses[entry.fault.kind]):
             return None
         message = f"{entry.fault.kind} was not healed within {limit_s:g} s: {why}"

@@ -56,7 +56,7 @@ class ScenarioPlayer:
     """How many operations must succeed during faults; None if the load must end in time."""
     leaders: Callable[[], Sequence[str]] = tuple
     """Asks a system that can tell who leads."""
-    has_exited_daemon: Callable[[], bool] = bool
+    has_exited_daemon: Callable[[], bool] = lambda: False
     """Does not wait to see whether it stays down."""
     checks: Mapping[type[Step], Check] = field(default_factory=dict)
     """Those that are possible in this run."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from splitbrain.core.effects import EFFECTS, OF_OLDER_RUNS, Effect, gravest
+from splitbrain.core.effects import BUILT_IN_FAULTS, EFFECTS, Effect, gravest
 from splitbrain.core.fault import unproved
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.findings import NeededFault
@@ -110,7 +110,7 @@ def daemon_of(fault: FaultLife) -> str | None:
 
 def _is_usual_kind(fault: FaultLife) -> bool:
     """Return whether the words for its effects describe a fault; those of other kinds may not."""
-    return fault.kind in OF_OLDER_RUNS
+    return fault.kind in BUILT_IN_FAULTS
 
 
 def _crash_point(fault: FaultLife) -> str:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from splitbrain.core.client import OperationTimeoutError
-from splitbrain.core.effects import OF_OLDER_RUNS, Effect
+from splitbrain.core.effects import BUILT_IN_FAULTS, Effect
 from splitbrain.core.evidence import MACHINE, OVERTIME, READY, VERSION
 from splitbrain.core.fault import Schedule
 from splitbrain.core.fault_history import fault_lives
@@ -269,4 +269,4 @@ def _kinds(plan: Plan, result: RunResult) -> Sequence[str]:
         return named
     occurred = {event.kind for _, event in result.evidence.faults or () if event.resolved}
     classes = [Path(name.rpartition(":")[2]).stem for name in plan.nemeses if name not in named]
-    return [*named, *(sorted(occurred - {*named, *OF_OLDER_RUNS}) or classes)]
+    return [*named, *(sorted(occurred - {*named, *BUILT_IN_FAULTS}) or classes)]

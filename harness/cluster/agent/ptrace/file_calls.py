@@ -46,7 +46,9 @@ class FileCalls:
     accepts: is given the absolute path of such a file, and may rule it out.
     """
 
-    def __init__(self, folders: Sequence[str], accepts: Callable[[str], bool] = bool) -> None:
+    def __init__(
+        self, folders: Sequence[str], accepts: Callable[[str], bool] = lambda _: True
+    ) -> None:
         self._accepts = accepts
         column = 3 + MACHINES.index(os.uname().machine)
         self._calls = {row[column]: row[:3] for row in _CALLS}
