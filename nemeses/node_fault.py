@@ -107,8 +107,8 @@ class ShapedFault(NodeFault[P]):
         shape = rng.child("shape").choice(self.shapes)
         return structs.replace(fault, params=self.random_parameters(rng, shape))
 
-    def random_targets(self, shape: DrawContext) -> Sequence[str]:
-        return gentle_targets(shape)
+    def random_targets(self, context: DrawContext) -> Sequence[str]:
+        return gentle_targets(context)
 
     def random_parameters(self, rng: Keyed, shape: str) -> Mapping[str, Value]:
         raise NotImplementedError

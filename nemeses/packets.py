@@ -16,6 +16,10 @@ Otherwise all packets between the nodes of `target` and all other nodes are hit,
 ICMP. `params["direction"]` is "both" (the default), "out" or "in", as seen from the target.
 `params["peers"]`, a list of nodes, limits the fault to links with these. With "clients" it hits the
 packets between the target and all clients instead; on a single node that is the default.
+
+The network shapes packets for each sender and receiver, while a fault names targets such as
+"leader". So `resolve` turns target, peers and direction into *links*, the receivers of each sender,
+and `inject` passes these to the network with a `PacketFault`.
 """
 
 from __future__ import annotations
@@ -44,9 +48,11 @@ from splitbrain.nemeses.node_fault import (
 )
 
 _CANNOT_HOLD = "this cluster cannot hold a TCP connection: use embedded hosts, or another shape"
+_LINKS, _PACKET_FAULT = "ways", "trouble"
+"""Keys in the detail of a resolved fault. Stored runs have them, so they cannot be renamed."""
 _SHARES = ("loss", "duplicate", "corrupt", "reorder")
-_NEEDS = {"delay": "delay_ms", "rate": "rate_kbit", **{name: name for name in _SHARES}}
-_RANDOM: Mapping[str, Mapping[str, tuple[float, float]]] = {
+_REQUIRED_PARAMETER = {"delay": "delay_ms", "rate": "rate_kbit", **{name: name for name in _SHARES}}
+_USUAL_RANGES: Mapping[str, Mapping[str, tuple[float, float]]] = {
     "delay": {"delay_ms": (10.0, 500.0), "jitter_ms": (1.0, 100.0)},
     "loss": {"loss": (0.02, 0.4)},
     "duplicate": {"duplicate": (0.05, 0.5)},
@@ -54,17 +60,18 @@ _RANDOM: Mapping[str, Mapping[str, tuple[float, float]]] = {
     "reorder": {"reorder": (0.1, 0.5), "delay_ms": (5.0, 50.0)},
     "rate": {"rate_kbit": (64.0, 4096.0)},
 }
-_VARIED: Mapping[str, Mapping[str, tuple[float, float]]] = {
+"""For each shape, the ranges from which random schedules draw its parameters."""
+_HARSH_RANGES: Mapping[str, Mapping[str, tuple[float, float]]] = {
     "delay": {"delay_ms": (1.0, 3000.0)},
     "loss": {"loss": (0.05, 1.0)},
 }
 """Wider ranges, for faults that may be harsh."""
-_PARTIAL: Mapping[str, Mapping[str, tuple[float, float]]] = {
+_PARTIAL_RANGES: Mapping[str, Mapping[str, tuple[float, float]]] = {
     "loss": {"loss": (0.1, 0.4)},
     "reorder": {"reorder": (0.3, 0.7), "delay_ms": (20.0, 300.0)},
 }
 """Ranges in which most writes reach one replica long before another, and still succeed."""
-SHAPES = (*_RANDOM, "mixed")
+SHAPES = (*_USUAL_RANGES, "mixed")
 Milliseconds = Annotated[float, msgspec.Meta(ge=0, le=60_000)]
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 
@@ -87,14 +94,18 @@ class PacketParameters(msgspec.Struct, frozen=True, kw_only=True):
     reorder: Share = 0.0
 
     def __post_init__(self) -> None:
-        needed = _NEEDS.get(self.shape)
+        needed = _REQUIRED_PARAMETER.get(self.shape)
         if needed is not None and not getattr(self, needed):
             raise ValueError(f'the shape {self.shape!r} needs "{needed}"')
-        given = [name for name in (*_NEEDS.values(), "jitter_ms") if getattr(self, name)]
+        given = [
+            name for name in (*_REQUIRED_PARAMETER.values(), "jitter_ms") if getattr(self, name)
+        ]
         if given and self.shape == "hold":
             raise ValueError(f'the shape "hold" lasts until it is healed: leave out "{given[0]}"')
         if not given and self.shape != "hold":
-            message = f"it does nothing to packets: give one of {', '.join(_NEEDS.values())}"
+            message = (
+                f"it does nothing to packets: give one of {', '.join(_REQUIRED_PARAMETER.values())}"
+            )
             raise ValueError(message)
         if isinstance(self.peers, dict):
             message = '"peers" cannot refer to another fault: say a list of nodes, or one name'
@@ -109,7 +120,7 @@ class Packets(ShapedFault[PacketParameters]):
     kind, effects = "packets", (Effect.DELAYS_MESSAGES,)
     parameters = PacketParameters
     facet, lack = "network", "this cluster does not support network faults"
-    shapes = tuple(_RANDOM)
+    shapes = tuple(_USUAL_RANGES)
 
     def unavailable(self, testbed: Testbed) -> str | None:
         if testbed.network is None:
@@ -123,19 +134,23 @@ class Packets(ShapedFault[PacketParameters]):
             return _CANNOT_HOLD
         return clients_reason(testbed) if fault.params.get("peers") == CLIENTS else None
 
-    def random_targets(self, shape: DrawContext) -> Sequence[str]:
-        candidates = ["one", "majority", "all"] + ["minority"] * (len(shape.nodes) >= 3)
-        return [*candidates, "leader"] if "primaries" in shape.powers else candidates
+    def random_targets(self, context: DrawContext) -> Sequence[str]:
+        candidates = ["one", "majority", "all"]
+        if len(context.nodes) >= 3:
+            candidates.append("minority")
+        return [*candidates, "leader"] if "primaries" in context.powers else candidates
 
     def random_parameters(self, rng: Keyed, shape: str) -> Mapping[str, Value]:
-        return _parameters(rng, shape, _RANDOM[shape])
+        return _draw_parameters(rng, shape, _USUAL_RANGES[shape])
 
     def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
         """Choose among all shapes, directions and peers, up to links that carry nothing."""
         shape = rng.child("shape").choice(self.shapes)
-        params = _parameters(rng, shape, {**_RANDOM[shape], **_VARIED.get(shape, {})})
+        params = _draw_parameters(
+            rng, shape, {**_USUAL_RANGES[shape], **_HARSH_RANGES.get(shape, {})}
+        )
         params["direction"] = rng.child("direction").choice(("both", "out", "in"))
-        params["peers"] = _peers(rng.child("peers"), fault.target, context.nodes)
+        params["peers"] = _draw_peers(rng.child("peers"), fault.target, context.nodes)
         if "clients" in context.powers and rng.child("clients").integer(4) == 0:
             params["peers"] = CLIENTS
         return structs.replace(fault, params=params)
@@ -156,7 +171,7 @@ class Packets(ShapedFault[PacketParameters]):
     def partial(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value]:
         """Lose packets, or let some overtake others."""
         shape = rng.choice(("loss", "loss", "reorder"))
-        return _parameters(rng, shape, _PARTIAL[shape])
+        return _draw_parameters(rng, shape, _PARTIAL_RANGES[shape])
 
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         parameters, nodes = self.read_parameters(fault), nodes_of(fault, view)
@@ -165,17 +180,21 @@ class Packets(ShapedFault[PacketParameters]):
             peers = view.everyone if len(view.everyone) > 1 else peers
         elif parameters.peers != CLIENTS:
             peers = targets.resolve(parameters.peers, view)
-        ways = _links(nodes, peers, parameters.direction)
-        if not ways:
+        links = _links(nodes, peers, parameters.direction)
+        if not links:
             raise HarnessError(f"the fault {fault.id!r} is on no link between two nodes")
-        trouble: dict[str, Value] = structs.asdict(copied(parameters, PacketFault))
-        listed: dict[str, Value] = {sender: list[Value](ways[sender]) for sender in ways}
-        detail: dict[str, Value] = {"shape": parameters.shape, "trouble": trouble, "ways": listed}
+        packet_fault: dict[str, Value] = structs.asdict(copied(parameters, PacketFault))
+        stored_links: dict[str, Value] = {sender: list[Value](links[sender]) for sender in links}
+        detail: dict[str, Value] = {
+            "shape": parameters.shape,
+            _PACKET_FAULT: packet_fault,
+            _LINKS: stored_links,
+        }
         if parameters.shape == "hold":
             if "peers" not in fault.params and parameters.direction != "out":
-                listed[CLIENTS] = [*nodes]
-            senders = view.rng.child("senders").sample(sorted(listed), len(listed))
-            detail = {"shape": "hold", "ways": listed, "senders": [*senders]}
+                stored_links[CLIENTS] = [*nodes]
+            senders = view.rng.child("senders").sample(sorted(stored_links), len(stored_links))
+            detail = {"shape": "hold", _LINKS: stored_links, "senders": [*senders]}
         return ResolvedFault(fault=fault, nodes=nodes, detail=detail)
 
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
@@ -185,30 +204,30 @@ class Packets(ShapedFault[PacketParameters]):
         do not exist here.
         """
         network = required(testbed.network, self.lack)
-        ways = detail_of(resolved, "ways", dict[str, list[str]])
-        hit = {*ways, *(peer for peers in ways.values() for peer in peers)}
+        links = detail_of(resolved, _LINKS, dict[str, list[str]])
+        hit = {*links, *(peer for peers in links.values() for peer in peers)}
         require_nodes(sorted(hit - {CLIENTS}), testbed)
         if resolved.fault.params.get("shape") == "hold":
-            return Injection(resolved=resolved, proof=_hold(testbed, resolved, ways))
-        fault = detail_of(resolved, "trouble", PacketFault)
-        faults = {sender: dict.fromkeys(peers, fault) for sender, peers in ways.items()}
+            return Injection(resolved=resolved, proof=_hold(testbed, resolved, links))
+        fault = detail_of(resolved, _PACKET_FAULT, PacketFault)
+        faults = {sender: dict.fromkeys(peers, fault) for sender, peers in links.items()}
         return Injection(resolved=resolved, proof=network.shape(resolved.fault.id, faults))
 
 
-def _hold(testbed: Testbed, resolved: ResolvedFault, ways: Mapping[str, Sequence[str]]) -> Value:
+def _hold(testbed: Testbed, resolved: ResolvedFault, links: Mapping[str, Sequence[str]]) -> Value:
     """Return the connection whose data is held. Raises: NotInjectedYetError until there is one."""
     hold = required(getattr(testbed.network, "hold", None), _CANNOT_HOLD)
-    usable = ways.keys() - {CLIENTS} if clients_reason(testbed) else ways.keys()
+    usable = links.keys() - {CLIENTS} if clients_reason(testbed) else links.keys()
     senders = [name for name in detail_of(resolved, "senders", list[str]) if name in usable]
     if not senders:
         raise HarnessError(f"the fault {resolved.fault.id!r} is on no link of this cluster")
-    proof: Value = hold(resolved.fault.id, {sender: ways[sender] for sender in senders})
+    proof: Value = hold(resolved.fault.id, {sender: links[sender] for sender in senders})
     if proof is None:
         raise NotInjectedYetError(f"no TCP connection of {', '.join(resolved.nodes)} carries data")
     return proof
 
 
-def _parameters(
+def _draw_parameters(
     rng: Keyed, shape: str, ranges: Mapping[str, tuple[float, float]]
 ) -> dict[str, Value]:
     params: dict[str, Value] = {"shape": shape}
@@ -219,7 +238,7 @@ def _parameters(
     return params
 
 
-def _peers(rng: Keyed, target: Value, nodes: Sequence[str]) -> Value:
+def _draw_peers(rng: Keyed, target: Value, nodes: Sequence[str]) -> Value:
     """Choose the peers: all nodes, two named ones, or one follower if the target is the leader.
 
     Two are named, since the target may be one of them.

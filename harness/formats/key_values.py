@@ -1,7 +1,19 @@
-"""Keeps the values `[key value]` of jepsen.independent in columns, instead of a list for each.
+"""A column that stores Jepsen's `[key value]` pairs without a Python list for each event.
 
-Whether they are keys and values is only known once the events are paired: `[1 2]` may as well be a
-compare-and-set. So this column can hold any value, and gives each back as it was.
+Tests that use jepsen.independent put the key into each event's value. Creating millions of small
+lists is slow, but a reader cannot simply split them: `[1 2]` may also be a compare-and-set from 1
+to 2. That is decided later, when `vectorized_pairing.py` matches invocations with completions.
+
+So each value is split over three arrays in a way that can be undone:
+
+    value        key    numbers    others
+    [7 3]        7      3          -
+    [7 nil]      7      -          -
+    [7 [1 2]]    7      -          [1 2]
+    5            -      5          -
+    "text"       -      -          "text"
+
+`value` restores the original. If the pairs do have keys, `key` and `without_keys` separate them.
 """
 
 from __future__ import annotations
@@ -28,50 +40,50 @@ from splitbrain.formats.polls import numbers_or
 
 @dataclass(frozen=True, slots=True)
 class KeyValueColumn(Column):
-    """The values of events, most of which are lists of an integer and one more item."""
+    """The values of events, each split into an integer key, if it has one, and a payload."""
 
     key: IntegerColumn
-    """Missing for a value of another form."""
+    """Missing unless the value is a list of two items that begins with an integer."""
     numbers: IntegerColumn
-    """The item after the key, or the whole value if there is no key: if that is an integer."""
+    """The payloads that are integers. Without a key, the payload is the whole value."""
     others: CodedColumn
-    """The same, if it is anything else."""
+    """All other payloads."""
 
     @classmethod
     def of(cls, column: Column) -> KeyValueColumn:
         """Convert any column."""
         if isinstance(column, KeyValueColumn):
             return column
-        pairs = [_split(value) for value in iterate(column)]
+        pairs = [_key_and_payload(value) for value in iterate(column)]
         return cls(
             key=integers(key for key, _ in pairs),
-            numbers=integers(_integer(rest) for _, rest in pairs),
-            others=coded(rest if _integer(rest) is None else None for _, rest in pairs),
+            numbers=integers(_as_int64(payload) for _, payload in pairs),
+            others=coded(payload if _as_int64(payload) is None else None for _, payload in pairs),
         )
 
     def __len__(self) -> int:
         return len(self.key)
 
     def value(self, row: int) -> Value:
-        rest = self.numbers.value(row) if self.numbers.present[row] else self.others.value(row)
-        return [self.key.value(row), rest] if self.key.present[row] else rest
+        payload = self.numbers.value(row) if self.numbers.present[row] else self.others.value(row)
+        return [self.key.value(row), payload] if self.key.present[row] else payload
 
     def take(self, rows: Integers) -> KeyValueColumn:
         return taken(self, rows)
 
     def has_value(self) -> Booleans:
-        """Return a mask of the rows that have more than a key and null."""
+        """Return a mask of the rows whose payload is not null."""
         return self.numbers.present | (self.others.items >= 0)
 
     def differs_from(self, other: KeyValueColumn) -> Booleans:
-        """Compare the values without their keys. Both must be rows of the same column."""
-        found: Booleans = self.numbers.items != other.numbers.items
-        found |= self.numbers.present != other.numbers.present
-        found |= self.others.items != other.others.items
-        return found
+        """Return a mask of the rows whose payloads differ. Both must be taken from one column."""
+        differs: Booleans = self.numbers.items != other.numbers.items
+        differs |= self.numbers.present != other.numbers.present
+        differs |= self.others.items != other.others.items
+        return differs
 
     def without_keys(self, wanted: Booleans) -> Column:
-        """Return the values without their keys, and missing values where they are not wanted."""
+        """Return the payloads of the wanted rows; those of all other rows are missing."""
         numbers = IntegerColumn(self.numbers.items * wanted, self.numbers.present & wanted)
         others = CodedColumn(np.where(wanted, self.others.items, -1), self.others.dictionary)
         if (others.items < 0).all():
@@ -79,11 +91,11 @@ class KeyValueColumn(Column):
         return build(list(iterate(others))) if numbers.is_blank else numbers_or(numbers, others)
 
 
-def _split(value: Value) -> tuple[int | None, Value]:
-    if isinstance(value, list) and len(value) == 2 and (key := _integer(value[0])) is not None:
+def _key_and_payload(value: Value) -> tuple[int | None, Value]:
+    if isinstance(value, list) and len(value) == 2 and (key := _as_int64(value[0])) is not None:
         return key, value[1]
     return None, value
 
 
-def _integer(value: Value) -> int | None:
+def _as_int64(value: Value) -> int | None:
     return value if type(value) is int and -(2**63) <= value < 2**63 else None

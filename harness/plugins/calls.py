@@ -85,7 +85,7 @@ class Supervision:
         if self.has_hung and not is_lowered:
             idle_s *= AFTER_A_HANG_SHARE
 
-        def hurried_s() -> float | None:
+        def grace_s() -> float | None:
             if spec.undoes_faults:
                 return HEAL_GRACE_S * pace if self.is_interrupted() else None
             return STOP_GRACE_S * pace if self.is_stopped() else None
@@ -93,7 +93,7 @@ class Supervision:
         return TimeLimits(
             idle_s=total_s if spec.duration is Duration.LONG else idle_s,
             total_s=total_s,
-            hurried_s=hurried_s,
+            grace_s=grace_s,
             notice_s=NOTICE_S * pace,
             may_compute=spec.duration is Duration.WHILE_COMPUTING,
         )
@@ -265,7 +265,7 @@ class _Call:
     def _overdue(self, overdue: OverdueError, current: Supervision) -> PluginError:
         """Raises: InterruptedRunError if the call was only given up because the run is stopped."""
         at = _in_brackets(overdue.location or definition_location(self.function))
-        if overdue.was_hurried:
+        if overdue.was_stopped:
             raise InterruptedRunError(f"{self.what} had not returned when the run was stopped{at}")
         current.has_hung = True
         message = f"{self.what} did not return within {overdue.after_s:g} s{at}"

@@ -1,16 +1,22 @@
-"""Gives up a call that does not return.
+"""Enforces time limits on calls of users' code, so that a call that hangs cannot hang the run.
 
-Python cannot end a thread, and only the main thread can be woken from a blocking call. So there are
-two ways. In the main thread a call runs in place, and a signal raises an exception in it; code that
-needs the main thread, as many imports do, keeps working. In any other thread the call gets a thread
-of its own, which is left behind. Either way the caller waits, so the order of events stays the same
-and the simulator stays deterministic.
+The problem is that Python cannot kill a thread, and that only the main thread can be woken from a
+blocking call. `watched` is the entry point, and works as follows.
 
-One thread watches all calls. It counts its own ticks, so a suspended machine uses up no time limit.
-A call that is visibly at work is not idle: it waits for one long command or, where that is
-expected, it computes. Such time counts only towards a second, much longer limit.
+Measuring. One background thread looks at all calls every `TICK_S`. It adds up its ticks instead of
+comparing with a deadline, so that a suspended machine uses up no limit. A call times out when:
 
-That thread needs the interpreter lock. `heartbeat.py` deals with code that never releases it.
+- it has been idle for `idle_s`. Waiting for one long command is not idle, and neither is computing
+  if the call is expected to compute;
+- it has taken `total_s`, whatever it did;
+- the run is being stopped, and the call's grace period is over.
+
+Ending the call. In the main thread the call runs in place, since many imports need that thread, and
+a signal raises `Abandoned` in it. From any other thread the call gets a new thread, which is left
+behind if it blocks. In both cases the caller waits, so the simulator stays deterministic, and then
+gets an `OverdueError`.
+
+All this needs the interpreter lock. `heartbeat.py` handles code that never releases it.
 """
 
 from __future__ import annotations
@@ -39,7 +45,7 @@ T = TypeVar("T")
 
 TICK_S = 0.05
 LONGEST_TICK_S, LONGEST_TICK_SHARE = 1.0, 0.15
-"""The most that one tick counts, also as a share of the limit: the process may stand still."""
+"""The most that one tick counts, in seconds and as a share of the limit, after a suspension."""
 UNWINDING_S = 0.25
 """How long a thread that is left behind gets for its `finally` blocks."""
 LONG_COMMAND_SHARE = 0.05
@@ -47,7 +53,7 @@ LONG_COMMAND_SHARE = 0.05
 COMPUTING_SHARE = 0.02
 """The least share of a processor that counts as computing; an overloaded machine gives little."""
 _SIGNAL = signal.SIGVTALRM
-_WAIT_FOR_OTHERS = ("subprocess", "multiprocessing", "bdb", "pdb")
+_WAITING_MODULES = ("subprocess", "multiprocessing", "bdb", "pdb")
 
 
 class Abandoned(BaseException):
@@ -55,11 +61,15 @@ class Abandoned(BaseException):
 
 
 class OverdueError(Exception):
-    """A call was given up. location: the line of users' code at which it was, if any."""
+    """A call has timed out.
 
-    def __init__(self, after_s: float, location: str | None, *, was_hurried: bool) -> None:
+    location: the line of users' code at which it was, if any.
+    was_stopped: whether it exceeded only the grace period of a run that is being stopped.
+    """
+
+    def __init__(self, after_s: float, location: str | None, *, was_stopped: bool) -> None:
         super().__init__(after_s, location)
-        self.after_s, self.location, self.was_hurried = after_s, location, was_hurried
+        self.after_s, self.location, self.was_stopped = after_s, location, was_stopped
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,8 +78,8 @@ class TimeLimits:
 
     idle_s: float
     total_s: float
-    hurried_s: Callable[[], float | None] = lambda: None
-    """Returns a number once the call is to end early: how much longer it may take."""
+    grace_s: Callable[[], float | None] = lambda: None
+    """Returns None until the run is being stopped, and then how much longer the call may take."""
     may_compute: bool = False
     notice_s: float = math.inf
     notice: Callable[[str | None], None] = lambda _: None
@@ -89,19 +99,23 @@ class Step:
 
 @dataclass(slots=True, eq=False)
 class _Call:
+    """A call in progress, with the time that it has used of each limit."""
+
     limits: TimeLimits
     step: Callable[[], Step | None] | None
     outer: _Call | None
+    """The watched call within which this one was made."""
     thread: int = 0
     frame: FrameType | None = None
     """The frame that makes the call, for as long as it does."""
     ended: threading.Event = field(default_factory=threading.Event)
     overdue: OverdueError | None = None
     interruptions: int = 0
+    """How often the signal has raised `Abandoned` in it."""
     _last_step: Step | None = None
     _idle_s: float = 0.0
     _total_s: float = 0.0
-    _hurried_s: float = 0.0
+    _stopping_s: float = 0.0
     _command: FrameType | None = None
     _command_s: float = 0.0
 
@@ -113,29 +127,41 @@ class _Call:
         if self.step is not None:
             before, self._last_step = self._last_step, self.step()
             if before is None or before != self._last_step:
-                self._restart()
+                self._reset_timers()
                 return
         if self.outer is not None and self.outer.step is not None:
-            self.outer._restart()  # noqa: SLF001 - this call has its own limits
-        stack, limits = self._stack(), self.limits
-        passed_s = min(passed_s, LONGEST_TICK_S, LONGEST_TICK_SHARE * limits.idle_s)
+            self.outer._reset_timers()  # noqa: SLF001 - this call has its own limits
+        stack = self._stack()
+        passed_s = min(passed_s, LONGEST_TICK_S, LONGEST_TICK_SHARE * self.limits.idle_s)
+        self._add_time(passed_s, stack, is_computing=is_computing)
+        self.overdue = self._exceeded_limit(stack)
+        if self.overdue is not None:
+            self._give_up()
+
+    def _add_time(self, passed_s: float, stack: Sequence[FrameType], *, is_computing: bool) -> None:
+        limits = self.limits
         if self._total_s < limits.notice_s <= self._total_s + passed_s:
             limits.notice(stack_location(stack))
         self._total_s += passed_s
-        if not (self._awaits_command(stack, passed_s) or (is_computing and limits.may_compute)):
+        is_working = self._awaits_command(stack, passed_s) or (is_computing and limits.may_compute)
+        if not is_working:
             self._idle_s += passed_s
-        hurried_s = limits.hurried_s()
-        if hurried_s is not None:
-            self._hurried_s += passed_s
-        is_idle, is_long = self._idle_s > limits.idle_s, self._total_s > limits.total_s
-        if is_idle or is_long or (hurried_s is not None and self._hurried_s > hurried_s):
-            after_s = limits.idle_s if is_idle else min(limits.total_s, self._total_s)
-            was_hurried = not (is_idle or is_long)
-            self.overdue = OverdueError(after_s, stack_location(stack), was_hurried=was_hurried)
-            self._give_up()
+        if limits.grace_s() is not None:
+            self._stopping_s += passed_s
 
-    def _restart(self) -> None:
-        self._idle_s = self._total_s = self._hurried_s = 0.0
+    def _exceeded_limit(self, stack: Sequence[FrameType]) -> OverdueError | None:
+        limits = self.limits
+        if self._idle_s > limits.idle_s:
+            return OverdueError(limits.idle_s, stack_location(stack), was_stopped=False)
+        if self._total_s > limits.total_s:
+            return OverdueError(limits.total_s, stack_location(stack), was_stopped=False)
+        grace_s = limits.grace_s()
+        if grace_s is not None and self._stopping_s > grace_s:
+            return OverdueError(self._total_s, stack_location(stack), was_stopped=True)
+        return None
+
+    def _reset_timers(self) -> None:
+        self._idle_s = self._total_s = self._stopping_s = 0.0
 
     @property
     def _busy_thread(self) -> int:
@@ -152,11 +178,12 @@ class _Call:
 
     def _awaits_command(self, stack: Sequence[FrameType], passed_s: float) -> bool:
         """Return whether users' code has been in one call of a host, facet or program for long."""
-        own = user_frames(stack)
-        below = stack[stack.index(own[-1]) + 1 :] if own else stack
-        command = next(filter(_is_command, below), None)
+        of_user = user_frames(stack)
+        called_by_user = stack[stack.index(of_user[-1]) + 1 :] if of_user else stack
+        command = next(filter(_is_command, called_by_user), None)
         is_same = command is not None and command is self._command
-        self._command, self._command_s = command, self._command_s + passed_s if is_same else 0.0
+        self._command = command
+        self._command_s = self._command_s + passed_s if is_same else 0.0
         return self._command_s > LONG_COMMAND_SHARE * self.limits.idle_s
 
     def _give_up(self) -> None:
@@ -171,7 +198,7 @@ class _Call:
 
 def _is_command(frame: FrameType) -> bool:
     module = str(frame.f_globals.get("__name__"))
-    return is_harness_module(module) or module.partition(".")[0] in _WAIT_FOR_OTHERS
+    return is_harness_module(module) or module.partition(".")[0] in _WAITING_MODULES
 
 
 class _Watchdog:
@@ -246,7 +273,7 @@ def watched(
     is_main = threading.current_thread() is threading.main_thread()
     _WATCHDOG.add(call)
     try:
-        return _in_place(call, act) if is_main else _in_thread(call, act)
+        return _call_in_main_thread(call, act) if is_main else _call_in_new_thread(call, act)
     finally:
         call.frame = None
         _WATCHDOG.remove(call)
@@ -274,7 +301,7 @@ def _enter(call: _Call, act: Callable[[], T]) -> T:
         _CURRENT.reset(token)
 
 
-def _in_place(call: _Call, act: Callable[[], T]) -> T:
+def _call_in_main_thread(call: _Call, act: Callable[[], T]) -> T:
     if signal.getsignal(_SIGNAL) is not _interrupt:
         signal.signal(_SIGNAL, _interrupt)  # it stays, since a signal may come late
     trace = sys.gettrace()
@@ -315,7 +342,7 @@ def _raise_at_next_line(_frame: FrameType, event: str, _argument: object) -> Any
     return _raise_at_next_line
 
 
-def _in_thread(call: _Call, act: Callable[[], T]) -> T:
+def _call_in_new_thread(call: _Call, act: Callable[[], T]) -> T:
     """Call a function in a new thread, which has the network namespace of this one."""
     results: list[T] = []
     errors: list[BaseException] = []

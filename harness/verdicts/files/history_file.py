@@ -204,8 +204,8 @@ def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOpti
             return _withdrawn(
                 Rule.OTHER_READING, judged, f"all fit if {other.condition}: add {other.option}"
             )
-        if other.is_settled:
-            note = f"reads show that {other.condition} (else: {other.otherwise})"
+        if other.is_evident:
+            note = f"reads show that {other.condition} (else: {other.opposite_option})"
             settled = _judged(file, _noted(reading, note), other.options)
             return replace(settled, verdicts=_after(Rule.EVIDENT_READING, settled.verdicts, note))
         if not _is_invalid(file, reading, other, judged):
@@ -213,7 +213,7 @@ def _after_other_readings(file: HistoryFile, judged: _Judged, options: CheckOpti
                 Rule.OTHER_READING,
                 judged,
                 f"{names} is found, but not if {other.condition}: if that is so, add "
-                f"{other.option}, otherwise {other.otherwise}",
+                f"{other.option}, otherwise {other.opposite_option}",
             )
 
 
@@ -256,7 +256,7 @@ def _noted(reading: Reading, note: str) -> Reading:
 
 def _doubted_by(other: OtherReading, judged: _Judged, what: str) -> _Judged:
     """Return unknown instead of valid verdicts. what: the result of the other reading."""
-    advice = f"if that is so, add {other.option}, otherwise {other.otherwise}"
+    advice = f"if that is so, add {other.option}, otherwise {other.opposite_option}"
     why = f"{what} if {other.condition}: {advice}"
     verdicts = _after(Rule.STRICTER_READING, judged.verdicts, why)
     return replace(judged, verdicts=verdicts)

@@ -1,14 +1,24 @@
-"""Finds the other plausible readings of a file, which an accusation must survive.
+"""Lists other ways to interpret a history file, so that no verdict depends on a wrong guess.
 
-Each is the same check with one more option, so the user can repeat it. None is tried for what an
-option or the file has already decided.
+A file from another tool leaves things unsaid. If a read returns 0 and nobody wrote 0, the database
+may have invented the value, or every key may have started at 0. A *reading* is one set of answers
+to such questions, and `reading.py` chooses the most likely one.
+
+This module proposes the alternatives that the data makes plausible. Each is the same check with one
+more option, here `--initial 0`, so the user can repeat it. None is proposed for a question that an
+option or the file has answered. `history_file.py` checks them, and usually reports unknown if they
+change the verdict:
+
+- `other_readings` follow an invalid verdict, and might explain its anomalies.
+- `stricter_readings` follow a valid verdict, and use answers that the first reading ignored.
+- `readings_of_deletes` follow a valid verdict too; at least one of them must be valid.
 """
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -53,17 +63,17 @@ from splitbrain.verdicts.options import INITIAL, WITH_CONSISTENCY, CheckOptions
 
 _WITHOUT_INITIAL = ("set", "queue", "log", "stream", "delivery", "mutex", "bank", "list-append")
 _VALUES_TRIED = 3
-_NO_KEY = re.compile(
+_METADATA_FIELD = re.compile(
     r"(?:^|_)(?:time|ns|us|ms|s|index|seq|node|server|replica|leader|term|final\??|exception|"
     r"attempt|retries|phase|(?:op|request|txn|tx)_id)$"
 )
 """Matches the names of fields that say when and where an operation ran, not on what."""
 
-_SERVER = re.compile(
+_SERVER_FIELD = re.compile(
     r"(?:^|_)(?:node|server|replica|endpoint|host|addr|address|url|ip|port|peer|member|broker|pod|"
     r"instance|coordinator|region|zone|dc|site|via|target|served_by)(?:_?(?:id|name))?$"
 )
-"""Matches further such names, if operations have a key already."""
+"""Matches fields that name a server. They can be the key only if there is no other."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,12 +82,12 @@ class OtherReading:
 
     options: CheckOptions
     condition: str
-    """What holds in it, after an "if"."""
+    """What it assumes, worded to follow "if" in a message."""
     option: str
     """The option that chooses it."""
-    otherwise: str
+    opposite_option: str
     """The option that rules it out."""
-    is_settled: bool = False
+    is_evident: bool = False
     """Whether the history itself shows that this is the right reading."""
 
 
@@ -87,9 +97,11 @@ def other_readings(
     """Yield the readings that might remove these anomalies, the cheap ones first."""
     if file.imported.checkers:  # we wrote the file, and it says what it means
         return
-    yield from _of_values(file, reading, options, anomalies)
-    yield from _of_logs(file, reading, options)
-    yield from _of_levels(file, reading, options)
+    suspects = _suspect_values(anomalies)
+    yield from _with_missing_value(reading.history, options, suspects)
+    yield from _with_initial_values(file, reading, options, anomalies, suspects)
+    yield from _with_log_conventions(file, reading, options)
+    yield from _with_weaker_level(file, reading, options)
     if options.written is None and VALUE in file.imported.ignored:
         yield OtherReading(
             replace(options, written="completed"),
@@ -97,7 +109,7 @@ def other_readings(
             "--written completed",
             "--written invoked",
         )
-    yield from _of_fields(file, reading, options)
+    yield from _with_ignored_field(file, reading, options)
 
 
 def stricter_readings(
@@ -114,9 +126,11 @@ def stricter_readings(
             "--errors observed",
             "--errors dropped",
         )
-    is_open = options.written is None and RESULT not in options.fields and VALUE in imported.ignored
+    is_undecided = (
+        options.written is None and RESULT not in options.fields and VALUE in imported.ignored
+    )
     if (
-        is_open
+        is_undecided
         and "write" in imported.history.functions
         and may_return_previous(imported.history, imported.ignored[VALUE])
     ):
@@ -149,36 +163,60 @@ def readings_of_deletes(
         )
 
 
-def _of_values(
-    file: HistoryFile, reading: Reading, options: CheckOptions, anomalies: Sequence[Anomaly]
-) -> Iterator[OtherReading]:
-    """Yield the readings in which a value that was seen is an initial one, or stands for none."""
-    history = reading.history
-    seen = {canonical(v): v for a in anomalies for o in a.operations for v in _observed(o)}
+def _suspect_values(anomalies: Sequence[Anomaly]) -> Mapping[str, Value]:
+    """Return a few values that the anomalies' operations saw, by their JSON; empty ones first."""
+    seen = {
+        canonical(value): value
+        for anomaly in anomalies
+        for operation in anomaly.operations
+        for value in _observed(operation)
+    }
     seen.pop("null", None)
-    likely = sorted(seen, key=lambda text: text not in EMPTY and not NOTHING.fullmatch(text))
-    may_be_missing = options.missing is None and {"delete", "dequeue"} & {*history.functions}
-    for text in likely[:_VALUES_TRIED] if may_be_missing else ():
-        is_nothing = text in EMPTY or NOTHING.fullmatch(text)
-        if is_nothing and not holds(written_values(history), seen[text]).any():
+    texts = sorted(seen, key=lambda text: not _looks_empty(text))
+    return {text: seen[text] for text in texts[:_VALUES_TRIED]}
+
+
+def _looks_empty(text: str) -> bool:
+    return text in EMPTY or NOTHING.fullmatch(text) is not None
+
+
+def _with_missing_value(
+    history: History, options: CheckOptions, suspects: Mapping[str, Value]
+) -> Iterator[OtherReading]:
+    """Yield the readings in which a value stands for a deleted key or an empty queue."""
+    if options.missing is not None or {"delete", "dequeue"}.isdisjoint(history.functions):
+        return
+    for text, value in suspects.items():
+        if _looks_empty(text) and not holds(written_values(history), value).any():
             yield OtherReading(
                 replace(options, missing=text),
-                f"the result {shown(seen[text])} means that there was nothing",
-                f"--missing {_word(text)}",
+                f"the result {shown(value)} means that there was nothing",
+                f"--missing {_shell_argument(text)}",
                 "--missing null",
             )
+
+
+def _with_initial_values(
+    file: HistoryFile,
+    reading: Reading,
+    options: CheckOptions,
+    anomalies: Sequence[Anomaly],
+    suspects: Mapping[str, Value],
+) -> Iterator[OtherReading]:
+    """Yield the readings in which keys had values before the history began."""
+    history = reading.history
     if INITIAL in options.facts or file.imported.tells_initial:
         return
-    if reading.checker in _WITHOUT_INITIAL or not seen:
+    if reading.checker in _WITHOUT_INITIAL or not suspects:
         return
-    for text in likely[:_VALUES_TRIED]:
-        if _may_begin_with(file, reading, seen[text]):
+    for text, value in suspects.items():
+        if _may_begin_with(file, reading, value):
             yield OtherReading(
-                replace(options, facts={**options.facts, INITIAL: seen[text]}),
-                f"every key held {shown(seen[text])} at first",
-                f"--initial {_word(text)}",
+                replace(options, facts={**options.facts, INITIAL: value}),
+                f"every key held {shown(value)} at first",
+                f"--initial {_shell_argument(text)}",
                 "--initial null",
-                is_settled=text in EMPTY and reads_before_writes(history, seen[text]) > 1,
+                is_evident=text in EMPTY and reads_before_writes(history, value) > 1,
             )
     is_unwritten = any(item.name == "thin-air-read" for item in anomalies)
     if (
@@ -196,6 +234,7 @@ def _of_values(
 
 
 def _observed(operation: Operation) -> Iterator[Value]:
+    """Yield the values that an operation read, or that a compare-and-set expected."""
     if operation.f == "cas" and isinstance(operation.argument, list):
         yield from operation.argument[:1]
     elif operation.f in ("read", "dequeue"):
@@ -205,11 +244,12 @@ def _observed(operation: Operation) -> Iterator[Value]:
             yield micro[2]
 
 
-def _word(text: str) -> str:
+def _shell_argument(text: str) -> str:
     return shlex.quote(text) if len(text) <= 60 and text.isprintable() else "VALUE"
 
 
 def _may_begin_with(file: HistoryFile, reading: Reading, value: Value) -> bool:
+    """Return whether a value is plausible as the initial value of every key."""
     history = reading.history
     if reading.checker == "counter":
         # The count was read before even a failed change began, of a counter that was used.
@@ -236,7 +276,9 @@ def _may_be_preloaded(history: History) -> bool:
     return len({canonical(value) for _, value in values_of_keys(history)}) > 1
 
 
-def _of_logs(file: HistoryFile, reading: Reading, options: CheckOptions) -> Iterator[OtherReading]:
+def _with_log_conventions(
+    file: HistoryFile, reading: Reading, options: CheckOptions
+) -> Iterator[OtherReading]:
     """Yield the readings that depend on fields which Jepsen's logs do not have."""
     history = reading.history
     if file.imported.format != final_reads.WITHOUT_MARKS:
@@ -248,9 +290,9 @@ def _of_logs(file: HistoryFile, reading: Reading, options: CheckOptions) -> Iter
             "--failed-cas dropped",
             "--failed-cas observed",
         )
-    is_open = options.final_reads is None and "consistency" not in options.parameters
+    is_undecided = options.final_reads is None and "consistency" not in options.parameters
     if (
-        is_open
+        is_undecided
         and reading.checker in final_reads.CHECKERS
         and not reading.recipes[0][1]
         and final_reads.ends_with_reads(history)
@@ -264,7 +306,7 @@ def _of_logs(file: HistoryFile, reading: Reading, options: CheckOptions) -> Iter
         )
 
 
-def _of_levels(
+def _with_weaker_level(
     file: HistoryFile, reading: Reading, options: CheckOptions
 ) -> Iterator[OtherReading]:
     """Yield the weaker level for a model of the test that lies between two of ours."""
@@ -284,25 +326,26 @@ def _of_levels(
             )
 
 
-def _of_fields(
+def _with_ignored_field(
     file: HistoryFile, reading: Reading, options: CheckOptions
 ) -> Iterator[OtherReading]:
     """Yield the readings in which an ignored field is the key, the value or a flag of success."""
     history, ignored = reading.history, file.imported.ignored
     names = [name for name in ignored if name != VALUE and name not in OF_LOGGERS]
-    names = [name for name in names if not _NO_KEY.search(folded(name))]
+    names = [name for name in names if not _METADATA_FIELD.search(folded(name))]
     if present_in(history.key).any():
-        names = [name for name in names if not _SERVER.search(folded(name))]
+        names = [name for name in names if not _SERVER_FIELD.search(folded(name))]
     flags = (
         (OK, "says whether an operation succeeded", _may_be_flag),
         (ACKNOWLEDGED, "is false if an operation may or may not have happened", _may_be_flag),
     )
-    every = (
+    meanings = (
         (VALUE, "has the values that are missing", _may_be_value),
         (KEY, "names what an operation is on", _may_be_key),
         *flags,
     )
-    names += [VALUE] * (reading.checker == "mutex")
+    if reading.checker == "mutex":
+        names.append(VALUE)
     for name in dict.fromkeys([*names, RESULT]):
         if name in options.fields or options.preloaded:
             continue
@@ -310,13 +353,13 @@ def _of_fields(
         if name == RESULT and options.deleted in MEANINGS:  # those of deletes have their meaning
             rows = np.flatnonzero(~file.imported.history.is_f("delete"))
             column, rest = column.take(rows), history.take(rows)
-        for meaning, what, is_plausible in every if name in names else flags:
+        for meaning, what, is_plausible in meanings if name in names else flags:
             if name != meaning and is_plausible(rest, column):
                 yield OtherReading(
                     replace(options, fields={**options.fields, name: meaning}),
                     f"the field {quoted(name)} {what}",
-                    f"--field {_word(f'{name}={meaning}')}",
-                    f"--field {_word(f'{name}={IGNORED}')}",
+                    f"--field {_shell_argument(f'{name}={meaning}')}",
+                    f"--field {_shell_argument(f'{name}={IGNORED}')}",
                 )
 
 

@@ -1,4 +1,15 @@
-"""Watches of ranges, many on one stream, which resume at another member as etcd's client does."""
+"""etcd's client for the workload `watch`: it changes keys, and records what watches deliver.
+
+etcd pushes events at any time, but a history consists of operations that begin and end. So the
+operation `watch` only opens a stream, and each `receive` returns what has arrived on it since.
+`update` puts and deletes *items*, which are numbered keys under one prefix, and `compact` discards
+old revisions.
+
+Streams are used as etcd's own client uses them. One connection carries many watches, each for a
+range of items. Each watch remembers the revision after its last event or progress notification.
+When the stream breaks, the next `receive` connects to the next member and resumes every watch from
+there. A watch that a compaction has cancelled resumes at the oldest revision that is left.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +18,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
-from itertools import count, islice
+from itertools import count
 from typing import Any, cast
 
 from splitbrain.core.client import Fail, Ok, Reply
@@ -26,16 +37,19 @@ from splitbrain.system_under_test.databases.etcd.logs import WATCH
 
 COMPACT = "/v3/kv/compaction"
 _WAIT_S = 0.002
-_READS = 8
+_MAX_READS = 8
 """How often one operation reads from the socket, at most."""
-_NUMBERS = count(1)
+_WATCH_IDS = count(1)
 
 
 @dataclass(slots=True)
 class _Watch:
     items: tuple[int, int]
+    """The first item of its range, and the one after the last."""
     start: int
-    resumed_at: int = 0
+    """The revision from which it was requested."""
+    next_revision: int = 0
+    """The revision from which a new stream would continue it."""
     is_active: bool = False
     """Whether etcd has confirmed it, and not cancelled it: only then progress applies to it."""
 
@@ -45,17 +59,17 @@ class _Stream:
 
     def __init__(self, gateway: Gateway, node: str, key: Value, watches: Iterable[_Watch]) -> None:
         self.gateway, self.node = gateway, node
-        self.watches = {next(_NUMBERS): watch for watch in watches}
-        self._left = len(self.watches)
+        self.watches = {next(_WATCH_IDS): watch for watch in watches}
+        self._open_watches = len(self.watches)
         self._batches = gateway.converse(WATCH)
-        for number, watch in self.watches.items():
+        for watch_id, watch in self.watches.items():
             first, end = (_item_key(key, item) for item in watch.items)
             request = {"key": first, "range_end": end, "start_revision": watch.start}
-            gateway.say({"create_request": {**request, "watch_id": number}})
+            gateway.say({"create_request": {**request, "watch_id": watch_id}})
 
     @property
     def is_over(self) -> bool:
-        return self._left <= 0
+        return self._open_watches <= 0
 
     def ask_for_progress(self) -> None:
         with suppress(OSError):  # reading notices it
@@ -66,34 +80,45 @@ class _Stream:
         found: list[Value] = []
         self.gateway.limit(_WAIT_S)
         try:
-            for lines in islice(iter(self._batches.__next__, None), _READS):
+            for _ in range(_MAX_READS):
+                lines = next(self._batches, None)
+                if lines is None:
+                    break
                 for line in lines:
                     found += self._responses(json.loads(line)["result"])
         except (*FAILURES, KeyError):  # an answer without a result is an error
-            self._left = 0
+            self._open_watches = 0
         return found
 
     def _responses(self, result: Mapping[str, Any]) -> Sequence[Value]:
-        number = int(result.get("watch_id", 0))
+        """Apply a message of etcd to the watches, and return what the history records of it."""
+        watch_id = int(result.get("watch_id", 0))
         if result.get("canceled"):
-            self._left -= 1
-            if watch := self.watches.get(number):
+            self._open_watches -= 1
+            if watch := self.watches.get(watch_id):
                 watch.is_active = False
-                watch.resumed_at = max(watch.resumed_at, int(result.get("compact_revision", 0)))
+                watch.next_revision = max(
+                    watch.next_revision, int(result.get("compact_revision", 0))
+                )
         elif result.get("created"):
-            self.watches[number].is_active = True
+            self.watches[watch_id].is_active = True
         elif events := [*map(_event, result.get("events", ()))]:
-            return [self._response(number, events[-1][0], events=events)]
-        else:
-            at = revision(result)
-            active = (number for number, watch in self.watches.items() if watch.is_active)
-            return [self._response(number, at, progress=at) for number in active]
+            return [self._response(watch_id, events[-1][0], events=events)]
+        else:  # a progress notification, which applies to the whole stream
+            reached = revision(result)
+            active = (watch_id for watch_id, watch in self.watches.items() if watch.is_active)
+            return [self._response(watch_id, reached, progress=reached) for watch_id in active]
         return ()
 
-    def _response(self, number: int, last: int, **content: Any) -> Value:  # noqa: ANN401
-        watch = self.watches[number]
-        watch.resumed_at = last + 1
-        about = {"watch": number, "node": self.node, "items": [*watch.items], "start": watch.start}
+    def _response(self, watch_id: int, reached: int, **content: Any) -> Value:  # noqa: ANN401
+        watch = self.watches[watch_id]
+        watch.next_revision = reached + 1
+        about = {
+            "watch": watch_id,
+            "node": self.node,
+            "items": [*watch.items],
+            "start": watch.start,
+        }
         return {**about, **content}
 
 
@@ -106,9 +131,10 @@ class Watches(EtcdClient):
     def __init__(self, addresses: Mapping[str, str], *, serializable: bool) -> None:
         super().__init__(addresses, serializable=serializable)
         self._streams: dict[Value, _Stream] = {}
-        self._oldest: int | None = None
+        self._compacted_at: int | None = None
 
     def update(self, gateway: Gateway, key: Value, argument: Value) -> Reply:
+        """Put and delete items in one transaction; return the changes that cause an event."""
         changes = cast("list[tuple[int, Value]]", argument)
         requests = [
             {"requestDeleteRange": {"key": _item_key(key, item)}}
@@ -125,25 +151,31 @@ class Watches(EtcdClient):
         return Ok(done, version=revision(answer))
 
     def compact(self, gateway: Gateway, _: Value, kept: Value) -> Reply:
-        oldest = self._oldest = max(1, gateway.present_revision() - cast("int", kept))
+        """Compact the history up to `kept` revisions before the present one."""
+        oldest = self._compacted_at = max(1, gateway.present_revision() - cast("int", kept))
         with closing(Gateway(self.address, self._limit_s)) as as_root:
             self.change(as_root, COMPACT, {"revision": oldest})
         return Ok(oldest)
 
     def watch(self, _: Gateway, key: Value, argument: Value) -> Reply:
+        """Open a stream with one watch for every `width` items; return their first revision.
+
+        `start` is relative to the node's revision. None means that of the last compaction.
+        """
         request = cast("dict[str, Any]", argument)
         (first, end), width = request["items"], request["width"]
         try:
-            gateway, present = self._reach(self.node)
-            ahead = request["start"]
-            start = (self._oldest or present) if ahead is None else max(1, present + ahead)
+            gateway, present = self._connect_to(self.node)
+            offset = request["start"]
+            start = (self._compacted_at or present) if offset is None else max(1, present + offset)
             watches = (_Watch((low, low + width), start) for low in range(first, end, width))
-            self._replace(request, _Stream(gateway, self.node, key, watches))
+            self._replace_stream(request, _Stream(gateway, self.node, key, watches))
         except FAILURES as error:
             return Fail(client_error_text(error))
         return Ok(start)
 
     def receive(self, _: Gateway, key: Value, argument: Value) -> Reply:
+        """Return the responses that a stream has received, or resume it if it has ended."""
         request = cast("dict[str, Any]", argument)
         stream = self._streams.get(request["stream"])
         if stream is None:
@@ -152,14 +184,19 @@ class Watches(EtcdClient):
             if request["progress"]:
                 stream.ask_for_progress()
             return Ok(stream.read())
+        return self._resume_at_next_node(stream, key, request)
+
+    def _resume_at_next_node(
+        self, stream: _Stream, key: Value, request: Mapping[str, Any]
+    ) -> Reply:
         nodes = [*self.addresses]
         stream.node = node = nodes[(nodes.index(stream.node) + 1) % len(nodes)]
         resumed = (
-            replace(watch, start=max(watch.start, watch.resumed_at), is_active=False)
+            replace(watch, start=max(watch.start, watch.next_revision), is_active=False)
             for watch in stream.watches.values()
         )
         try:
-            self._replace(request, _Stream(self._reach(node)[0], node, key, resumed))
+            self._replace_stream(request, _Stream(self._connect_to(node)[0], node, key, resumed))
         except FAILURES as error:
             return Fail(client_error_text(error))
         return Ok([])
@@ -169,7 +206,7 @@ class Watches(EtcdClient):
             self._streams.popitem()[1].gateway.close()
         super().close()
 
-    def _reach(self, node: str) -> tuple[Gateway, int]:
+    def _connect_to(self, node: str) -> tuple[Gateway, int]:
         """Connect to a node, which may be cut off from the others, and ask for its revision."""
         gateway = self._gateway(node, self._limit_s / 4)
         try:
@@ -178,7 +215,7 @@ class Watches(EtcdClient):
             gateway.close()
             raise
 
-    def _replace(self, request: Mapping[str, Any], stream: _Stream) -> None:
+    def _replace_stream(self, request: Mapping[str, Any], stream: _Stream) -> None:
         if old := self._streams.get(request["stream"]):
             old.gateway.close()
         self._streams[request["stream"]] = stream
@@ -191,6 +228,7 @@ def _item_key(key: Value, item: int) -> str:
 
 
 def _event(event: Mapping[str, Any]) -> list[Any]:
+    """Return an event as `[revision, item, value]`; the value of a deletion is None."""
     pair = event["kv"]
     item = int(base64.b64decode(pair["key"]).rpartition(b"/")[2])
     value = None if event.get("type") == "DELETE" else decoded(pair["value"])
