@@ -3,33 +3,48 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from splitbrain.planner.fault_kinds import (
+    ADMIN,
+    CRASH,
+    MEMBERS,
+    PACKETS,
+    PARTITION,
+    PAUSE,
+    POWER_CUT,
+    REQUESTS,
+    STRESS,
+    THREAD_PAUSE,
+    FaultKind,
+)
 from splitbrain.planner.weights import Weights
 from splitbrain.planner.workload_turns import ACCUMULATING, CATCHING_UP, REGISTER, TRANSACTIONS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunLoad:
-    """What the clients of a run do."""
+    """What the clients of a run do, and which faults go with that."""
 
+    effects: tuple[str, ...] | None = None
+    """The effects of the faults that it allows; None for all."""
+    fixed: tuple[str, ...] = ()
+    """The fields of the plan that are not varied."""
     mostly_writes: bool = False
+    only_writes: bool = False
+    """There are no reads before the final ones, if the workload can do without."""
     is_heavy: bool = False
     """It has the cluster's full rate."""
     has_one_key: bool = False
     has_many_keys: bool = False
     chains: bool = False
     """Its faults are chains of failovers."""
-    keeps_memory: bool = False
-    """No node crashes."""
     rate_share: float = 1.0
     """A factor for the rate of a light load."""
     lags_far: bool = False
     idles: bool = False
     is_single: bool = False
-    is_gentle: bool = False
-    """No fault stops a node."""
     pauses_threads: bool = False
     """Threads pause throughout, and other faults come only with a paused thread."""
     fills: bool = False
@@ -40,26 +55,45 @@ class RunLoad:
     """The workloads that it prefers."""
 
     @property
-    def operation_weights(self) -> Mapping[str, int]:
-        """The parameters that it sets if a workload has them. `sends` are the writes of a log."""
-        weights = {"reads": 1, "sends": 5} if self.mostly_writes else {}
-        # A refused compare-and-set would use up bytes that never reach the store.
-        return {**weights, "writes": 10, "cas": 0} if self.fills else weights
+    def operation_weights(self) -> Sequence[tuple[str, int]]:
+        """The parameters that it sets. Of two values, the first that the workload offers counts."""
+        weights = [("reads", 0)] if self.only_writes else []
+        if self.mostly_writes:
+            weights += [("reads", 1), ("sends", 5)]  # `sends` are the writes of a log
+        if self.fills:  # a refused compare-and-set would use up bytes that never reach the store
+            weights += [("writes", 10), ("cas", 0)]
+        return weights
+
+    def allows(self, kind: FaultKind) -> bool:
+        """A hunt begins with chains, and the user's own nemeses are not to wait for a later run."""
+        is_listed = self.effects is None or kind.effect in self.effects
+        return is_listed or (self.chains and not kind.is_built_in)
+
+
+_IN_CHAINS = (PAUSE, PARTITION, PACKETS, MEMBERS, ADMIN)
+_WITH_CRASHES, _WITHOUT_CRASHES = (*_IN_CHAINS, CRASH), (*_IN_CHAINS, THREAD_PAUSE)
 
 
 LIGHT = RunLoad()
 """Most bugs need few operations, and a light load leaves room for more clusters."""
 WRITING = RunLoad(mostly_writes=True)
 """Faults meet more writes that are half done."""
-_CRASH_CHAINS = replace(WRITING, chains=True, rate_share=0.5, workloads=ACCUMULATING)
+_READING_CHAINS = RunLoad(chains=True, effects=_WITH_CRASHES, rate_share=0.5, workloads=(REGISTER,))
 """Chains mostly wait for elections. A low rate leaves the processors to the other runs."""
-_MEMORY_CHAINS = replace(_CRASH_CHAINS, keeps_memory=True, rate_share=0.25)
-"""With more writes, a snapshot would replace what a returning node has in its memory."""
-_READING_CHAINS = RunLoad(chains=True, rate_share=0.5, workloads=(REGISTER,))
+CRASH_CHAINS = replace(_READING_CHAINS, mostly_writes=True, workloads=ACCUMULATING)
+_MEMORY_CHAINS = replace(
+    CRASH_CHAINS,
+    effects=_WITHOUT_CRASHES,
+    only_writes=True,
+    rate_share=0.25,
+    fixed=("options", "rate_hz"),
+)
+"""A returning node acts on what it has in memory. A write that it mishandles leaves a trace, unless
+a snapshot replaces its data. More operations, or the drawn options, would cause more snapshots."""
 CHAIN_LOADS = (
-    _CRASH_CHAINS,
-    replace(_READING_CHAINS, keeps_memory=True),
-    _CRASH_CHAINS,
+    CRASH_CHAINS,
+    replace(_READING_CHAINS, effects=_WITHOUT_CRASHES),
+    CRASH_CHAINS,
     _MEMORY_CHAINS,
     _MEMORY_CHAINS,
     _READING_CHAINS,
@@ -75,20 +109,27 @@ IDLING = replace(WRITING, idles=True, workloads=ACCUMULATING)
 """The clients are cut off for long. Under a steady load, a log is never empty."""
 SINGLE_NODE = replace(HEAVY, is_single=True, workloads=ACCUMULATING)
 """No other node repairs what this one loses."""
-RACING_TRANSACTIONS = RunLoad(is_heavy=True, is_gentle=True, workloads=(TRANSACTIONS,))
+RACING_TRANSACTIONS = RunLoad(
+    is_heavy=True,
+    effects=(REQUESTS, ADMIN, STRESS),
+    fixed=("options", "parameters"),
+    workloads=(TRANSACTIONS,),
+)
 """Races between transactions need many operations, and no outage."""
 ONE_KEY = RunLoad(is_heavy=True, has_one_key=True)
 """A system that fails over slowly serves little under faults, so its first run looks for races."""
-RACING_ON_ONE_KEY = RunLoad(
-    is_heavy=True, pauses_threads=True, has_one_key=True, workloads=(REGISTER,)
+_RACING = RunLoad(
+    is_heavy=True, pauses_threads=True, effects=(THREAD_PAUSE, CRASH, POWER_CUT, PARTITION)
 )
+RACING_ON_ONE_KEY = replace(_RACING, has_one_key=True, workloads=(REGISTER,))
 """A pause shows a race only if other requests come meanwhile, mostly for the same key."""
-RACING_ON_MANY_KEYS = RunLoad(is_heavy=True, pauses_threads=True, has_many_keys=True)
+RACING_ON_MANY_KEYS = replace(_RACING, has_many_keys=True)
 """A race in a flush harms older data, which further writes to one key would soon replace."""
 FILLING = replace(WRITING, fills=True, has_many_keys=True, workloads=(REGISTER,))
 """Faults meet large writes, which pass by buffers, and the rotation of small segments."""
-FULL_STORE = replace(FILLING, is_heavy=True, fills_first=True)
-"""Even with default thresholds, segments rotate and tables are merged."""
+FULL_STORE = replace(FILLING, is_heavy=True, fills_first=True, effects=(CRASH, ADMIN))
+"""Even with default thresholds, segments rotate and tables are merged. Crashes and admin commands
+meet or start the merges. Power cuts would need a small disk, and disk faults a slow one."""
 
 SLOW_FAILOVER_S = 5.0
 """With a slower failover, most of a run with faults is an outage."""

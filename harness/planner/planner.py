@@ -62,26 +62,28 @@ from splitbrain.planner import full_stores, own_scenarios
 from splitbrain.planner.design import Leadership
 from splitbrain.planner.experience import file_of
 from splitbrain.planner.fault_kinds import (
-    ADMIN,
     CLOCK,
     CORRUPTION,
     CRASH,
-    MEMBERS,
-    PACKETS,
-    PARTITION,
     PAUSE,
     POWER_CUT,
-    REQUESTS,
     SINGLE,
-    STRESS,
-    THREAD_PAUSE,
     FaultKind,
     effect_names,
     experiment_of,
     plainest,
 )
 from splitbrain.planner.knowledge import Knowledge
-from splitbrain.planner.loads import CHAIN_LOADS, HEAVY, LIGHT, WRITING, RunLoad, load_of
+from splitbrain.planner.loads import (
+    CHAIN_LOADS,
+    CRASH_CHAINS,
+    HEAVY,
+    LIGHT,
+    RACING_TRANSACTIONS,
+    WRITING,
+    RunLoad,
+    load_of,
+)
 from splitbrain.planner.repeats import Repeats
 from splitbrain.planner.scenario_chooser import FINDING_MOST, ScenarioChooser
 from splitbrain.planner.scenario_writer import IDLE_S
@@ -120,12 +122,6 @@ FAULTLESS_EVERY, FAULTLESS_IF_ALL_AVOIDED = 8, 2
 """One run in so many has no faults, beginning with the second, once a finding is accepted. During
 faults, a bug that needs none may look like the accepted one. If that one needs all the faults that
 the hunt has, these are the only runs without it."""
-_GENTLE = (REQUESTS, ADMIN, STRESS)
-"""The effects that stop no node."""
-_WITH_FULL_STORE = (CRASH, ADMIN)
-"""They meet or start merges. Power cuts need a small disk, and disk faults a slow one."""
-_WITH_CHAINS = (*SILENCING, PACKETS, MEMBERS, ADMIN, THREAD_PAUSE)
-_WITH_PAUSED_THREAD = (THREAD_PAUSE, CRASH, POWER_CUT, PARTITION)
 
 
 class Planner:
@@ -289,16 +285,23 @@ class Planner:
         """Return the load of a run, and its number among the runs with, or without, chains."""
         chain_runs = self._chain_runs_until(number)
         if chain_runs > self._chain_runs_until(number - 1):
-            return CHAIN_LOADS[(chain_runs - 1) % len(CHAIN_LOADS)], chain_runs
+            return self._chain_load(chain_runs, avoided), chain_runs
         return self._load_of(number - chain_runs, avoided, left_s), number - chain_runs
 
     def _chain_runs_until(self, number: int) -> int:
         """Return how many runs have chains, up to and including the one of this number."""
-        known = self._knowledge
-        kinds = [*filter(known.may_work, known.usual_kinds())]
-        if not any(kind.can_chain for kind in plainest(kinds, *SILENCING)):
-            return 0
-        return math.ceil(number * self._weights.chain_share)
+        return math.ceil(number * self._weights.chain_share) if self._chain_kinds() else 0
+
+    def _chain_kinds(self) -> Sequence[FaultKind]:
+        kinds = [*filter(self._knowledge.may_work, self._knowledge.usual_kinds())]
+        return [kind for kind in plainest(kinds, *SILENCING) if kind.can_chain]
+
+    def _chain_load(self, number: int, avoided: Collection[str]) -> RunLoad:
+        """Return the load whose turn it is, with crashes if nothing else can depose a leader."""
+        load = CHAIN_LOADS[(number - 1) % len(CHAIN_LOADS)]
+        if any(load.allows(kind) and not kind.is_avoided(avoided) for kind in self._chain_kinds()):
+            return load
+        return replace(load, effects=CRASH_CHAINS.effects)
 
     def _fills_until(self, number: int) -> int:
         can_fill = full_stores.can_fill(self._usual)
@@ -316,7 +319,7 @@ class Planner:
         load = load_of(number, failover_of(self._usual.system), weights)
         if load.pauses_threads and all(kind.is_avoided(avoided) for kind in self._thread_kinds()):
             return HEAVY
-        if load.is_gentle and TRANSACTIONS not in self._plans:
+        if load is RACING_TRANSACTIONS and TRANSACTIONS not in self._plans:
             return LIGHT
         if load.is_single and (SINGLE in avoided or not self._single.is_tried):
             return LIGHT
@@ -348,17 +351,17 @@ class Planner:
         self, workload: str, seed: int, number: int, load: RunLoad, *, is_survey: bool
     ) -> Plan:
         """Return a plan with the nodes, options and parameters of a run."""
-        base, fixed = self._plans[workload], {*self._fixed}
+        base, fixed = self._plans[workload], {*self._fixed, *load.fixed}
         if load.is_heavy:
             fixed |= {"rate_hz", "time_limit_s"}
         if load.is_heavy or is_survey or number <= SMALL_RUNS:
             fixed.add("node_count")
-        if load.is_gentle or is_survey:
+        if is_survey:
             fixed |= {"options", "parameters"}
         # The defaults show most: a variant may lack compare-and-set, or compactions.
         if self._turns.runs[workload] == 1 or (number <= SMALL_RUNS and not load.lags_far):
             fixed.add("parameters")
-        for name, weight in load.operation_weights.items():
+        for name, weight in load.operation_weights:
             base = with_parameter(base, name, weight)
         if not load.fills and self._has_few_clients(workload, number - self._fills_until(number)):
             # They meet only if they share a key.
@@ -370,7 +373,7 @@ class Planner:
         if load.has_many_keys and "concurrency" not in fixed:  # each key needs a client
             base = with_parameter(with_parameter(base, "concurrent_keys", 5), "ops_per_key", 10)
         # Some bugs need several options together.
-        all_options = load.lags_far or (number % 2 == 1 and not load.keeps_memory)
+        all_options = load.lags_far or number % 2 == 1
         plan = plan_of_seed(base, seed, fixed, all_options=all_options)
         if (load.pauses_threads or load.fills) and "concurrency" not in fixed:
             plan = replace(plan, concurrency=max(plan.concurrency, FEW_CLIENTS))
@@ -424,30 +427,16 @@ class Planner:
     ) -> Sequence[FaultKind]:
         """Narrow the kinds down for a run. A rule that would leave none is ignored."""
         kinds = [kind for kind in kinds if self._knowledge.may_work(kind)] or kinds
-        if load.pauses_threads:
-            kinds = [kind for kind in kinds if kind.effect in _WITH_PAUSED_THREAD] or kinds
-        elif load.chains:
-            wanted = [kind for kind in kinds if not kind.is_avoided(avoided)]
-            kinds = self._for_chains(wanted, load) or kinds
-        elif load.is_single:
+        if load.chains:  # it goes without its chains rather than repeat a finding
+            kinds = [kind for kind in kinds if not kind.is_avoided(avoided)] or kinds
+        kinds = [*filter(load.allows, kinds)] or kinds
+        if load.is_single:
             kinds = [
                 replace(kind, operations=self._single.operations(kind.operations))
                 for kind in kinds
                 if self._single.allows(kind)
             ] or kinds
-        elif load.fills_first:
-            kinds = [kind for kind in kinds if kind.effect in _WITH_FULL_STORE] or kinds
-        elif load.is_gentle:
-            kinds = [kind for kind in kinds if kind.effect in _GENTLE] or kinds
         return [kind for kind in kinds if not kind.is_avoided(avoided)] or kinds
-
-    def _for_chains(self, kinds: Sequence[FaultKind], load: RunLoad) -> list[FaultKind]:
-        effects = {*_WITH_CHAINS}
-        if load.keeps_memory and plainest(kinds, PAUSE, PARTITION):
-            effects.remove(CRASH)
-        if not (load.keeps_memory and self._knows_files()):  # finding files needs the tracer too
-            effects.remove(THREAD_PAUSE)
-        return [kind for kind in kinds if kind.effect in effects or not kind.is_built_in]
 
     def _knows_files(self) -> bool:
         return bool(self.experience.observed.data_dirs or self.experience.kinds)

@@ -122,3 +122,17 @@ def test_each_link_deposes_a_different_leader_and_correct_raft_survives(tmp_path
     assert played.untimed_failovers == len(links) - 1
     nodes = {life.id: life.nodes for life in fault_lives(run.evidence.faults)}
     assert all(nodes[first.fault] != nodes[second.fault] for first, second in pairwise(links))
+
+
+def test_chains_without_crashes_pause_threads_and_some_only_write(tmp_path):
+    options = PlanOptions(cluster="embedded", system="raft", seed=0, nemeses=ALL_KINDS)
+    planner = Planner(plans_of(options, ("register", "set")), tmp_path)
+    runs = [*filter(has_chains, map(planner.plan_of, range(8)))]
+    reading, writing = (plan for plan in runs if "kill" not in plan.nemeses)
+    assert "thread-pause" in reading.nemeses  # although no run has ended yet
+    assert (writing.workload, writing.parameters["reads"], writing.options) == ("set", 0, {})
+
+
+def test_all_chains_crash_leaders_if_no_other_fault_can_depose_them(tmp_path):
+    planner = Planner(plans(("kill", "packets")), tmp_path)
+    assert [has_chains(planner.plan_of(seed)) for seed in range(4)] == [True, False, True, False]
