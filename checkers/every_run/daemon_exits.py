@@ -16,7 +16,7 @@ from splitbrain.checkers.every_run.crash_reports import FATAL_SIGNAL, Crash, rea
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, without_prefix
 from splitbrain.checkers.every_run.stack_frames import is_part_of_stack, logged_stack
 from splitbrain.core.evidence import Evidence, Log
-from splitbrain.core.gaps import GapKind, recorded_gaps
+from splitbrain.core.rules import Rule, recorded_rules
 
 LAST_MESSAGES = 5
 """A report that is among so many last messages of a process has ended it."""
@@ -99,8 +99,8 @@ def unnoticed_exits(logs: Sequence[Log], evidence: Evidence) -> Iterator[str]:
     """
     if evidence.phase_start_ns("final") is None:
         return
-    kinds = (GapKind.RESTARTED_DAEMON, GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON)
-    noticed = {(gap.node, gap.daemon) for gap in recorded_gaps(evidence.notes, *kinds)}
+    rules = (Rule.RESTARTED_DAEMON, Rule.ENDED_DAEMON, Rule.DOWN_DAEMON)
+    noticed = {(record.node, record.daemon) for record in recorded_rules(evidence.notes, *rules)}
     for log in logs:
         statuses = {mark["status"] for piece in log.pieces() for mark in _MARK.finditer(piece)}
         if statuses and None not in statuses and (log.node, log.daemon) not in noticed:

@@ -10,7 +10,6 @@ unknown if a fault erased them, and on Kubernetes and attached hosts, where othe
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from splitbrain.checkers.every_run.crash_reports import Crash
 from splitbrain.checkers.every_run.crash_times import crash_time_text, exit_time_ns
@@ -21,8 +20,8 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives, nodes_hit
 from splitbrain.core.findings import FORMER_SIGNATURE
-from splitbrain.core.gaps import Gap, GapKind, recorded_gaps
 from splitbrain.core.history import OK_CODE, History
+from splitbrain.core.rules import AppliedRule, Rule, recorded_rules
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 
@@ -30,43 +29,44 @@ _RESTART_MARK = "splitbrain: it ended by itself, and was started again"
 
 
 def judge_daemons(history: History, evidence: Evidence, *, others_serve: bool = True) -> Verdict:
-    """Return an anomaly for each daemon that should have survived, and a gap for each other."""
+    """Return an anomaly for each daemon that should have survived, and a rule for the others."""
     lives = fault_lives(evidence.faults)
-    gaps = [*recorded_gaps(evidence.notes, GapKind.RESTARTED_DAEMON, GapKind.ENDED_DAEMON)]
-    gaps += _restarts(evidence)
+    records = [*recorded_rules(evidence.notes, Rule.RESTARTED_DAEMON, Rule.ENDED_DAEMON)]
+    records += _restarts(evidence)
     accused = []
     ok = history.outcome == OK_CODE
     # Kubernetes may delay a restart for minutes; a system that never worked may be set up wrongly.
     is_certain = evidence.expected is not None and evidence.expected.marks_exits and ok.any()
-    for gap in recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON):
-        if gap.node in nodes_hit(lives, Effect.DAMAGES_FILES):
-            text = f"after a fault damaged its files, {gap.text}"
-            gaps.append(replace(gap, kind=GapKind.ENDED_DAEMON, text=text))
-        elif is_certain and gap.node not in nodes_hit(lives, Effect.LOSES_ALL_DATA):
-            accused.append(gap)
+    for record in recorded_rules(evidence.notes, Rule.DOWN_DAEMON):
+        if record.node in nodes_hit(lives, Effect.DAMAGES_FILES):
+            text = f"after a fault damaged its files, {record.text}"
+            records.append(Rule.ENDED_DAEMON.record(text, node=record.node, daemon=record.daemon))
+        elif is_certain and record.node not in nodes_hit(lives, Effect.LOSES_ALL_DATA):
+            accused.append(record)
         else:
-            gaps.append(gap)
+            records.append(record)
     name = "daemon-down" if others_serve else "no-recovery"
-    found = [_anomaly(name, gap, evidence) for gap in accused]
-    return (invalid(found) if found else figures()).with_gaps(gaps)
+    found = [_anomaly(name, record, evidence) for record in accused]
+    return (invalid(found) if found else figures()).with_rules(records)
 
 
-def _restarts(evidence: Evidence) -> Iterator[Gap]:
+def _restarts(evidence: Evidence) -> Iterator[AppliedRule]:
     """Yield a warning for each daemon that its keeper has restarted, as `restarts=True` asks."""
     for log in evidence.logs or ():
         if count := sum(piece.count(_RESTART_MARK) for piece in log.pieces()):
             times = "once" if count == 1 else f"{count} times"
             text = f"the daemon {log.daemon} on {log.node} exited by itself {times}"
-            yield Gap(GapKind.RESTARTED_DAEMON, f"{text}, and was restarted", log.node, log.daemon)
+            text += ", and was restarted"
+            yield Rule.RESTARTED_DAEMON.record(text, node=log.node, daemon=log.daemon)
 
 
-def _anomaly(name: str, gap: Gap, evidence: Evidence) -> Anomaly:
-    what, _, last_lines = gap.text.partition(": ")
-    explanation = gap.text
+def _anomaly(name: str, record: AppliedRule, evidence: Evidence) -> Anomaly:
+    what, _, last_lines = record.text.partition(": ")
+    explanation = record.text
     crash = Crash(without_prefix(last_lines) or "exit without output")
-    where: dict[str, Value] = {"node": gap.node, "daemon": gap.daemon}
+    where: dict[str, Value] = {"node": record.node, "daemon": record.daemon}
     for log in evidence.logs or ():
-        if (log.node, log.daemon) == (gap.node, gap.daemon) and not log.is_cut:
+        if (log.node, log.daemon) == (record.node, record.daemon) and not log.is_cut:
             exits = find_exits(log, has_died=True)
             ending = exits[-1]
             # Each later start fails alike, so the first such exit is nearest to the cause.

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import ADDED_OPERATIONS, Evidence
-from splitbrain.core.gaps import GapKind
 from splitbrain.core.history import FAIL_CODE, OK_CODE, History
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.rules import Rule
@@ -15,8 +14,8 @@ from splitbrain.service.operation_errors import calm_operations
 
 def failing_operations(
     history: History, evidence: Evidence, load: Booleans
-) -> Iterator[tuple[GapKind, str, Booleans]]:
-    """Yield the kind of each gap, its text, and its operations. load: those of the main phase."""
+) -> Iterator[tuple[Rule, str, Booleans]]:
+    """Yield each rule that applies, its text and its operations. load: those of the main phase."""
     ok = history.outcome == OK_CODE
 
     def is_rare(rows: Booleans) -> bool:
@@ -29,7 +28,7 @@ def failing_operations(
     for f in sorted(history.functions):
         # Added ones are few, and the workload is a whole test without them.
         is_added = isinstance(added, list | tuple) and f in added
-        failing = GapKind.HINDERED_OPERATION if is_added else GapKind.FAILING_OPERATION
+        failing = Rule.HINDERED_OPERATION if is_added else Rule.FAILING_OPERATION
         every = history.is_f(f)
         has_condition = meanings[f].is_declared and meanings[f].may_be_refused
         rows = every & load & ~((history.outcome == FAIL_CODE) & has_condition)
@@ -40,4 +39,4 @@ def failing_operations(
             if is_rare(rows & calm_operations(history, evidence)):
                 yield failing, f"{text}, which no fault explains", rows
             else:
-                yield GapKind.HINDERED_OPERATION, f"{text}, perhaps because of faults", rows
+                yield Rule.HINDERED_OPERATION, f"{text}, perhaps because of faults", rows

@@ -21,9 +21,8 @@ from splitbrain.checkers.every_run.refusals import error_text, examples
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.episode import failover_s
 from splitbrain.core.evidence import CLIENTS
-from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.quorum import Quorum
-from splitbrain.core.rules import Rule
+from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 from splitbrain.service.absences import Absence, absences
@@ -129,9 +128,7 @@ class _Judge:
             return "the other nodes may still have been recovering from an earlier fault"
         if not all(self._are_clients_of([it], late).any() for it in self._to_ask(absence)):
             return "not every other node was asked after the recovery bound: raise --concurrency"
-        exits = recorded_gaps(
-            service.evidence.notes, GapKind.ENDED_DAEMON, GapKind.RESTARTED_DAEMON
-        )
+        exits = recorded_rules(service.evidence.notes, Rule.ENDED_DAEMON, Rule.RESTARTED_DAEMON)
         if any(exits) or self._excuses.excuse(outage) or not self._excuses.expected_nodes:
             return "another node may have exited or left"
         return None

@@ -44,9 +44,8 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Log, Need
 from splitbrain.core.fault_history import FaultLife, fault_lives, nodes_hit
 from splitbrain.core.findings import FORMER_SIGNATURE
-from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import FAIL_CODE, OK_CODE
-from splitbrain.core.rules import Rule
+from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict, unknown
 
@@ -418,8 +417,8 @@ def _found(pattern: Any, lines: Iterable[str]) -> Iterator[object]:  # noqa: ANN
 def _has_died(log: Log, evidence: Evidence) -> bool:
     """Return whether the run noted that the daemon of a log no longer ran."""
     names = {log.daemon, log.daemon.rpartition(".")[0]}  # its further logs are numbered
-    gaps = recorded_gaps(evidence.notes, GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON)
-    return any(gap.node == log.node and gap.daemon in names for gap in gaps)
+    exits = recorded_rules(evidence.notes, Rule.ENDED_DAEMON, Rule.DOWN_DAEMON)
+    return any(it.node == log.node and it.daemon in names for it in exits)
 
 
 def _leads_to(ending: Exit, lines: Sequence[str], first_line: int, last_line: int) -> bool:

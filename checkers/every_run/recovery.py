@@ -72,13 +72,15 @@ class Recovery(HistoryChecker):
         items = checklist.items if service.has_answered and not whole.anomalies else ()
         parts += judge_items(service, [it for it in items if it.outage.node is None])
         serves = _together(parts).stats.get("recovery_s", 0) is not None
-        parts.insert(0, judge_daemons(history, evidence, others_serve=serves))
+        daemons = judge_daemons(history, evidence, others_serve=serves)
+        parts.insert(0, daemons)
         if not any(part.anomalies for part in parts):
             parts += judge_items(service, [it for it in items if it.outage.node is not None])
             parts += judge_time(service)
         if not any(part.anomalies for part in parts):
             parts += judge_failovers(service)
-        return _together(parts)
+        # A daemon that is down is named even if another part has proved an outage.
+        return _together(parts).with_rules(daemons.rules)
 
 
 def _together(parts: Sequence[Verdict]) -> Verdict:
@@ -102,7 +104,7 @@ def _together(parts: Sequence[Verdict]) -> Verdict:
         rules=tuple(rule for part in shown for rule in part.rules),
         stats=stats,
         judges=judges,
-    ).with_gaps(gap for part in parts for gap in part.gaps)
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,11 +23,10 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.effects import STOPPING
 from splitbrain.core.evidence import OWN_CLIENTS, Evidence
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
 from splitbrain.core.journal import FaultEvent, Phase
 from splitbrain.core.roles import recorded_roles
-from splitbrain.core.rules import Rule
+from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Status, Verdict, unknown
 from splitbrain.core.workload import CONTENTION, CONTENTION_EXPECTED, CONTENTION_REQUIRED
@@ -70,25 +69,25 @@ class Stats(HistoryChecker):
         after = _within(history, [final] if final else [])
         retries = _within(history, [phases["retry"]] if "retry" in phases else [])
         ok = history.outcome == OK_CODE
-        gaps = [
-            Gap(GapKind.FAILING_OPERATION, text)
+        records = [
+            Rule.FAILING_OPERATION.record(text)
             for text in _mostly_client_errors(history, after | retries)
         ]
-        gaps += [Gap(GapKind.TOO_LITTLE_LOAD, text) for text in _mostly_paused(evidence)]
-        gaps += _failing(history, evidence, of_load)
+        records += [Rule.TOO_LITTLE_LOAD.record(text) for text in _mostly_paused(evidence)]
+        records += _failing(history, evidence, of_load)
         outages = _blocked(history, evidence, main)
         can_answer = any(
             not any(start <= span[0] and span[1] <= end for start, end in outages) for span in spans
         )
         has_too_few = bool(spans) and int((ok & during).sum()) < self.floor_during
         if has_too_few and can_answer:
-            gaps.append(_too_few("while a fault was active", ok & during, self.floor_during))
+            records.append(_too_few("while a fault was active", ok & during, self.floor_during))
         if main is not None and int((ok & after).sum()) < self.floor_after:
             where = "in the final phase" if final else "in a final phase, which never began"
-            gaps.append(_too_few(where, ok & after, self.floor_after))
+            records.append(_too_few(where, ok & after, self.floor_after))
         overlaps = count_overlaps(history, _rows_of(history, main))
         if main is not None and not overlaps.on_key:
-            gaps += _uncontended(evidence.facts.get(CONTENTION))
+            records += _uncontended(evidence.facts.get(CONTENTION))
         hit = during | _within(history, _going_down(evidence.faults or ()))
         is_measured = spans and not evidence.facts.get(OWN_CLIENTS)
         load = _main(history, main)
@@ -109,7 +108,7 @@ class Stats(HistoryChecker):
                 "final": _outcomes(history.outcome[after]) if final else None,
             },
             judges=False,
-        ).with_gaps(gaps)
+        ).with_rules(records)
         verdict = with_blind_spots(verdict, history, evidence, load=of_load, during=during)
         if has_too_few and not can_answer:
             text = "no operation had to succeed during faults: each hit all nodes, or all of a role"
@@ -219,20 +218,20 @@ def _mostly_paused(evidence: Evidence) -> Iterator[str]:
         )
 
 
-def _failing(history: History, evidence: Evidence, load: Booleans) -> Iterator[Gap]:
-    for kind, text, tried in failing_operations(history, evidence, load):
+def _failing(history: History, evidence: Evidence, load: Booleans) -> Iterator[AppliedRule]:
+    for rule, text, tried in failing_operations(history, evidence, load):
         error = most_frequent_error(history, tried)
         ended = "" if error is None else f", {error[1]} ended with: {error[0][:ERROR_SHOWN]}"
-        yield Gap(kind, f"{text} ({int(tried.sum())} were tried{ended})")
+        yield rule.record(f"{text} ({int(tried.sum())} were tried{ended})")
 
 
-def _uncontended(contention: Value) -> Iterator[Gap]:
-    """Yield the gap of a load without overlaps. contention: the run's fact of that name."""
+def _uncontended(contention: Value) -> Iterator[AppliedRule]:
+    """Yield the rule for a load without overlaps. contention: the run's fact of that name."""
     text = "no two operations on a key overlapped, so no race between clients could show"
     if contention == CONTENTION_REQUIRED:
-        yield Gap(GapKind.TOO_LITTLE_LOAD, f"{text}: raise --rate or --concurrency")
+        yield Rule.TOO_LITTLE_LOAD.record(f"{text}: raise --rate or --concurrency")
     elif contention == CONTENTION_EXPECTED:
-        yield Gap(GapKind.UNCONTENDED_LOAD, f"{text}: that needs several clients on one key")
+        yield Rule.UNCONTENDED_LOAD.record(f"{text}: that needs several clients on one key")
 
 
 def _rows_of(history: History, span: Span | None) -> slice:
@@ -240,11 +239,11 @@ def _rows_of(history: History, span: Span | None) -> slice:
     return slice(*np.searchsorted(history.invoke_index, span or (0, int(END))))
 
 
-def _too_few(where: str, succeeded: Booleans, floor: int) -> Gap:
+def _too_few(where: str, succeeded: Booleans, floor: int) -> AppliedRule:
     count = int(succeeded.sum())
     operations = "1 operation" if count == 1 else f"{count} operations"
     text = f"{operations} succeeded {where}, but {floor} {'is' if floor == 1 else 'are'} required"
-    return Gap(GapKind.TOO_LITTLE_LOAD, text)
+    return Rule.TOO_LITTLE_LOAD.record(text)
 
 
 def _outcomes(codes: NDArray[np.int8]) -> Value:

@@ -10,10 +10,10 @@ from typing import Any
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.fault_history import FaultLife, fault_lives
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import Observe
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import GOALS, Anomaly, Status, Verdict
 
@@ -49,13 +49,13 @@ class Assertions(HistoryChecker):
         goals: dict[str, Value] = {}
         for value in (item.value for _, item in seen if item.value["result"] in _OF_GOALS):
             goals[value["message"]] = goals.get(value["message"]) or value["result"] == "reached"
-        gaps = [*_gaps(operations, faults)]
+        records = [*_doubts(operations, faults)]
         for item in (item for _, item in seen if item.value["result"] == "unreadable"):
             text = f"an assertion cannot be read: {item.value['details']}"
-            gaps.append(Gap(GapKind.LOST_OBSERVATION, text, item.key))
+            records.append(Rule.LOST_OBSERVATION.record(text, node=item.key))
         if goals and not any(goals.values()) and not anomalies:
             text = "no goal was reached: see in their output whether the commands reach the system"
-            gaps.append(Gap(GapKind.NO_GOAL_REACHED, text))
+            records.append(Rule.NO_GOAL_REACHED.record(text))
         missed = ", ".join(repr(name) for name, is_reached in goals.items() if not is_reached)
         return Verdict(
             status=Status.INVALID if anomalies else Status.VALID,
@@ -66,10 +66,10 @@ class Assertions(HistoryChecker):
                 "assertions": len({item.value["message"] for _, item in seen}),
                 GOALS: goals,
             },
-        ).with_gaps(gaps)
+        ).with_rules(records)
 
 
-def _gaps(operations: Sequence[Operation], faults: Sequence[FaultLife]) -> Iterator[Gap]:
+def _doubts(operations: Sequence[Operation], faults: Sequence[FaultLife]) -> Iterator[AppliedRule]:
     """Yield why a run without a failure proves nothing."""
     load = [item for item in operations if item.f.endswith(_DURING_FAULTS)]
     ended = {item.argument or item.f for item in operations if item.outcome is Outcome.OK}
@@ -77,14 +77,14 @@ def _gaps(operations: Sequence[Operation], faults: Sequence[FaultLife]) -> Itera
         if name not in ended:
             is_skipped = last.argument and last.outcome is Outcome.FAIL
             how = "was skipped" if is_skipped else "never ended by itself"
-            yield Gap(GapKind.SKIPPED_COMMAND, f"{name} {how}: {last.error}")
+            yield Rule.SKIPPED_COMMAND.record(f"{name} {how}: {last.error}")
     if not load:
-        yield Gap(GapKind.TOO_LITTLE_LOAD, "no driver and no anytime command ran")
+        yield Rule.TOO_LITTLE_LOAD.record("no driver and no anytime command ran")
     elif faults and not any(_active(faults, item.start_ns, item.end_ns) for item in load):
-        yield Gap(GapKind.TOO_LITTLE_LOAD, "no command ran during a fault")
+        yield Rule.TOO_LITTLE_LOAD.record("no command ran during a fault")
     if not any(item.f == "assertions" for item in operations):
         text = "the run ended before its last commands, and the last assertions of daemons"
-        yield Gap(GapKind.SKIPPED_COMMAND, text)
+        yield Rule.SKIPPED_COMMAND.record(text)
 
 
 def _failed_assertion(

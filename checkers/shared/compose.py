@@ -12,7 +12,6 @@ from splitbrain.checkers.shared.plain_values import plain_text, plain_value, pla
 from splitbrain.checkers.shared.users_verdict import well_formed
 from splitbrain.core.errors import CheckerError, PluginError
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Verdict, unknown, valid
@@ -105,10 +104,8 @@ def _checked(checker: Checker, evidence: Evidence) -> Verdict:
 
 def _failed(checker: Checker, reason: str, *details: str) -> Verdict:
     """Return the verdict of a checker that did not work; a user's has made a mistake."""
-    verdict = unknown(reason, *details)
-    if is_users(unlimited(checker)):
-        return verdict.with_gaps([Gap(GapKind.FAILED_PLUGIN, reason)])
-    return Rule.NOT_CHECKED.apply(verdict, reason)
+    rule = Rule.FAILED_PLUGIN if is_users(unlimited(checker)) else Rule.NOT_CHECKED
+    return rule.apply(unknown(reason, *details), reason)
 
 
 def unlimited(checker: Checker) -> Checker:
@@ -123,6 +120,7 @@ def _storable(verdict: Verdict) -> Verdict:
         verdict,
         stats=stats,
         rules=tuple(replace(record, text=plain_text(record.text)) for record in verdict.rules),
+        gaps=(),  # they are derived from the rules again
         reasons=tuple(plain_text(reason) for reason in verdict.reasons),
         anomalies=tuple(
             replace(

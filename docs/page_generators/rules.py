@@ -18,6 +18,6 @@ def _section(stage: Stage) -> str:
 
 
 def _row(rule: Rule) -> str:
-    names = [f"`{name}`" for name, kind in ANOMALIES.items() if kind.excused_by == str(rule)]
+    names = [f"`{name}`" for name, kind in ANOMALIES.items() if kind.excused_by is rule]
     only = f" It withdraws only {', '.join(names)}." if names else ""
     return f"| `{rule}` | {rule.value.action.value} | {rule.value.reason}{only} |"

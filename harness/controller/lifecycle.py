@@ -401,7 +401,7 @@ class Lifecycle:
             now_s=self._now_s,
             wait=partial(self._timing.wait, self._control),
             stopped=lambda: self._cut_short() is not None,
-            record=self._records.gap,
+            record=self._records.rule,
         )
         load = replace(load, time_limit_s=load.time_limit_s + self._main(load))
         if reached := client_traffic():
@@ -729,7 +729,7 @@ class Lifecycle:
             ),
             fetcher=self._fetcher,
             own_logs=self._own_logs,
-            record_gap=self._records.gap,
+            record_rule=self._records.rule,
             read_replicas=lambda: self._replicas or self._read_replicas(),
             keep_trace=self._run.keep_trace,
             keep_log=self._run.keep_log,

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from splitbrain.controller.clients.completion import one_line
 from splitbrain.controller.run_journal import RunJournal
 from splitbrain.core.errors import PluginError, PluginTimeoutError
-from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.rules import Rule
 from splitbrain.plugins.calls import supervision
 from splitbrain.plugins.tracebacks import definition_location
 
@@ -70,7 +70,7 @@ class PluginFailures:
             self._texts.add(text)
             if error.__cause__ is not None:
                 logger.info("the traceback of: %s", text, exc_info=error.__cause__)
-            self.records.gap(Gap(GapKind.FAILED_PLUGIN, text))
+            self.records.rule(Rule.FAILED_PLUGIN.record(text))
 
     def check(self) -> None:
         """Raise the failure that ends the run, if there was one: its caller may have gone on."""

@@ -11,8 +11,8 @@ from splitbrain.controller.control import Control
 from splitbrain.controller.timing import Timing
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError, StoreError
-from splitbrain.core.gaps import Gap
 from splitbrain.core.journal import ClockSample, FaultEvent, FaultState, Header, Note, Phase
+from splitbrain.core.rules import AppliedRule
 from splitbrain.core.value import Value
 from splitbrain.store.journal_file import Journal
 
@@ -41,9 +41,9 @@ class RunJournal:
     def note(self, level: str, text: str, node: str | None = None) -> None:
         self.append(Note(text=text, time_ns=self.timing.now_ns(), level=level, node=node))
 
-    def gap(self, gap: Gap) -> None:
-        logger.warning("%s", gap.text)
-        self.append(gap.to_note(self.timing.now_ns()))
+    def rule(self, record: AppliedRule) -> None:
+        logger.warning("%s", record.text)
+        self.append(record.to_note(self.timing.now_ns()))
 
     def controller_paused(self, from_ns: int, until_ns: int) -> None:
         note = pause_note(from_ns, until_ns)

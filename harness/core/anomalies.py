@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import IntEnum
+from enum import Enum, IntEnum, auto
 from typing import NamedTuple
+
+from splitbrain.core.rules import Rule
 
 
 class Severity(IntEnum):
@@ -20,36 +22,55 @@ class Severity(IntEnum):
 LOST, WRONG, STALE, ORDER, UNRANKED = Severity
 
 
+class Period(Enum):
+    """A time in which the system had to get something done, and overload may have prevented it."""
+
+    AFTER_HEALING = auto()
+    """One recovery bound from the last healing."""
+    ALL_ATTEMPTS = auto()
+    """From the first to the last operation of the anomaly."""
+    FIRST_ATTEMPTS = auto()
+    """The same, but at most one recovery bound. It may precede the last fault."""
+    BEFORE_LAST_ATTEMPT = auto()
+    """One recovery bound up to its last operation. It may begin long after the last fault."""
+    BEFORE_COMPARISON = auto()
+    """One recovery bound up to the comparison of replicas during the load."""
+
+
 class AnomalyKind(NamedTuple):
     """What holds for all anomalies of one name."""
 
     severity: Severity
-    excused_by: str | None = None
-    """The rule of `core/rules.py` that may withdraw it, besides those that may withdraw any."""
+    excused_by: Rule | None = None
+    """The rule that may withdraw it, besides those that may withdraw any."""
     is_outage: bool = False
     """Whether it says that something stopped working, not that an answer was wrong."""
     from_retries: bool = False
     """Whether a client that sends a request twice can cause it on a correct server."""
+    periods: tuple[Period, ...] = (Period.AFTER_HEALING,)
+    """If a rule about overload during the recovery bound excuses it, when overload counts."""
+    from_exits: bool = False
+    """Whether a daemon that stays down causes it. Overload is then no excuse."""
 
 
 # docs/reference/anomalies.md defines the names, in the same order.
 ANOMALIES: Mapping[str, AnomalyKind] = {
-    "total-loss": AnomalyKind(LOST, excused_by="lost-observation"),
+    "total-loss": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
     "corrupt-value": AnomalyKind(LOST),
-    "lost-write": AnomalyKind(LOST, excused_by="lost-observation"),
-    "lost-update": AnomalyKind(LOST, excused_by="lost-observation", from_retries=True),
-    "lost-item": AnomalyKind(LOST, excused_by="lost-observation"),
-    "lost-element": AnomalyKind(LOST, excused_by="lost-observation"),
-    "wrong-total": AnomalyKind(LOST, excused_by="lost-observation"),
-    "lost-message": AnomalyKind(LOST, excused_by="lost-observation"),
-    "lost-sibling": AnomalyKind(LOST, excused_by="lost-observation"),
-    "forgotten-write": AnomalyKind(LOST, excused_by="lost-observation"),
-    "forgotten-state": AnomalyKind(LOST, excused_by="lost-observation"),
-    "committed-entry-lost": AnomalyKind(LOST, excused_by="lost-observation"),
-    "forgotten-entries": AnomalyKind(LOST, excused_by="lost-observation"),
-    "lost-event": AnomalyKind(LOST, excused_by="lost-observation"),
-    "lost-deletion": AnomalyKind(LOST, excused_by="lost-observation"),
-    "early-expiry": AnomalyKind(LOST, excused_by="lost-observation"),
+    "lost-write": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "lost-update": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION, from_retries=True),
+    "lost-item": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "lost-element": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "wrong-total": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "lost-message": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "lost-sibling": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "forgotten-write": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "forgotten-state": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "committed-entry-lost": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "forgotten-entries": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "lost-event": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "lost-deletion": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
+    "early-expiry": AnomalyKind(LOST, excused_by=Rule.LOST_OBSERVATION),
     "resurrected-value": AnomalyKind(WRONG),
     "failed-write-observed": AnomalyKind(WRONG, from_retries=True),
     "thin-air-read": AnomalyKind(WRONG),
@@ -75,12 +96,12 @@ ANOMALIES: Mapping[str, AnomalyKind] = {
     "divergent-state": AnomalyKind(WRONG),
     "divergent-snapshot": AnomalyKind(WRONG),
     "inconsistent-revisions": AnomalyKind(WRONG),
-    "outlived-lease": AnomalyKind(WRONG, excused_by="overload-in-recovery"),
+    "outlived-lease": AnomalyKind(WRONG, excused_by=Rule.OVERLOAD_IN_RECOVERY),
     "stale-read": AnomalyKind(STALE),
     "false-empty": AnomalyKind(STALE),
     "unseen": AnomalyKind(STALE),
     "k-exceeded": AnomalyKind(STALE),
-    "staleness-exceeded": AnomalyKind(STALE, excused_by="overload"),
+    "staleness-exceeded": AnomalyKind(STALE, excused_by=Rule.OVERLOAD),
     "read-your-writes-violation": AnomalyKind(STALE),
     "monotonic-reads-violation": AnomalyKind(STALE),
     "monotonic-writes-violation": AnomalyKind(STALE),
@@ -133,10 +154,14 @@ ANOMALIES: Mapping[str, AnomalyKind] = {
     "quorum-too-small": AnomalyKind(UNRANKED),
     "acknowledged-by-strangers": AnomalyKind(UNRANKED),
     "acknowledged-before-durable": AnomalyKind(UNRANKED),
-    "diverged-replicas": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
-    "missing-replica": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
-    "undelivered-hint": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
-    "stuck-replica": AnomalyKind(UNRANKED, excused_by="overload-in-settling"),
+    "diverged-replicas": AnomalyKind(UNRANKED, excused_by=Rule.OVERLOAD_IN_SETTLING),
+    "missing-replica": AnomalyKind(UNRANKED, excused_by=Rule.OVERLOAD_IN_SETTLING),
+    "undelivered-hint": AnomalyKind(UNRANKED, excused_by=Rule.OVERLOAD_IN_SETTLING),
+    "stuck-replica": AnomalyKind(
+        UNRANKED,
+        excused_by=Rule.OVERLOAD_IN_SETTLING,
+        periods=(Period.AFTER_HEALING, Period.BEFORE_COMPARISON),
+    ),
     "false-conflict": AnomalyKind(UNRANKED),
     "duplicate-dot": AnomalyKind(UNRANKED),
     "counter-went-back": AnomalyKind(UNRANKED),
@@ -177,7 +202,7 @@ ANOMALIES: Mapping[str, AnomalyKind] = {
     "handled-after-stop": AnomalyKind(UNRANKED),
     "mailbox-overflow": AnomalyKind(UNRANKED),
     "answered-twice": AnomalyKind(UNRANKED),
-    "unanswered-ask": AnomalyKind(UNRANKED, excused_by="overload"),
+    "unanswered-ask": AnomalyKind(UNRANKED, excused_by=Rule.OVERLOAD),
     "wrong-directive": AnomalyKind(UNRANKED),
     "restart-limit-ignored": AnomalyKind(UNRANKED),
     "directive-ignored": AnomalyKind(UNRANKED),
@@ -186,8 +211,8 @@ ANOMALIES: Mapping[str, AnomalyKind] = {
     "notified-twice": AnomalyKind(UNRANKED),
     "false-notice": AnomalyKind(UNRANKED),
     "missing-notice": AnomalyKind(UNRANKED),
-    "undetected-crash": AnomalyKind(UNRANKED, excused_by="overload"),
-    "diverged-views": AnomalyKind(UNRANKED, excused_by="overload-in-recovery"),
+    "undetected-crash": AnomalyKind(UNRANKED, excused_by=Rule.OVERLOAD),
+    "diverged-views": AnomalyKind(UNRANKED, excused_by=Rule.OVERLOAD_IN_RECOVERY),
     "foreign-incarnation": AnomalyKind(UNRANKED),
     "altered-account": AnomalyKind(UNRANKED),
     "revived-member": AnomalyKind(UNRANKED),
@@ -200,13 +225,29 @@ ANOMALIES: Mapping[str, AnomalyKind] = {
     "hasty-death": AnomalyKind(UNRANKED),
     "failed-assertion": AnomalyKind(UNRANKED),
     "failed-command": AnomalyKind(UNRANKED),
-    "no-recovery": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
-    "no-failover": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
+    "no-recovery": AnomalyKind(
+        UNRANKED,
+        excused_by=Rule.OVERLOAD_IN_RECOVERY,
+        is_outage=True,
+        periods=(Period.AFTER_HEALING, Period.FIRST_ATTEMPTS),
+        from_exits=True,
+    ),
+    "no-failover": AnomalyKind(
+        UNRANKED,
+        excused_by=Rule.OVERLOAD_IN_RECOVERY,
+        is_outage=True,
+        periods=(Period.ALL_ATTEMPTS,),
+    ),
     "daemon-down": AnomalyKind(UNRANKED, is_outage=True),
-    "no-leader": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
-    "unavailable-key": AnomalyKind(UNRANKED, excused_by="overload-in-recovery", is_outage=True),
+    "no-leader": AnomalyKind(UNRANKED, excused_by=Rule.OVERLOAD_IN_RECOVERY, is_outage=True),
+    "unavailable-key": AnomalyKind(
+        UNRANKED,
+        excused_by=Rule.OVERLOAD_IN_RECOVERY,
+        is_outage=True,
+        periods=(Period.AFTER_HEALING, Period.BEFORE_LAST_ATTEMPT),
+    ),
     "crash-in-log": AnomalyKind(UNRANKED, is_outage=True),
-    "low-availability": AnomalyKind(UNRANKED, excused_by="overload", is_outage=True),
+    "low-availability": AnomalyKind(UNRANKED, excused_by=Rule.OVERLOAD, is_outage=True),
 }
 """What the built-in checkers report. Cycles may also end in "-process" or "-realtime"."""
 

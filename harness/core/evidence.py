@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 import msgspec
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
-from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.journal import (
     ClockSample,
     Complete,
@@ -25,6 +24,7 @@ from splitbrain.core.journal import (
 )
 from splitbrain.core.names import file_name
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, require_value
 
 if TYPE_CHECKING:
@@ -380,7 +380,7 @@ class MissingEvidence:
     """Names it in one line."""
     need: Need | None
     """Its kind; None if every checker depends on it."""
-    kind: GapKind = GapKind.MISSING_EVIDENCE
+    rule: Rule = Rule.MISSING_EVIDENCE
 
     def affects(self, needs: frozenset[Need]) -> bool:
         """Return whether a checker with these needs depends on it."""
@@ -393,16 +393,16 @@ def missing_evidence(evidence: Evidence) -> tuple[MissingEvidence, ...]:
         MissingEvidence(f"{name} {difference}", _KINDS.get(name.partition("/")[0]))
         for name, difference in evidence.changed_files.items()
     )
-    if lost := [*recorded_gaps(evidence.notes, GapKind.LOST_OBSERVATION)]:
+    if lost := [*recorded_rules(evidence.notes, Rule.LOST_OBSERVATION)]:
         text = lost[0].text + f" (and {len(lost) - 1} more)" * (len(lost) > 1)
-        changed += (MissingEvidence(text, Need.OBSERVATIONS, GapKind.LOST_OBSERVATION),)
-    lost_logs = recorded_gaps(evidence.notes, GapKind.LOST_LOG)
-    changed += tuple(MissingEvidence(gap.text, Need.LOGS, gap.kind) for gap in lost_logs)
+        changed += (MissingEvidence(text, Need.OBSERVATIONS, Rule.LOST_OBSERVATION),)
+    lost_logs = recorded_rules(evidence.notes, Rule.LOST_LOG)
+    changed += tuple(MissingEvidence(log.text, Need.LOGS, Rule.LOST_LOG) for log in lost_logs)
     expected = evidence.expected
     return changed if expected is None else (*_missing(evidence, expected), *changed)
 
 
-def with_gaps(evidence: Evidence) -> Evidence:
+def with_trace_gaps(evidence: Evidence) -> Evidence:
     """Add a gap to each trace that was cut, and an empty trace with a gap for each missing one.
 
     Checkers then treat the node as one with an incomplete trace, not as one that did nothing.

@@ -153,7 +153,7 @@ class Note(_Record, frozen=True, kw_only=True, tag="note"):
     node: str | None = None
     data: Any = None
     gap: str | None = None
-    """The `GapKind`, if it records something that the run could not do."""
+    """The name of a rule, if the note records that it applied."""
 
 
 Data = bytes | mmap.mmap

@@ -6,18 +6,25 @@ recorded in the verdict, so result.json and the reports name it. The manual's ta
 from the rows. `core/anomalies.py` says which anomalies the narrower rules may excuse.
 
 The rows are in the order in which they apply. `verdicts/judge.py` goes through them, and checkers
-use their own: `Rule.NAME.apply(verdict, text)`, and `Rule.NAME["threshold"]`. A `Gap` is a record
-of the rule that has the name of its kind.
+use their own: `Rule.NAME.apply(verdict, text)`, and `Rule.NAME["threshold"]`. If a rule applies
+during the run, the controller writes its record into the journal, where `recorded_rules` finds it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from enum import Enum
+from typing import TYPE_CHECKING
 
-from splitbrain.core.anomalies import anomaly_kind
-from splitbrain.core.verdict import Anomaly, AppliedRule, Status, Verdict
+from splitbrain.core.journal import Note
+
+if TYPE_CHECKING:
+    from splitbrain.core.verdict import Anomaly, Verdict
+
+_ENDED_IN_OLDER_RUNS = re.compile(r"the daemon (.+) had died by itself")
+"""Releases up to 0.3.0 stored only this text."""
 
 
 class Stage(Enum):
@@ -44,6 +51,29 @@ class Action(Enum):
     """Anomalies do not count, and the verdict is unknown unless others remain."""
     KEEP = "invalid"
     """Anomalies count that the evidence no longer shows."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AppliedRule:
+    """The record that a rule excused something, or kept a verdict from being valid."""
+
+    rule: str
+    """Its name in the table of rules."""
+    text: str
+    """What it applied to, in one line."""
+    excused: str | None = None
+    """The name of the anomaly that would have been reported without it."""
+    checker: str | None = None
+    """In the list of a whole result, the checker whose verdict has this record."""
+    node: str | None = None
+    """The node that it is about, if that is recorded."""
+    daemon: str | None = None
+    """The daemon or log on that node."""
+
+    def to_note(self, time_ns: int) -> Note:
+        """Return it as a note for the journal."""
+        data = {"node": self.node, "daemon": self.daemon}
+        return Note(text=self.text, time_ns=time_ns, level="warning", data=data, gap=self.rule)
 
 
 class Row:
@@ -404,15 +434,27 @@ class Rule(Enum):
         """Return the rules of a stage, in their order."""
         return [rule for rule in cls if rule.value.stage is stage]
 
+    @classmethod
+    def named(cls, name: str) -> Rule:
+        """Return the rule that users know by this name. Raises: KeyError."""
+        return cls[name.upper().replace("-", "_")]
+
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")
 
     def __getitem__(self, threshold: str) -> float:
         return self.value.thresholds[threshold]
 
-    def record(self, text: str, excused: str | None = None) -> AppliedRule:
+    def record(
+        self,
+        text: str,
+        excused: str | None = None,
+        *,
+        node: str | None = None,
+        daemon: str | None = None,
+    ) -> AppliedRule:
         """Return the record that this rule applied. excused: the name of an anomaly."""
-        return AppliedRule(rule=str(self), text=text, excused=excused)
+        return AppliedRule(rule=str(self), text=text, excused=excused, node=node, daemon=daemon)
 
     def apply(self, verdict: Verdict, *texts: str, excused: str | None = None) -> Verdict:
         """Return the verdict after this rule's action, with a record for each text.
@@ -424,27 +466,12 @@ class Rule(Enum):
             return verdict
         if self.value.action in (Action.EXCUSE, Action.WARN):
             excused = None
-        records = (*verdict.rules, *(self.record(text, excused) for text in texts))
-        verdict = replace(verdict, rules=tuple(dict.fromkeys(records)))
-        if self.value.action is Action.EXCUSE:
-            return verdict
-        if self.value.action is Action.WARN:
-            return replace(verdict, warnings=tuple(dict.fromkeys((*verdict.warnings, *texts))))
-        return replace(
-            verdict,
-            status=Status.UNKNOWN if verdict.valid else verdict.status,
-            reasons=tuple(dict.fromkeys((*texts, *verdict.reasons))),
-            judges=True,
-        )
+        return verdict.with_rules(self.record(text, excused) for text in texts)
 
     def discard(self, verdict: Verdict, text: str) -> Verdict:
         """Return unknown instead of a verdict that means nothing, and drop its figures."""
         verdict = replace(verdict, stats={}, reasons=(text,))
         return self.withdraw(verdict, text) if verdict.anomalies else self.apply(verdict, text)
-
-    def may_excuse(self, anomaly: Anomaly) -> bool:
-        """Return whether the row of an anomaly names this rule."""
-        return anomaly_kind(anomaly.name).excused_by == str(self)
 
     def withdraw(
         self, verdict: Verdict, text: str, anomalies: Sequence[Anomaly] | None = None
@@ -453,9 +480,18 @@ class Rule(Enum):
         anomalies = verdict.anomalies if anomalies is None else anomalies
         if not anomalies:
             return verdict
-        withdrawn = {id(anomaly) for anomaly in anomalies}
-        left = tuple(anomaly for anomaly in verdict.anomalies if id(anomaly) not in withdrawn)
-        verdict = replace(verdict, status=Status.INVALID if left else Status.VALID, anomalies=left)
+        verdict = verdict.without(anomalies)
         for name in dict.fromkeys(anomaly.name for anomaly in anomalies):
             verdict = self.apply(verdict, text, excused=name)
         return verdict
+
+
+def recorded_rules(notes: Iterable[tuple[int, Note]], *rules: Rule) -> Iterator[AppliedRule]:
+    """Yield the records of these rules that the notes of a journal contain."""
+    by_name: dict[str | None, Rule] = {str(rule): rule for rule in rules}
+    for _, note in notes:
+        if (rule := by_name.get(note.gap)) and isinstance(data := note.data, dict):
+            yield rule.record(note.text, node=data.get("node"), daemon=data.get("daemon"))
+        elif Rule.ENDED_DAEMON in rules and (old := _ENDED_IN_OLDER_RUNS.fullmatch(note.text)):
+            text = f"{note.node}: {note.text}"
+            yield Rule.ENDED_DAEMON.record(text, node=note.node, daemon=old[1])

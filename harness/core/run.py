@@ -15,9 +15,10 @@ from splitbrain.core.fault import ResolvedFault, Schedule
 from splitbrain.core.findings import Needs
 from splitbrain.core.operation import Operation
 from splitbrain.core.roles import split_aim
+from splitbrain.core.rules import AppliedRule
 from splitbrain.core.scenario import Scenario
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import AppliedRule, Status, Verdict, worst_first
+from splitbrain.core.verdict import Status, Verdict, worst_first
 
 LIMITS: Mapping[str, tuple[float, float]] = {
     "node_count": (1, 50),

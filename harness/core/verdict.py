@@ -10,9 +10,11 @@ from typing import Annotated, Any, NamedTuple, TypeAlias
 from splitbrain.core.anomalies import Severity as Severity  # noqa: PLC0414 - exported
 from splitbrain.core.anomalies import severity_of as severity_of  # noqa: PLC0414
 from splitbrain.core.evidence import Evidence, Need
-from splitbrain.core.gaps import Gap
+from splitbrain.core.former_names import warn_once
+from splitbrain.core.gaps import Gap, gaps_among
 from splitbrain.core.operation import Operation
 from splitbrain.core.plugin import STRICT, Duration, MemberSpec, Plugin, derived, hyphenated_name
+from splitbrain.core.rules import Action, AppliedRule, Rule
 from splitbrain.core.value import Value
 
 
@@ -91,20 +93,6 @@ class Anomaly:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AppliedRule:
-    """The record that a rule excused something, or kept a verdict from being valid."""
-
-    rule: str
-    """Its name in the table of rules."""
-    text: str
-    """What it applied to, in one line."""
-    excused: str | None = None
-    """The name of the anomaly that would have been reported without it."""
-    checker: str | None = None
-    """In the list of a whole result, the checker whose verdict has this record."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
     """The result of a checker.
 
@@ -121,11 +109,11 @@ class Verdict:
     judges: bool = True
     """False for statistics, which never make a run valid."""
     gaps: tuple[Gap, ...] = ()
-    """What the run could not do; `with_gaps` adds them."""
+    """Some of `rules` again, in the form that earlier releases had."""
     warnings: tuple[str, ...] = ()
     """Lines that reports show below the run's verdict."""
     rules: tuple[AppliedRule, ...] = ()
-    """The rules that applied to it, besides those that its gaps name."""
+    """The rules that applied to it; `with_rules` adds them."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.status, Status):
@@ -138,6 +126,10 @@ class Verdict:
             raise ValueError("an unknown verdict says why")
         ordered = sorted(self.anomalies, key=lambda anomaly: severity_of(anomaly.name))
         object.__setattr__(self, "anomalies", tuple(ordered))
+        if self.gaps or self.rules:  # earlier releases stored some records only as gaps
+            rules = _merged(self.rules, (gap.to_record() for gap in self.gaps))
+            object.__setattr__(self, "rules", rules)
+            object.__setattr__(self, "gaps", gaps_among(rules))
 
     @staticmethod
     def of(anomalies: Iterable[Anomaly], /, **stats: Data) -> Verdict:
@@ -161,22 +153,45 @@ class Verdict:
     def valid(self) -> bool:
         return self.status is Status.VALID
 
-    def with_gaps(self, gaps: Iterable[Gap]) -> Verdict:
-        """Return the verdict with these gaps: each is a warning, or turns valid into unknown."""
-        gaps = tuple(dict.fromkeys((*gaps, *self.gaps)))
-        reasons = [gap.text for gap in gaps if not gap.allows_valid]
-        warnings = [gap.text for gap in gaps if gap.allows_valid]
+    def with_rules(self, records: Iterable[AppliedRule]) -> Verdict:
+        """Return the verdict with these records, after the action of each one's rule."""
+        records = tuple(records)
+        reasons, warnings = [], []
+        for record in records:
+            action = Rule.named(record.rule).value.action
+            if action is Action.WARN:
+                warnings.append(record.text)
+            elif action is not Action.EXCUSE:
+                reasons.append(record.text)
         return replace(
             self,
             status=Status.UNKNOWN if reasons and self.valid else self.status,
             reasons=tuple(dict.fromkeys((*reasons, *self.reasons))),
-            warnings=tuple(dict.fromkeys((*warnings, *self.warnings))),
+            warnings=tuple(dict.fromkeys((*self.warnings, *warnings))),
             judges=self.judges or bool(reasons),
-            gaps=gaps,
+            rules=_merged(self.rules, records),
         )
+
+    def with_gaps(self, gaps: Iterable[Gap]) -> Verdict:
+        """Do the same as `with_rules`, for checkers that were written for earlier releases."""
+        warn_once("Verdict.with_gaps", "Verdict.with_rules")
+        return self.with_rules(gap.to_record() for gap in gaps)
+
+    def without(self, anomalies: Iterable[Anomaly]) -> Verdict:
+        """Return the verdict without some of its anomalies; valid if they were the only ones."""
+        removed = {id(anomaly) for anomaly in anomalies}
+        left = tuple(anomaly for anomaly in self.anomalies if id(anomaly) not in removed)
+        is_cleared = self.status is Status.INVALID and not left
+        return replace(self, status=Status.VALID if is_cleared else self.status, anomalies=left)
 
     def __bool__(self) -> bool:
         raise TypeError("a verdict has three values: ask verdict.valid or verdict.status")
+
+
+def _merged(known: Sequence[AppliedRule], new: Iterable[AppliedRule]) -> tuple[AppliedRule, ...]:
+    """Return the known records, followed by those of the new ones that add something."""
+    implied = {*known, *(replace(record, excused=None) for record in known if record.excused)}
+    return (*known, *(record for record in dict.fromkeys(new) if record not in implied))
 
 
 def valid(**stats: Value) -> Verdict:

@@ -62,8 +62,6 @@ def _warnings(run: RunResult) -> Iterator[tuple[str, str]]:
     for name, phrase in _OF_OWN_CODE.items():
         yield from ((name, text) for text in run.warnings if phrase in text)
     for verdict in run.verdicts.values():
-        found = [(record.rule, record.text) for record in verdict.rules]
-        found += [(gap.kind.value, gap.text) for gap in verdict.gaps]
-        yield from ((rule, text) for rule, text in found if rule in _NAMES)
+        yield from ((it.rule, it.text) for it in verdict.rules if it.rule in _NAMES)
         if isinstance(errors := verdict.stats.get("rare_errors"), dict):
             yield from ((RARE_ERROR, text) for text in errors)

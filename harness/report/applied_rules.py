@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from splitbrain.core.rules import AppliedRule
 from splitbrain.core.run import RunResult
-from splitbrain.core.verdict import AppliedRule
 
 _NAMES = "rules that applied"
 

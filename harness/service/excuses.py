@@ -16,9 +16,8 @@ import numpy as np
 from splitbrain.core.columns import Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
-from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import FAIL_CODE
-from splitbrain.core.rules import Rule
+from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, canonical
 from splitbrain.service.failover import has_handed_over
 from splitbrain.service.kinds import ATTEMPTS, UNLIKELY
@@ -61,7 +60,7 @@ class Excuses:
             return Rule.EXPLAINED_OUTAGE, "other nodes have taken over"
         if outage.period.until_ns != NEVER and self._had_exit:
             return Rule.EXPLAINED_OUTAGE, "a daemon had exited, and only a later fault started it"
-        if node is None and self._nodes_with(GapKind.DOWN_DAEMON):
+        if node is None and self._nodes_with(Rule.DOWN_DAEMON):
             return Rule.EXPLAINED_OUTAGE, "a daemon is down, which is reported by itself"
         if self._are_refusals(outage) and not self._are_suspicious(outage):
             return Rule.OUTAGE_AT_END, "these were taken for proper refusals"
@@ -96,7 +95,7 @@ class Excuses:
         service = self._service
         if "leave" in service.kinds and service.meanings["leave"].may_be_refused:
             return ()  # the workload itself removes members
-        excused = self._nodes_with(GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON)
+        excused = self._nodes_with(Rule.ENDED_DAEMON, Rule.DOWN_DAEMON)
         excused |= nodes_hit(service.faults, Effect.CHANGES_MEMBERS, *_DAMAGE)
         return [node for node in service.nodes if node not in excused]
 
@@ -140,7 +139,7 @@ class Excuses:
             return "not every node was asked, and perhaps only a primary serves that"
         if not service.had_faults:
             return "there was no fault, so the system may be full or set up wrongly"
-        if self._nodes_with(GapKind.ENDED_DAEMON):
+        if self._nodes_with(Rule.ENDED_DAEMON):
             return "a daemon has exited"
         of_load = rows[~service.is_final[rows]]
         if self._is_damaged and not service.outlasts_bound(of_load, outage.from_ns):
@@ -163,7 +162,7 @@ class Excuses:
 
     def _excuse_of_key(self, outage: Outage) -> tuple[Rule, str] | None:
         service, kind = self._service, str(outage.kind)
-        if self._is_damaged or self._nodes_with(GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON):
+        if self._is_damaged or self._nodes_with(Rule.ENDED_DAEMON, Rule.DOWN_DAEMON):
             return Rule.EXCUSED_KEYS, "a fault had damaged or erased files, or a daemon is down"
         if service.reports_problem:
             return None
@@ -242,8 +241,8 @@ class Excuses:
     def _nodes_of(self, rows: Integers) -> set[Value]:
         return {node for node, own in self._service.nodes.items() if own[rows].any()}
 
-    def _nodes_with(self, *kinds: GapKind) -> set[str | None]:
-        return {gap.node for gap in recorded_gaps(self._service.evidence.notes, *kinds)}
+    def _nodes_with(self, *rules: Rule) -> set[str | None]:
+        return {record.node for record in recorded_rules(self._service.evidence.notes, *rules)}
 
     @cached_property
     def _is_damaged(self) -> bool:

@@ -25,11 +25,11 @@ from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import MILD
 from splitbrain.core.evidence import CLIENTS, HELD_UNTIL, LAST_ROUND, RETRIES, SURE_KINDS, Evidence
 from splitbrain.core.fault_history import by_beginning, fault_lives
-from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.generator import Invocation
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.operation import Function
+from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.plugins.tracebacks import is_programming_error
 from splitbrain.service.kinds import (
@@ -121,7 +121,7 @@ class Service:
                 periods[-1:] = [replace(periods[-1], until_ns=life.begun_ns), following]
             elif life.healed_ns > periods[-1].from_ns:
                 periods[-1] = following
-        if any(recorded_gaps(self.evidence.notes, GapKind.RESTARTED_DAEMON)):  # a part of healing
+        if any(recorded_rules(self.evidence.notes, Rule.RESTARTED_DAEMON)):  # a part of healing
             from_ns = self.evidence.phase_start_ns("settle") or periods[-1].from_ns
             periods[1:] = [replace(periods[-1], from_ns=from_ns)]
         return [periods[0], *map(self._after_holds, periods[1:])]

@@ -5,9 +5,10 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.core.errors import UsageError
+from splitbrain.core.rules import AppliedRule
 from splitbrain.core.run import RunResult
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import AppliedRule, Status, Verdict
+from splitbrain.core.verdict import Status, Verdict
 from splitbrain.version import __version__
 
 RESULT = "result.json"

@@ -18,7 +18,6 @@ from splitbrain.checkers.shared.phrases import shown
 from splitbrain.checkers.shared.shapes import COLLECTION, NUMBER, NUMBERS, Form
 from splitbrain.core.columns import IntegerColumn, present_in
 from splitbrain.core.evidence import Evidence, Need
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.plugin import unwrapped
 from splitbrain.core.rules import Rule
@@ -53,7 +52,7 @@ def with_client_fit(
     reason = reason or _changed_texts(history, evidence)
     if reason is None:
         return verdicts
-    gap = Gap(GapKind.UNFIT_CLIENT, f"the client does not fit this workload: {reason}")
+    text = f"the client does not fit this workload: {reason}"
     of_client = [
         name
         for name, checker in zip(verdicts, checkers, strict=True)
@@ -62,16 +61,16 @@ def with_client_fit(
     changed = dict(verdicts)
     for name in of_client:
         if verdicts[name].anomalies:
-            changed[name] = Rule.UNFIT_CLIENT.discard(verdicts[name], gap.text).with_gaps([gap])
+            changed[name] = Rule.UNFIT_CLIENT.discard(verdicts[name], text)
         elif name == of_client[0]:
-            changed[name] = verdicts[name].with_gaps([gap])
+            changed[name] = Rule.UNFIT_CLIENT.apply(verdicts[name], text)
     return changed
 
 
 def unfit_reason(verdicts: Mapping[str, Verdict]) -> str | None:
     """Return why the client of a run did not fit its workload; None if it did."""
-    gaps = (gap for verdict in verdicts.values() for gap in verdict.gaps)
-    return next((gap.text for gap in gaps if gap.kind is GapKind.UNFIT_CLIENT), None)
+    records = (record for verdict in verdicts.values() for record in verdict.rules)
+    return next((it.text for it in records if it.rule == str(Rule.UNFIT_CLIENT)), None)
 
 
 def is_standard(checker: Checker) -> bool:

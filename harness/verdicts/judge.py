@@ -12,10 +12,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from splitbrain.checkers.shared.compose import judging
-from splitbrain.core.evidence import Evidence, missing_evidence, with_gaps
-from splitbrain.core.rules import Action, Rule, Stage
+from splitbrain.core.evidence import Evidence, missing_evidence, with_trace_gaps
+from splitbrain.core.rules import Action, AppliedRule, Rule, Stage
 from splitbrain.core.run import RunResult
-from splitbrain.core.verdict import AppliedRule, Checker, Status, Verdict, valid, worst
+from splitbrain.core.verdict import Checker, Status, Verdict, valid, worst
 from splitbrain.findings.crash_signatures import with_logged_signatures
 from splitbrain.findings.explained import known_findings
 from splitbrain.util.resource_limits import no_collection
@@ -110,7 +110,7 @@ def _decided(
     can_run: False if evidence is missing that all depend on. Its rule then makes them unknown.
     """
     is_over = False
-    for name, decide in judging(checkers, with_gaps(evidence), crashes):
+    for name, decide in judging(checkers, with_trace_gaps(evidence), crashes):
         verdict = valid()
         drop_mapped_pages()
         try:
@@ -158,9 +158,6 @@ def _applied_rules(verdicts: Mapping[str, Verdict]) -> Iterator[AppliedRule]:
     """Yield the records of all verdicts, so that each unknown one has a rule that explains it."""
     for name, verdict in verdicts.items():
         records = [*verdict.rules]
-        known = {(record.rule, record.text) for record in records}
-        gaps = (gap for gap in verdict.gaps if (gap.kind, gap.text) not in known)
-        records += [AppliedRule(rule=str(gap.kind), text=gap.text) for gap in gaps]
         is_explained = any(record.rule in _MAKE_UNKNOWN for record in records)
         if verdict.status is Status.UNKNOWN and verdict.judges and not is_explained:
             records.append(Rule.UNDECIDED.record(verdict.reasons[0]))

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 from splitbrain import catalog
+from splitbrain.core.anomalies import anomaly_kind
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import ExpectedEvidence, MissingEvidence, Need
-from splitbrain.core.gaps import Gap
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Status, Verdict, valid
 
@@ -30,9 +30,8 @@ def limited(rule: Rule, verdict: Verdict, missing: Sequence[MissingEvidence]) ->
     missing: of the kind that the rule is named after.
     """
     if missing:
-        verdict = rule.withdraw(
-            verdict, missing[0].text, [*filter(rule.may_excuse, verdict.anomalies)]
-        )
+        excused = [it for it in verdict.anomalies if anomaly_kind(it.name).excused_by is rule]
+        verdict = rule.withdraw(verdict, missing[0].text, excused)
     return not_valid(verdict, missing)
 
 
@@ -40,7 +39,7 @@ def not_valid(verdict: Verdict, missing: Sequence[MissingEvidence]) -> Verdict:
     """Return the verdict, with unknown instead of valid if anything is missing."""
     if not missing:
         return verdict
-    return verdict.with_gaps(Gap(item.kind, item.text) for item in missing)
+    return verdict.with_rules(item.rule.record(item.text) for item in missing)
 
 
 def with_missing_evidence(

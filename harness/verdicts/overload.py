@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from splitbrain.analysis.controller_pause import NS, starved_s, was_in_debugger
-from splitbrain.core.anomalies import anomaly_kind
+from splitbrain.core.anomalies import Period, anomaly_kind
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.replica import COMPARED_IN_LOAD
-from splitbrain.core.rules import Rule
+from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.system import recovery_bound_s
-from splitbrain.core.verdict import Status, Verdict
+from splitbrain.core.verdict import Anomaly, Status, Verdict
 
 RULES = (Rule.OVERLOAD, Rule.OVERLOAD_IN_RECOVERY, Rule.OVERLOAD_IN_SETTLING)
+_Spans = Mapping[Period, tuple[int, int]]
+"""The start and the end of each period, in nanoseconds."""
 
 
 def unless_overloaded(
@@ -52,39 +53,48 @@ def withdrawn_outage(verdict: Verdict) -> str | None:
 
 def _explained(rule: Rule, verdict: Verdict, evidence: Evidence, began_ns: int) -> set[str]:
     """Return the names of the anomalies that a rule excuses, in a run that had some overload."""
-    names = {anomaly.name for anomaly in verdict.anomalies if rule.may_excuse(anomaly)}
-    if not names or rule is Rule.OVERLOAD:
-        return names
+    late = [one for one in verdict.anomalies if anomaly_kind(one.name).excused_by is rule]
+    if not late or rule is Rule.OVERLOAD:
+        return {anomaly.name for anomaly in late}
     own = verdict.stats.get("bound_s")
     bound_s = own if isinstance(own, float) else recovery_bound_s(evidence.facts)
-
-    def was_starved(from_ns: int, until_ns: float = float("inf")) -> bool:
-        until_ns = min(until_ns, from_ns + bound_s * NS)
-        return starved_s(evidence, from_ns, until_ns) >= rule["share"] * bound_s
-
-    healed_ns = max([began_ns, *(life.healed_ns or 0 for life in fault_lives(evidence.faults))])
-    excused = names if was_starved(healed_ns) else set()
-    if rule is Rule.OVERLOAD_IN_SETTLING:
-        has_settled = any(phase.settled for _, phase in evidence.phases or ())
-        read_ns = evidence.facts.get(COMPARED_IN_LOAD)
-        # Settling at the end says nothing about a replica that was watched during the load.
-        was_slowed = isinstance(read_ns, int) and was_starved(read_ns - round(bound_s * NS))
-        in_load = names & {"stuck-replica"} if was_slowed else set()
-        return in_load if has_settled else excused | in_load
-    proofs = [anomaly.operations for anomaly in verdict.anomalies if anomaly.name == "no-recovery"]
-    if any(was_starved(proof[0].start_ns, proof[-1].start_ns) for proof in proofs if proof):
-        excused.add("no-recovery")  # it may precede the last fault
-    reads = [one.operations for one in verdict.anomalies if one.name == "unavailable-key"]
-    if any(was_starved(last[-1].start_ns - round(bound_s * NS)) for last in reads if last):
-        excused.add("unavailable-key")  # its bound may begin long after the last fault
-    for proof in (one.operations for one in verdict.anomalies if one.name == "no-failover"):
-        lost_s = starved_s(evidence, proof[0].start_ns, proof[-1].start_ns) if proof else 0.0
-        excused.discard("no-failover")  # the time after healing does not matter to it
-        if lost_s >= rule["share"] * bound_s:
-            excused.add("no-failover")
-    if any(recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON)):
-        excused.discard("no-recovery")  # a daemon that has exited is not just late
-    if any(one.prompt_refusals for one in verdict.anomalies):
-        # Nor is a system that answers at once, with errors.
-        return {name for name in excused if not anomaly_kind(name).is_outage}
+    bound_ns = round(bound_s * NS)
+    of_run = _periods_of_run(rule, evidence, began_ns, bound_ns)
+    has_exited = any(recorded_rules(evidence.notes, Rule.DOWN_DAEMON))
+    has_refused = any(anomaly.prompt_refusals for anomaly in verdict.anomalies)
+    excused = set()
+    for anomaly in late:
+        kind = anomaly_kind(anomaly.name)
+        # A daemon that has exited is not just late, nor is one that answers at once with errors.
+        if (kind.from_exits and has_exited) or (kind.is_outage and has_refused):
+            continue
+        known = {**of_run, **_periods_of_proof(anomaly, bound_ns)}
+        spans = [known[period] for period in kind.periods if period in known]
+        if any(starved_s(evidence, *span) >= rule["share"] * bound_s for span in spans):
+            excused.add(anomaly.name)
     return excused
+
+
+def _periods_of_run(rule: Rule, evidence: Evidence, began_ns: int, bound_ns: int) -> _Spans:
+    """Return the periods that are the same for all anomalies of a run."""
+    spans = {}
+    has_settled = any(phase.settled for _, phase in evidence.phases or ())
+    if not (rule is Rule.OVERLOAD_IN_SETTLING and has_settled):
+        healed_ns = max([began_ns, *(life.healed_ns or 0 for life in fault_lives(evidence.faults))])
+        spans[Period.AFTER_HEALING] = (healed_ns, healed_ns + bound_ns)
+    # Settling at the end says nothing about a replica that was watched during the load.
+    if isinstance(read_ns := evidence.facts.get(COMPARED_IN_LOAD), int):
+        spans[Period.BEFORE_COMPARISON] = (read_ns - bound_ns, read_ns)
+    return spans
+
+
+def _periods_of_proof(anomaly: Anomaly, bound_ns: int) -> _Spans:
+    """Return the periods that follow from the operations of an anomaly, if it has any."""
+    if not anomaly.operations:
+        return {}
+    first_ns, last_ns = anomaly.operations[0].start_ns, anomaly.operations[-1].start_ns
+    return {
+        Period.ALL_ATTEMPTS: (first_ns, last_ns),
+        Period.FIRST_ATTEMPTS: (first_ns, min(last_ns, first_ns + bound_ns)),
+        Period.BEFORE_LAST_ATTEMPT: (last_ns - bound_ns, last_ns),
+    }

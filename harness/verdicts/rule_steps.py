@@ -33,7 +33,7 @@ class Checked(NamedTuple):
 
 
 def _missing(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
-    missing = [item for item in checked.missing if item.kind == str(rule)]
+    missing = [item for item in checked.missing if item.rule is rule]
     if not missing:
         return verdicts
     return {

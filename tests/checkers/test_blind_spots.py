@@ -12,11 +12,11 @@ from splitbrain.checkers.every_run.blind_spots import with_blind_spots
 from splitbrain.checkers.every_run.damage_reports import reports_damage
 from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, Log
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.observed import REACHED
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Status, figures
 
 CRC = "invalid crc, the data may be corrupted"
@@ -201,7 +201,7 @@ def test_a_failed_start_that_a_later_fault_made_up_for_is_reported():
     phases = ((5, Phase(name="final", time_ns=5)),)
     [warning] = logged(text, phases=phases).warnings
     assert warning.endswith("exited by itself, and ran again later: cannot open the log")
-    note = Gap(GapKind.RESTARTED_DAEMON, "it was started again", "n1", "kv").to_note(4)
+    note = Rule.RESTARTED_DAEMON.record("it was started again", node="n1", daemon="kv").to_note(4)
     assert not logged(text, phases=phases, notes=((4, note),)).warnings
 
 

@@ -14,10 +14,10 @@ from splitbrain.checkers.every_run.logs import ANOMALY_LIMIT, Logs
 from splitbrain.checkers.every_run.stack_frames import logged_stack
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, Log
 from splitbrain.core.findings import former_signature
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.rules import Rule
 from splitbrain.findings.crash_signatures import with_logged_signatures
 
 GO = "main.(*disk).load < main.start"
@@ -59,7 +59,7 @@ def exited(status=2):
 
 
 def run_with(text):
-    down = Gap(GapKind.DOWN_DAEMON, "the daemon kv on n1 stays down: ?", "n1", "kv")
+    down = Rule.DOWN_DAEMON.record("the daemon kv on n1 stays down: ?", node="n1", daemon="kv")
     return Evidence(
         logs=(Log(node="n1", daemon="kv", text=f"serving\n{text}"),),
         history=History.of([READ]),

@@ -12,9 +12,9 @@ from timed_runs import NODES, fault, ns, op, timed_run
 
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.errors import ContractError
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.quorum import QUORUM, Quorum, limits_of
 from splitbrain.core.roles import Role
+from splitbrain.core.rules import Rule
 from splitbrain.verdicts import overload
 
 BOUND, BEGIN, END = 5, 20, 29
@@ -87,7 +87,10 @@ def test_a_failover_is_timed_by_its_first_write():
         ({"faults": [KILL, fault("kill", 17, 19, ["n2"])]}, "still have been recovering"),
         ({"faults": [fault("kill", BEGIN, 25)]}, "too short"),
         ({"outcome": lambda *it: it[2] != "n3" and stands_still(*it)}, "not every other node"),
-        ({"notes": [Gap(GapKind.ENDED_DAEMON, "gone", "n2", "db").to_note(ns(30))]}, "exited"),
+        (
+            {"notes": [Rule.ENDED_DAEMON.record("gone", node="n2", daemon="db").to_note(ns(30))]},
+            "exited",
+        ),
     ],
 )
 def test_what_is_no_accusation(case, warning):

@@ -15,7 +15,7 @@ from splitbrain.checkers.every_run.logs import (
     Logs,
 )
 from splitbrain.core.evidence import ExpectedEvidence, Log
-from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.rules import Rule
 
 PANIC = "thread 'worker' panicked at 'no term', a.rs:1:2"
 MAIN_PANIC = PANIC.replace("worker", "main")
@@ -38,7 +38,7 @@ def log_of(lines, node="n1", daemon="db"):
 
 
 def of_logs(logs, faults=(), *, is_down=False, **patterns):
-    notes = [Gap(GapKind.DOWN_DAEMON, "down", "n1", "db").to_note(0)] * is_down
+    notes = [Rule.DOWN_DAEMON.record("down", node="n1", daemon="db").to_note(0)] * is_down
     expected = ExpectedEvidence(marks_exits=True)
     run = timed_run([op(0)], faults, notes=notes, logs=tuple(logs), expected=expected)
     return Logs(**patterns).check(run)

@@ -13,7 +13,7 @@ from timed_runs import NODES, fault, ns, op, timed_run
 from splitbrain.checkers.every_run.outages import judge_items
 from splitbrain.checkers.every_run.recovery import Recovery, _together
 from splitbrain.core.evidence import CLIENTS, RETRIES, Log
-from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import valid
 from splitbrain.service import probes
 from splitbrain.service.checklist import Checklist
@@ -230,16 +230,16 @@ def test_one_kind_is_blamed_only_if_the_node_serves_others(failing, blamed):
     assert anomaly.explanation.startswith(f"no {blamed} succeeded at n1")
 
 
-@pytest.mark.parametrize("kind", [GapKind.ENDED_DAEMON, GapKind.DOWN_DAEMON])
+@pytest.mark.parametrize("kind", [Rule.ENDED_DAEMON, Rule.DOWN_DAEMON])
 @pytest.mark.parametrize(("node", "status"), [("n1", "valid"), ("n2", "invalid")])
 def test_a_node_whose_daemon_is_reported_as_down_is_not_reported_twice(kind, node, status):
-    note = Gap(kind, "it is down", node, "db").to_note(0)
+    note = kind.record("it is down", node=node, daemon="db").to_note(0)
     assert judged(run_of(down(), notes=[note])).status == status
 
 
 @pytest.mark.parametrize(("settle_s", "status"), [(77, "invalid"), (78, "valid")])
 def test_the_bound_begins_anew_when_a_daemon_was_started_again(settle_s, status):
-    note = Gap(GapKind.RESTARTED_DAEMON, "it was started again", "n1", "db").to_note(0)
+    note = Rule.RESTARTED_DAEMON.record("it was started again", node="n1", daemon="db").to_note(0)
     faults = (fault("pause", 20, 21), PARTITION)
     evidence = run_of(down(), faults, phases={"main": 0, "settle": settle_s}, notes=[note])
     assert judged(evidence).status == status

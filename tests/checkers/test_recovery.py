@@ -7,10 +7,10 @@ import pytest
 
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.evidence import Evidence, Trace
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.history import History
 from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Status
 from splitbrain.plugins.tracebacks import client_error_text
 
@@ -88,7 +88,9 @@ def test_no_success_after_the_time_limit():
 def test_the_restart_of_a_daemon_that_had_exited_is_part_of_healing():
     operations = [*tries(*range(20, 34)), *tries(35, outcome="ok", first=20)]
     phases = ((1, Phase(name="main", time_ns=0)), (800, Phase(name="settle", time_ns=32 * S)))
-    restart = Gap(GapKind.RESTARTED_DAEMON, "it was started again", "n1", "db").to_note(31 * S)
+    restart = Rule.RESTARTED_DAEMON.record("it was started again", node="n1", daemon="db").to_note(
+        31 * S
+    )
     assert check(operations, phases=phases).status is Status.INVALID
     verdict = check(operations, phases=phases, notes=((799, restart),))
     assert (verdict.status, verdict.stats["recovery_s"]) == (Status.VALID, 3.1)

@@ -14,8 +14,8 @@ from splitbrain.checkers.every_run.down_daemons import judge_daemons
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.checkers.every_run.refusals import prompt_refusals
 from splitbrain.core.evidence import OWN_CLIENTS, RETRIES, ExpectedEvidence, Log
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import LATE_REPLY, Note
+from splitbrain.core.rules import Rule
 from splitbrain.service.model import NEVER, Service
 
 HEALED, BOUND = 20, 9
@@ -166,7 +166,9 @@ def test_a_refused_connection_is_no_answer_if_a_daemon_may_still_be_starting(kin
     assert count == counted
 
 
-DOWN = Gap(GapKind.DOWN_DAEMON, "db on n1 stays down: [INFO] bad term 7", "n1", "db").to_note(0)
+DOWN = Rule.DOWN_DAEMON.record(
+    "db on n1 stays down: [INFO] bad term 7", node="n1", daemon="db"
+).to_note(0)
 WATCHED = ExpectedEvidence(marks_exits=True)
 
 

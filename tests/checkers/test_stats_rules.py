@@ -16,9 +16,9 @@ from splitbrain.checkers.every_run.messages import Messages
 from splitbrain.checkers.every_run.stats import Stats, active_spans
 from splitbrain.core.evidence import OWN_CLIENTS, Message, Trace
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.core.gaps import GapKind
 from splitbrain.core.journal import FaultEvent
 from splitbrain.core.roles import ROLES
+from splitbrain.core.rules import Rule
 from splitbrain.plugins.tracebacks import client_error_text
 
 PHASES = {"setup": 0, "main": 10, "heal": 30, "final": 31, "done": 40}
@@ -29,7 +29,7 @@ def judged(operations, faults=(), **fields):
 
 
 def gaps(operations, faults=(), **fields):
-    return [gap.kind for gap in judged(operations, faults, **fields).gaps]
+    return [Rule.named(gap.kind) for gap in judged(operations, faults, **fields).gaps]
 
 
 def counted(rows, begin, end):
@@ -105,7 +105,7 @@ def test_a_node_is_unavailable_from_when_it_is_stopped_not_from_the_proof(kind, 
 )
 def test_an_operation_is_untested_if_less_than_one_in_twenty_succeeded(succeeded, tried, is_rare):
     operations = [op(11 + n / 10, "ok" if n < succeeded else "fail") for n in range(tried)]
-    assert gaps([op(1), *operations]) == [GapKind.FAILING_OPERATION] * is_rare
+    assert gaps([op(1), *operations]) == [Rule.FAILING_OPERATION] * is_rare
 
 
 @pytest.mark.parametrize(("succeeded", "is_rare"), [(99, True), (100, False)])
@@ -123,11 +123,11 @@ def test_a_conditional_operation_may_be_refused_but_must_be_answered(outcome, is
 @pytest.mark.parametrize(
     ("begin_s", "end_s", "kind"),
     [
-        (22, 23, GapKind.FAILING_OPERATION),
-        (21.9, 23, GapKind.HINDERED_OPERATION),
-        (11, 16.9, GapKind.FAILING_OPERATION),
-        (11, 17, GapKind.HINDERED_OPERATION),
-        (11, None, GapKind.HINDERED_OPERATION),
+        (22, 23, Rule.FAILING_OPERATION),
+        (21.9, 23, Rule.HINDERED_OPERATION),
+        (11, 16.9, Rule.FAILING_OPERATION),
+        (11, 17, Rule.HINDERED_OPERATION),
+        (11, None, Rule.HINDERED_OPERATION),
     ],
 )
 def test_a_fault_explains_failures_from_its_beginning_until_the_recovery_bound(
@@ -274,7 +274,8 @@ def test_no_minimum_applies_while_a_whole_role_is_out(kind, nodes, is_excused):
     run = timed_run(operations, [fault(kind, 15, 25, nodes)], PHASES, facts={ROLES: roles})
     verdict = Stats().check(run)
     assert verdict.valid == is_excused
-    assert [record.rule for record in verdict.rules] == ["nothing-could-serve"] * is_excused
+    rule = "nothing-could-serve" if is_excused else "too-little-load"
+    assert [record.rule for record in verdict.rules] == [rule]
 
 
 @pytest.mark.parametrize(

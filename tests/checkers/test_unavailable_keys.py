@@ -12,7 +12,7 @@ from timed_runs import NODES, fault, op, timed_run
 
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.evidence import OWN_READ
-from splitbrain.core.gaps import Gap, GapKind
+from splitbrain.core.rules import Rule
 
 HEALED, FINAL, BOUND = 10, 20, 5
 WRITTEN = [op(1, f="write", key=key) for key in ("a", "b", "good")]
@@ -126,8 +126,9 @@ def test_every_final_read_fails_after_the_system_had_recovered(final, names):
 
 
 def test_the_keys_of_a_daemon_that_is_down_are_not_reported_as_well():
-    note = Gap(GapKind.DOWN_DAEMON, "it is down", "n1", "db").to_note(0)
-    assert outcome_of(judged(failing(), notes=[note])) == ("unknown", "excused-keys")
+    note = Rule.DOWN_DAEMON.record("it is down", node="n1", daemon="db").to_note(0)
+    outcome = outcome_of(judged(failing(), notes=[note]))
+    assert outcome == ("unknown", "down-daemon", "excused-keys")
 
 
 @pytest.mark.parametrize(

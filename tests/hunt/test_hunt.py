@@ -16,7 +16,6 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.findings import Symptom, Tally
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure, Status, figures
@@ -279,8 +278,8 @@ def test_warnings_of_valid_runs_reach_the_last_lines_the_page_and_json(tmp_path)
     for seed in (1, 2):
         (path := tmp_path / str(seed)).mkdir()
         (path / "journal").write_text("evidence")
-        verdict = figures(rare_errors={"odd": 1}).with_gaps(
-            [Gap(GapKind.RESTARTED_DAEMON, "again")]
+        verdict = figures(rare_errors={"odd": 1}).with_rules(
+            [Rule.RESTARTED_DAEMON.record("again")]
         )
         verdict = Rule.REPORTED_DAMAGE.apply(verdict, f"<b>bad crc at {seed}")
         verdict = Rule.EXCUSED_KEYS.apply(verdict, "3 keys could not be read")

@@ -15,9 +15,9 @@ import splitbrain.hunt
 from splitbrain.cluster.embedded import disk
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import Schedule
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.observed import FileOperation, Observed
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.rules import Rule
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.scenario import (
     AwaitFailover,
@@ -448,8 +448,8 @@ def test_nothing_in_a_hunt_reads_the_list_of_released_bugs():
 
 
 def test_a_workload_that_the_client_does_not_fit_gets_one_run(tmp_path):
-    gap = Gap(GapKind.UNFIT_CLIENT, "the client does not fit this workload: TypeError")
-    verdicts = {"set": unknown(gap.text).with_gaps([gap])}
+    gap = Rule.UNFIT_CLIENT.record("the client does not fit this workload: TypeError")
+    verdicts = {"set": unknown(gap.text).with_rules([gap])}
     run = RunResult(
         label="set", path=tmp_path, status=Status.UNKNOWN, verdicts=verdicts, evidence=Evidence()
     )

@@ -11,8 +11,8 @@ from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.controller.clients.completion import observation
 from splitbrain.core.evidence import ExpectedEvidence, Need, from_journal
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Complete, FaultEvent, Invoke, Phase
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Anomaly, invalid, valid
 from splitbrain.verdicts.judge import judge_all, overall
 
@@ -76,7 +76,7 @@ def test_an_observation_that_cannot_be_stored_is_lost_evidence(found, status):
     ],
 )
 def test_which_faults_a_daemon_should_survive(effect, node, marks_exits, status, own_clients):
-    evidence = run(*fault(effect), ("read", "ok"), Gap(GapKind.DOWN_DAEMON, "", node).to_note)
+    evidence = run(*fault(effect), ("read", "ok"), Rule.DOWN_DAEMON.record("", node=node).to_note)
     expected, facts = ExpectedEvidence(marks_exits=marks_exits), {"own_clients": own_clients}
     verdict = Recovery().check(replace(evidence, expected=expected, facts=facts))
     assert (verdict.status, bool(verdict.warnings)) == (status, status == "valid")

@@ -8,8 +8,9 @@ import pytest
 from timed_runs import fault, ns, op, timed_run
 
 from splitbrain.analysis.controller_pause import overload_note
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Phase
+from splitbrain.core.replica import COMPARED_IN_LOAD
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Anomaly, invalid
 from splitbrain.verdicts.overload import unless_overloaded
 
@@ -80,7 +81,7 @@ def test_replicas_that_differ_after_the_system_has_settled_are_not_just_late():
 
 
 def test_a_daemon_that_has_exited_is_not_just_late():
-    down = Gap(GapKind.DOWN_DAEMON, "it is down", "n1", "db").to_note(0)
+    down = Rule.DOWN_DAEMON.record("it is down", node="n1", daemon="db").to_note(0)
     assert left(overloaded(0, 99, down), "no-recovery") == ["no-recovery"]
 
 
@@ -102,3 +103,18 @@ def test_the_bound_of_an_unreadable_key_ends_with_its_last_read(begin_s, is_excu
     reads = tuple(timed_run([op(100, "fail")]).history)
     found = left(overloaded(begin_s, begin_s + 3), "unavailable-key", operations=reads)
     assert (not found) == is_excused
+
+
+@pytest.mark.parametrize(("begin_s", "is_excused"), [(15, False), (35, True), (51, False)])
+def test_only_overload_during_its_attempts_excuses_a_missing_failover(begin_s, is_excused):
+    proof = tuple(timed_run([op(20, "fail"), op(40, "fail")]).history)
+    found = left(overloaded(begin_s, begin_s + 3), "no-failover", operations=proof)
+    assert (not found) == is_excused
+
+
+@pytest.mark.parametrize(("begin_s", "is_excused"), [(20, False), (25, True), (29, False)])
+def test_overload_before_a_comparison_in_the_load_excuses_a_stuck_replica(begin_s, is_excused):
+    evidence = overloaded(begin_s, begin_s + 3)
+    evidence = replace(evidence, facts={**evidence.facts, COMPARED_IN_LOAD: ns(30)})
+    assert (not left(evidence, "stuck-replica")) == is_excused
+    assert left(evidence, "diverged-replicas")

@@ -14,9 +14,9 @@ from timed_runs import fault, op, timed_run
 
 from splitbrain.analysis.controller_pause import overload_note
 from splitbrain.cli.main import run_command
+from splitbrain.core import gaps
 from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, Need
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.rules import Action, Rule, Stage
 from splitbrain.core.run import Plan
@@ -34,8 +34,6 @@ from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 from splitbrain.verdicts.judge import judge_all, judge_run
 from splitbrain.verdicts.rule_steps import RUN_STEPS, VERDICT_STEPS
-
-BY_NAME = {str(rule): rule for rule in Rule}
 
 
 def fixed(verdict, name="mine"):
@@ -58,11 +56,9 @@ def test_the_rows_are_in_the_order_in_which_they_apply():
     assert [*VERDICT_STEPS, *RUN_STEPS] == [*Rule.of(Stage.VERDICT), *Rule.of(Stage.RUN)]
 
 
-def test_gaps_and_anomalies_name_rows_with_the_same_effect():
-    for kind in GapKind:
-        assert (BY_NAME[kind].value.action is Action.WARN) == Gap(kind, "").allows_valid
-    for name in {kind.excused_by for kind in ANOMALIES.values()} - {None}:
-        assert BY_NAME[name].value.action is Action.WITHDRAW
+def test_anomalies_are_excused_only_by_rules_that_withdraw():
+    rules = {kind.excused_by for kind in ANOMALIES.values()} - {None}
+    assert {rule.value.action for rule in rules} == {Action.WITHDRAW}
 
 
 def test_no_anomaly_vanishes_and_no_result_is_unknown_without_a_rule():
@@ -71,9 +67,9 @@ def test_no_anomaly_vanishes_and_no_result_is_unknown_without_a_rule():
     every = late | lost | {"stale-read", "own"}
     notes = [
         (overload_note(0, 10**12), late),
-        (Gap(GapKind.LOST_OBSERVATION, "large").to_note(0), lost),
-        (Gap(GapKind.LOST_LOG, "gone").to_note(0), set()),
-        (Gap(GapKind.FAILED_PLUGIN, "raised").to_note(0), set()),
+        (Rule.LOST_OBSERVATION.record("large").to_note(0), lost),
+        (Rule.LOST_LOG.record("gone").to_note(0), set()),
+        (Rule.FAILED_PLUGIN.record("raised").to_note(0), set()),
     ]
     facts = {DISTURBED: "traced", LEFTOVER: "/data", UNPROMISED: {"mine": "no"}}
     for _ in range(300):
@@ -97,8 +93,33 @@ def test_the_excuse_of_a_checker_is_in_every_output():
     assert [*rule_lines(result)] == [f"{line}<b>n1"]
     assert f"{line}&lt;b&gt;n1" in page(result)
     record = {"rule": "evident-reading", "text": "n2", "excused": None, "checker": "mine"}
-    assert result_as_json(result)["rules"][1] == record
+    assert result_as_json(result)["rules"][1] == record | {"node": None, "daemon": None}
     assert result_from_value(result_to_value(result)).rules == result.rules
+
+
+def test_gaps_that_an_earlier_release_stored_are_rules_and_stay_in_the_output():
+    down = {"kind": "down-daemon", "text": "down", "node": "n1", "daemon": "db"}
+    lost = {"kind": "lost-observation", "text": "large", "node": None, "daemon": None}
+    rules = [
+        {"rule": "since-removed", "text": "so"},
+        {"rule": "lost-observation", "text": "large", "excused": "lost-write"},
+    ]
+    verdict = {"status": "unknown", "reasons": ["down"], "gaps": [lost, down], "rules": rules}
+    stored = result_from_value({"status": "unknown", "verdicts": {"mine": verdict}})
+    result = judge_run(Case(label="", path=Path("run"), verdicts=stored.verdicts))
+    assert result.status == "unknown"
+    assert [it.rule for it in result.rules] == ["since-removed", "lost-observation", "down-daemon"]
+    assert result_as_json(result)["gaps"] == [lost, down]
+    assert [*result_to_value(result)["verdicts"]["mine"]["gaps"]] == [lost, down]
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+@pytest.mark.parametrize(("name", "is_valid"), [("ENDED_DAEMON", True), ("DOWN_DAEMON", False)])
+def test_a_checker_can_still_add_gaps(name, is_valid):
+    gap = gaps.Gap(gaps.GapKind[name], "gone", "n1")
+    verdict = judged(valid().with_gaps([gap])).verdicts["mine"]
+    assert verdict.valid == gap.allows_valid == is_valid
+    assert (verdict.gaps, verdict.rules) == ((gap,), (Rule[name].record("gone", node="n1"),))
 
 
 def test_a_rule_whose_text_is_shown_anyway_is_only_named():

@@ -18,7 +18,6 @@ from splitbrain.core.evidence import (
     MissingEvidence,
     Need,
 )
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import (
@@ -91,7 +90,7 @@ def test_an_anomaly_that_does_not_count_is_still_named():
 
 
 def test_only_a_loss_may_be_an_observation_that_was_not_stored():
-    unstored = MissingEvidence("too large", Need.OBSERVATIONS, GapKind.LOST_OBSERVATION)
+    unstored = MissingEvidence("too large", Need.OBSERVATIONS, Rule.LOST_OBSERVATION)
     assert limited(Rule.LOST_OBSERVATION, invalid([LOST, STALE]), [unstored]).anomalies == (STALE,)
     assert limited(Rule.LOST_OBSERVATION, invalid([LOST]), [unstored]).status == "unknown"
     assert limited(Rule.MISSING_EVIDENCE, invalid([LOST]), [NO_LOG]).anomalies == (LOST,)
@@ -132,13 +131,13 @@ def test_an_anomaly_survives_the_loss_of_its_evidence():
     assert with_earlier_findings(now, earlier) == now | dict.fromkeys("ade", kept)
 
 
-def test_a_gap_is_a_warning_or_makes_even_statistics_unknown():
-    warning, grave = Gap(GapKind.ENDED_DAEMON, "ended"), Gap(GapKind.DOWN_DAEMON, "down")
-    warned = figures().with_gaps([warning]).with_gaps([warning])
+def test_a_rule_is_a_warning_or_makes_even_statistics_unknown():
+    warning, grave = Rule.ENDED_DAEMON.record("ended"), Rule.DOWN_DAEMON.record("down")
+    warned = figures().with_rules([warning]).with_rules([warning])
     assert (warned.status, warned.judges, warned.warnings) == ("valid", False, ("ended",))
-    doubted = warned.with_gaps([grave])
-    assert (doubted.status, doubted.judges, doubted.gaps) == ("unknown", True, (grave, warning))
-    assert invalid([LOST]).with_gaps([grave]).status == "invalid"
+    doubted = warned.with_rules([grave])
+    assert (doubted.status, doubted.judges, doubted.rules) == ("unknown", True, (warning, grave))
+    assert invalid([LOST]).with_rules([grave]).status == "invalid"
 
 
 def test_a_failure_is_shown_by_its_anomaly_with_the_shortest_proof():
@@ -159,7 +158,7 @@ def test_a_checker_with_limits_is_otherwise_the_same():
 
 def test_the_mistake_of_a_users_checker_is_recorded_as_such():
     for checker in (Fixed(None), Limited(Fixed(None), Limits())):
-        assert [gap.kind for gap in judge_one(checker, Evidence()).gaps] == [GapKind.FAILED_PLUGIN]
+        assert [it.rule for it in judge_one(checker, Evidence()).rules] == ["failed-plugin"]
 
 
 def test_something_else_than_a_result_is_a_usage_error():

@@ -7,9 +7,9 @@ from typing import Final
 from msgspec import structs
 
 from splitbrain.core.client import Client, Fail, Info, Ok
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Complete, Note, Observe, encode
 from splitbrain.core.plugin import is_harness_module
+from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value, require_value, type_names
 from splitbrain.plugins.tracebacks import BAD_REPLY, client_error_text, definition_location
 from splitbrain.values.translation import Translation
@@ -82,7 +82,7 @@ def unknown(invoke: int, error: str, time_ns: int) -> Complete:
 def observation(
     session: int, f: str, key: Value, value: Value, now_ns: int
 ) -> tuple[Observe | Note, bytes]:
-    """Return the record of a push, and its bytes; one that cannot be stored becomes a gap."""
+    """Return the record of a push, and its bytes; a note if the push cannot be stored."""
     try:
         record: Observe | Note = Observe(
             session=session,
@@ -94,7 +94,7 @@ def observation(
         return record, encode(record)
     except (ValueError, TypeError, RecursionError) as error:
         text = one_line(f"a push to session {session} cannot be kept: {error}")
-        record = Gap(GapKind.LOST_OBSERVATION, text).to_note(now_ns)
+        record = Rule.LOST_OBSERVATION.record(text).to_note(now_ns)
         return record, encode(record)
 
 

@@ -18,8 +18,8 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, ExpectedLog, Log, Trace
 from splitbrain.core.fault import Schedule
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.plugin import implemented
+from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.core.system import DaemonSpec, System, compares_replicas
 from splitbrain.core.value import Value
 from splitbrain.store.log_file import TEXT_LIMIT_BYTES, log_of
@@ -77,7 +77,7 @@ class Collector:
     stop: Callable[[], None]
     fetcher: Fetcher
     own_logs: OwnLogs
-    record_gap: Callable[[Gap], None]
+    record_rule: Callable[[AppliedRule], None]
     read_replicas: Callable[[], Mapping[str, Value]]
     keep_trace: Callable[[str, Iterable[Mapping[str, Value] | str]], Trace]
     """Stores the trace of a node as it comes, and returns it."""
@@ -172,7 +172,7 @@ class Collector:
             return
         if copy.lost:
             text = one_line(f"a part of the log {path} on {node} is missing: {copy.lost[0]}")
-            self.record_gap(Gap(GapKind.LOST_LOG, text, node, name))
+            self.record_rule(Rule.LOST_LOG.record(text, node=node, daemon=name))
         elif not copy.has_files:
             self.warn(f"log not collected: there is no such file: {path}", node)
         last = b"\n"

@@ -13,8 +13,7 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.facets import TellsStarting
 from splitbrain.core.fault_history import FaultLife
-from splitbrain.core.gaps import Gap, GapKind
-from splitbrain.core.rules import Rule
+from splitbrain.core.rules import AppliedRule, Rule
 
 GRACE_S = Rule.RESTARTED_DAEMON["start_s"]
 """So long a daemon must be down, or up, for that to count: a restart takes a second."""
@@ -36,7 +35,7 @@ class DaemonWatch:
     now_s: Callable[[], float]
     wait: Callable[[float], object]
     stopped: Callable[[], bool]
-    record: Callable[[Gap], None]
+    record: Callable[[AppliedRule], None]
     _seen_down: dict[Daemon, tuple[float, float]] = field(default_factory=dict)
     """When each was first and last seen down."""
     _looked_s: float = -math.inf
@@ -65,7 +64,7 @@ class DaemonWatch:
             if reason is not None and not self._restarts(node, name):
                 what = f"had exited under faults, and was started again, since {reason}"
                 text = self._text(node, name, what)
-                self.record(Gap(GapKind.RESTARTED_DAEMON, text, node, name))
+                self.record(Rule.RESTARTED_DAEMON.record(text, node=node, daemon=name))
                 with contextlib.suppress(HarnessError):
                     daemons.kill(_LAYER, [node], name)
                 with contextlib.suppress(HarnessError):
@@ -102,11 +101,11 @@ class DaemonWatch:
             self.wait(_POLL_S)
         down = self.down()
         absent = {*self._absent()} if self._seen_down or self._ended_early else set()
-        for daemon in sorted({*absent, *down}):
-            kind, what = GapKind.ENDED_DAEMON, "had died by itself"
-            if daemon in down:
-                kind, what = GapKind.DOWN_DAEMON, "has exited and stays down"
-            self.record(Gap(kind, self._text(*daemon, what), *daemon))
+        for node, name in sorted({*absent, *down}):
+            rule, what = Rule.ENDED_DAEMON, "had died by itself"
+            if (node, name) in down:
+                rule, what = Rule.DOWN_DAEMON, "has exited and stays down"
+            self.record(rule.record(self._text(node, name, what), node=node, daemon=name))
         return not down
 
     def _look(self) -> None:

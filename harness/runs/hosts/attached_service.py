@@ -19,9 +19,9 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.core.gaps import GapKind, recorded_gaps
 from splitbrain.core.history import History
 from splitbrain.core.operation import Outcome
+from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import canonical
@@ -91,7 +91,7 @@ def unfit_service(result: RunResult) -> UnfitService | None:
 def _signs(result: RunResult) -> Iterator[str]:
     """Yield a line for each sign that the service does not work at the end of a run."""
     evidence = result.evidence
-    yield from (gap.text for gap in recorded_gaps(evidence.notes, GapKind.DOWN_DAEMON))
+    yield from (record.text for record in recorded_rules(evidence.notes, Rule.DOWN_DAEMON))
     final, recovery = final_phase(evidence), result.verdicts.get("recovery")
     if final is not None and final[1].settled is False:
         yield f"it has not settled: {final[1].reason or 'no reason given'}"

@@ -11,13 +11,13 @@ import pytest
 from splitbrain.analysis.controller_pause import NS, overload_note, pause_note
 from splitbrain.controller.evidence.stall_detector import detecting_overload
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.gaps import Gap, GapKind
 from splitbrain.core.journal import Phase
+from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Anomaly, invalid
 from splitbrain.util.machine_load import Sample
 from splitbrain.verdicts.judge import judge_all
 
-EXITED = Gap(GapKind.DOWN_DAEMON, "it has exited", "n1", "own").to_note(20 * NS)
+EXITED = Rule.DOWN_DAEMON.record("it has exited", node="n1", daemon="own").to_note(20 * NS)
 
 
 @pytest.mark.parametrize(
