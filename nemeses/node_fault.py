@@ -185,14 +185,13 @@ def require_ready(testbed: Testbed, nodes: Sequence[str]) -> None:
     Raises: NotReadyYetError, so that healing is retried soon: a slow system should be up before the
     next fault.
     """
-    starting = getattr(testbed.daemons, "starting", None)  # see `TellsStarting`
-    if starting is not None and (reason := starting(nodes)) is not None:
+    if (reason := testbed.daemons.starting(nodes)) is not None:
         raise NotReadyYetError(reason)
 
 
 def clients_reason(testbed: Testbed) -> str | None:
     """Return why packets of clients cannot be hit here, or None if they can."""
-    if getattr(testbed.network, "hits_clients", False):
+    if testbed.network is not None and testbed.network.hits_clients:
         return None
     return "only embedded hosts support faults between clients and nodes"
 

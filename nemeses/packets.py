@@ -130,7 +130,8 @@ class Packets(ShapedFault[PacketParameters]):
         return testbed.network.cannot_shape()
 
     def refused(self, fault: Fault, testbed: Testbed) -> str | None:
-        if fault.params.get("shape") == "hold" and not hasattr(testbed.network, "hold"):
+        can_hold = testbed.network is not None and testbed.network.hold is not None
+        if fault.params.get("shape") == "hold" and not can_hold:
             return _CANNOT_HOLD
         return clients_reason(testbed) if fault.params.get("peers") == CLIENTS else None
 
@@ -216,7 +217,7 @@ class Packets(ShapedFault[PacketParameters]):
 
 def _hold(testbed: Testbed, resolved: ResolvedFault, links: Mapping[str, Sequence[str]]) -> Value:
     """Return the connection whose data is held. Raises: NotInjectedYetError until there is one."""
-    hold = required(getattr(testbed.network, "hold", None), _CANNOT_HOLD)
+    hold = required(required(testbed.network, _CANNOT_HOLD).hold, _CANNOT_HOLD)
     usable = links.keys() - {CLIENTS} if clients_reason(testbed) else links.keys()
     senders = [name for name in detail_of(resolved, "senders", list[str]) if name in usable]
     if not senders:

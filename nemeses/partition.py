@@ -89,7 +89,8 @@ class Partition(NodeFault[PartitionParameters]):
         return super().unavailable(testbed)
 
     def refused(self, fault: Fault, testbed: Testbed) -> str | None:
-        if self.read_parameters(fault).reject and not hasattr(testbed.network, "reject"):
+        can_reject = testbed.network is not None and testbed.network.reject is not None
+        if self.read_parameters(fault).reject and not can_reject:
             return self.unavailable(testbed) or _CANNOT_REJECT
         return clients_reason(testbed) if fault.params.get("shape") == "clients" else None
 
@@ -174,9 +175,8 @@ class Partition(NodeFault[PartitionParameters]):
         pinned = detail.get("grudge") if isinstance(detail, dict) else None
         sides = testbed.nodes if clients_reason(testbed) else (*testbed.nodes, CLIENTS)
         grudge = grudges.from_value(pinned, sides)
-        cut = network.cut
-        if self.read_parameters(resolved.fault).reject:
-            cut = required(getattr(network, "reject", None), _CANNOT_REJECT)
+        rejects = self.read_parameters(resolved.fault).reject
+        cut = required(network.reject, _CANNOT_REJECT) if rejects else network.cut
         return Injection(resolved=resolved, proof=cut(resolved.fault.id, grudge))
 
 

@@ -264,7 +264,8 @@ def cluster(name: str, *, node_count: int, options: Mapping[str, Value] | None =
     built: Any = _created("cluster", name, kind.create, arguments)
     contracts.require(built, name, contracts.CLUSTER)
     for member, default in vars(Cluster).items():  # a plug-in need not be a subclass
-        if not member.startswith("_") and not hasattr(built, member):
+        # The class comes first, since a property may only work once the cluster is up.
+        if not (member.startswith("_") or hasattr(type(built), member) or hasattr(built, member)):
             setattr(built, member, default.__get__(built) if callable(default) else default)
     built.cluster_kind = kind
     return cast("Cluster", built)

@@ -18,9 +18,11 @@ from splitbrain.cluster.agent.program import python_arguments
 from splitbrain.cluster.clock_libraries import crash_library
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.host import Host
+from splitbrain.core.optional_members import with_defaults
 from splitbrain.core.value import Value
 from splitbrain.plugins.calls import supervision
 
+PYTHON = "/usr/bin/python3"
 FOLDER = "/usr/local/lib/splitbrain"
 PRELOAD = f"{FOLDER}/clock_preload.so"
 _CHECKED_BY_HASH = (3).to_bytes(4, "little")
@@ -86,6 +88,15 @@ class AgentChannel(Protocol):
         """Send a line to the program, and return the line that it answers."""
 
 
+class AgentPaths:
+    """The optional members of an `AgentChannel`."""
+
+    python = PYTHON
+    """The interpreter that runs the agent."""
+    agent = FOLDER
+    """The directory in which the agent is installed."""
+
+
 class AgentHost(Host, AgentChannel, Protocol):
     """A host with the agent."""
 
@@ -102,7 +113,8 @@ def ask(
     """
     line = json.dumps({"command": command, "request": request}).encode()
     try:
-        argv = (getattr(host, "python", PYTHON), *python_arguments(getattr(host, "agent", FOLDER)))
+        paths: AgentPaths = with_defaults(host, AgentPaths)
+        argv = (paths.python, *python_arguments(paths.agent))
         with supervision().agent_command(host.node, command):
             text = host.converse(argv, line, timeout_s=timeout_s)
     except RemoteError as error:
@@ -132,7 +144,6 @@ def reason_of(error: RemoteError) -> str:
     return str(error).removeprefix(f"{error.node}: {' '.join(error.argv)}: ")
 
 
-PYTHON = "/usr/bin/python3"
 LEAST = "3.9"
 _PATHS = (
     f"{PYTHON} /usr/local/bin/python3 /usr/bin/python3.[1-9][0-9] /usr/local/bin/python3.[1-9][0-9]"

@@ -26,6 +26,7 @@ from splitbrain.cluster.threads import AgentThreads
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin import override
 from splitbrain.core.roles import Roles
 from splitbrain.core.value import Value
 
@@ -37,11 +38,6 @@ H = TypeVar("H", bound=AgentHost)
 
 class AgentCluster(Cluster, Generic[H]):
     """The facets of a cluster, by the agent; subclasses create, reach and remove the hosts."""
-
-    clocks_reason: str | None = None
-    """Why the `clocks` facet is missing, or None."""
-    network_reason: str | None = None
-    """Why the `network` facet is missing, or None."""
 
     def _reached(self) -> Mapping[str, H]:
         """Return the hosts by node; none while the cluster is down."""
@@ -57,9 +53,9 @@ class AgentCluster(Cluster, Generic[H]):
         self.network: AgentNetwork | None = self._make_network(addresses)
         clocks = RealClocks if real_clock else PreloadClocks
         self.clocks: LayeredClocks | None = clocks(self.host, addresses)
-        self.stress = AgentStress(self.host, addresses)
+        self.stress: AgentStress = AgentStress(self.host, addresses)
         self.disks: AgentDisks | None = AgentDisks(self.host, addresses)
-        self.dns = AgentDns(self.host, addresses)
+        self.dns: AgentDns = AgentDns(self.host, addresses)
         self.data_files: AgentDataFiles | None = AgentDataFiles(self.host, addresses)
         self.resets: AgentResets | None = AgentResets(self.host, addresses)
         self.threads: AgentThreads | None = AgentThreads(self.host, addresses)
@@ -114,15 +110,18 @@ class AgentCluster(Cluster, Generic[H]):
         found = on_nodes(self._reached(), events)
         return {node: undone for node, undone in found.items() if undone}
 
+    @override
     def observe(self, node: str, request: Mapping[str, Value]) -> Value:
         """Return the report of a node's observer; see `agent/observer.py`."""
         self._observing[node] = request
         return ask(self.host(node), "observe", request)
 
+    @override
     def follow_logs(self, node: str, patterns: Sequence[str]) -> None:
         """Have a node copy what is written to log files; see `agent/log_follower.py`."""
         ask(self.host(node), "follow-logs", {"patterns": [*patterns]})
 
+    @override
     def followed_logs(self, node: str) -> Mapping[str, Value]:
         return ask(self.host(node), "followed-logs", {})
 

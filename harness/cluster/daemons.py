@@ -24,7 +24,9 @@ from splitbrain.core.errors import (
     HarnessError,
     SetupError,
 )
+from splitbrain.core.facets import Daemons
 from splitbrain.core.host import Host
+from splitbrain.core.plugin import override
 from splitbrain.core.start_order import awaited_daemons
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
@@ -47,7 +49,7 @@ _SENT_FIELDS = (
 )
 
 
-class AgentDaemons:
+class AgentDaemons(Daemons):
     """The `daemons` facet over SSH, which also starts and stops the daemons of a run.
 
     environment: variables for every daemon (the clock preload); the daemon's own take precedence.
@@ -55,8 +57,6 @@ class AgentDaemons:
 
     grace_s = 0.0
     """The longest time that a daemon has of its own to end after a signal."""
-    marks_exits = True
-    """Whether only the harness restarts daemons, and says in their logs when they exit."""
 
     def __init__(
         self,
@@ -154,6 +154,7 @@ class AgentDaemons:
         self._await_ready(node, free)
         return replaced
 
+    @override
     def starting(self, nodes: Collection[str]) -> str | None:
         """Return the daemons on these nodes that were restarted and are not ready yet, or None.
 
@@ -168,10 +169,12 @@ class AgentDaemons:
         answer = ask(self._host(node), "running", {"names": names}) if names else {}
         return {name: bool(alive) for name, alive in answer.items()}
 
+    @override
     def is_restarted(self, node: str) -> bool:
         """Return whether a node's daemons may be restarted when they exit, whatever their specs."""
         return not self.marks_exits
 
+    @override
     def last_lines(self, node: str, name: str) -> str:
         """Return the end of a daemon's output on one line. Raises: HarnessError."""
         host, log = self._host(node), log_paths(self._specs[node][name])[0]

@@ -15,7 +15,8 @@ from splitbrain.cluster.leaks import LeakWatch
 from splitbrain.cluster.node_addresses import ASK_S, NodeAddresses
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.errors import RemoteError
-from splitbrain.core.facets import CLIENTS, Grudge, PacketFault, PacketFaults
+from splitbrain.core.facets import CLIENTS, Grudge, Network, PacketFault, PacketFaults
+from splitbrain.core.plugin import override
 from splitbrain.core.value import Value
 
 T = TypeVar("T")
@@ -23,7 +24,7 @@ _REJECTING = "{} (rejecting)"
 """The name of the layer that a partition has on the senders."""
 
 
-class AgentNetwork:
+class AgentNetwork(Network):
     """The `network` facet: partitions by nftables, packet faults by a proxy.
 
     Rules and routes match all addresses of nodes and no others, so the controller is never cut off.
@@ -52,10 +53,8 @@ class AgentNetwork:
         self._packets = _Packets(host, known)
         self._packets.nodes = tuple(addresses)
         self._packets.is_up = is_up
-        self.shape, self.cannot_shape = self._packets.shape, self._packets.cannot_shape
         self._holds = _Holds(host, known)
         self._holds.is_up, self._holds.attempts = is_up, Counter()
-        self.hold = self._holds.hold
 
     def spare(self, addresses: Iterable[str]) -> None:
         """Name addresses from which nodes see the controller come; none of them is cut."""
@@ -65,16 +64,29 @@ class AgentNetwork:
         self._partitions.add(layer)
         return self._cuts.cut(layer, grudge)
 
+    @override
     def reject(self, layer: str, grudge: Grudge) -> Value:
         """Cut the network, and let sends across the cut fail at once."""
         proof = self.cut(layer, grudge)
         assert isinstance(proof, dict)
         return {**proof, "rejected": self._rejections.reject(_REJECTING.format(layer), grudge)}
 
+    def cannot_shape(self) -> str | None:
+        return self._packets.cannot_shape()
+
+    def shape(self, layer: str, faults: PacketFaults) -> Value:
+        return self._packets.shape(layer, faults)
+
+    @override
+    def hold(self, layer: str, ways: Mapping[str, Sequence[str]]) -> Value:
+        return self._holds.hold(layer, ways)
+
+    @override
     def leak(self, layer: str) -> str | None:
         """Return how packets got around a partition that is healed; None if none were seen to."""
         return None if self._cuts.watch is None else self._cuts.watch.leaks.get(layer)
 
+    @override
     def unwatched(self, layer: str) -> str | None:
         """Return why a leak of a healed partition may have gone unseen; None for other faults."""
         if layer not in self._partitions:

@@ -74,6 +74,15 @@ class Session(Protocol):
     def close(self) -> None: ...
 
 
+class ShellAccess:
+    """The optional members of a host through which `splitbrain shell` enters it."""
+
+    session: Callable[[Sequence[str]], AbstractContextManager[Session]] | None = None
+    """A method that starts a command on the host, without a time limit."""
+    entry_command: Callable[..., Sequence[str]] | None = None
+    """A method `(argv, *, is_terminal)` that returns a local command which runs `argv` there."""
+
+
 class LocalSession:
     """A command on this machine, in the network of the calling thread."""
 

@@ -127,7 +127,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         self.daemons = AgentDaemons(self.host, self._topology.addresses, self._variables)
 
     @property
-    def hosts(self) -> Hosts | None:
+    def hosts(self) -> Hosts | None:  # type: ignore[override]
         return self
 
     def require_packages(self, packages: Sequence[str]) -> None:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from splitbrain.core import facets
 from splitbrain.core.cluster_kind import ClusterKind
-from splitbrain.core.facets import Clocks, Daemons
+from splitbrain.core.facets import Clocks, Daemons, DaemonsDefaults
 from splitbrain.core.former_names import former_names
 from splitbrain.core.host import Container, Host, Topology
+from splitbrain.core.optional_members import with_defaults
 from splitbrain.core.roles import Roles
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
@@ -21,8 +23,8 @@ class Cluster:
     """The base class of a set of hosts that the harness controls.
 
     Everything between `up` and `down` happens within `entered`, in the thread that entered and in
-    the threads that it starts. Facets are attributes named as in `Facets`; a facet that is None or
-    missing is not supported, and `NAME_reason` may say why.
+    the threads that it starts. Facets are attributes named as in `Facets`; a facet that is None is
+    not supported, and `NAME_reason` may say why.
     """
 
     name: str
@@ -30,7 +32,32 @@ class Cluster:
     topology: Topology
     """The nodes, known from the start, and their addresses, known once the cluster is up."""
     daemons: Daemons
+    """Read its optional members through `daemons_facet`."""
+
+    network: facets.Network | None = None
     clocks: Clocks | None = None
+    hosts: facets.Hosts | None = None
+    stress: facets.HostStress | None = None
+    disks: facets.Disks | None = None
+    dns: facets.Dns | None = None
+    branches: facets.Branches | None = None
+    data_files: facets.DataFiles | None = None
+    resets: facets.Resets | None = None
+    pods: facets.Pods | None = None
+    threads: facets.Threads | None = None
+
+    network_reason: str | None = None
+    clocks_reason: str | None = None
+    hosts_reason: str | None = None
+    stress_reason: str | None = None
+    disks_reason: str | None = None
+    dns_reason: str | None = None
+    branches_reason: str | None = None
+    data_files_reason: str | None = None
+    resets_reason: str | None = None
+    pods_reason: str | None = None
+    threads_reason: str | None = None
+
     cluster_kind = ClusterKind()
     is_attached = False
     """Whether the nodes have the system already: it is not installed, and may have old data."""
@@ -44,6 +71,14 @@ class Cluster:
     """If hosts have this machine's files, the directories that they have only through `mount`."""
     interrupt: Callable[[], None] | None = None
     """A method that makes pending waits for hosts fail soon; another thread calls it."""
+    observe: Callable[[str, Mapping[str, Value]], Value] | None = None
+    """If nodes can observe traffic and files, a method that sends a request to one's observer."""
+    watch_replies: Callable[[ExitStack], Callable[[], Mapping[str, bool]]] | None = None
+    """If packets to clients can be seen, a method that watches them until the stack is closed. The
+    function that it returns says which nodes have sent any."""
+    follow_logs: Callable[[str, Sequence[str]], None] | None = None
+    """If nodes can copy log files while they are written, a method that gets a node and patterns,
+    and begins at the present size of each file that matches."""
     roles: Roles = MappingProxyType({})
     """The roles that its nodes have whatever the system is, each with its `nodes`."""
 
@@ -60,6 +95,10 @@ class Cluster:
     def forbidden(self, kind: str) -> str | None:
         """Return why a kind of fault is refused, as far as that is known by now; None if not."""
         return self.cluster_kind.lacks.get(kind)
+
+    def cannot_end_daemons(self) -> str | None:
+        """Return why faults may not kill or stop daemons here, or None if they may."""
+        return None
 
     def daemons_of(self, node: str) -> Sequence[DaemonSpec]:
         """Return the daemons of a node, if they are known without the system."""
@@ -120,6 +159,10 @@ class Cluster:
         """Return the paths of a daemon's logs on the node: its output first, then its `logs`."""
         return ()
 
+    def followed_logs(self, node: str) -> Mapping[str, Value]:
+        """End `follow_logs` on a node, and return a `FollowedLog` as JSON for each pattern."""
+        return {}
+
     def data_paths(self, node: str) -> Sequence[str]:
         """Return directories of a node that an invalid run keeps, beside those of its daemons."""
         return ()
@@ -140,6 +183,12 @@ class Cluster:
 def can_mount(cluster: Cluster) -> bool:
     """Return whether the hosts can run programs of this machine, and read its files."""
     return cluster.mount is not None and not cluster.is_attached
+
+
+def daemons_facet(cluster: Cluster) -> Daemons:
+    """Return the facet `daemons`, with defaults for the optional members that it lacks."""
+    daemons: Daemons = with_defaults(cluster.daemons, DaemonsDefaults)
+    return daemons
 
 
 def daemons_of(system: System, cluster: Cluster) -> Mapping[str, Sequence[DaemonSpec]]:

@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Annotated, Literal, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Annotated, Literal, Protocol
 
 import msgspec
 
 from splitbrain.core.dataclass_fields import allow_dataclass_functions
 from splitbrain.core.host import Host
+from splitbrain.core.optional_members import with_defaults
 from splitbrain.core.places import EVERYWHERE, Pause
 from splitbrain.core.roles import Roles
 from splitbrain.core.value import Value
@@ -79,17 +80,29 @@ class _Layered(Protocol):
         """Remove this layer; idempotent."""
 
 
-class Network(_Layered, Protocol):
-    """Partitions and packet faults between nodes; the controller's own connections are exempt.
+class NetworkDefaults(Protocol):
+    """The optional members of `Network`."""
 
-    If the optional attribute `hits_clients` is true, `CLIENTS` may take the place of a node.
-    The optional method `hold(layer, ways)` gets receivers by sender, and holds back one TCP
+    hits_clients: bool = False
+    """Whether `CLIENTS` may take the place of a node."""
+    reject: Callable[[str, Grudge], Value] | None = None
+    """If supported, a method like `cut` after which sends fail at once."""
+    hold: Callable[[str, Mapping[str, Sequence[str]]], Value] | None = None
+    """If supported, a method that gets a layer and receivers by sender, and holds back one TCP
     connection among them until the layer is healed. It returns the proof, or None to be called
-    again if it has seen no data. The optional method `leak(layer)` says how the system's packets
-    got around a partition that is healed, and `unwatched(layer)` why that may have gone unseen;
-    otherwise they return None. The optional method `reject(layer, grudge)` is like `cut`, but sends
-    fail at once.
-    """
+    again if it has seen no data."""
+
+    def leak(self, layer: str) -> str | None:
+        """Return how packets got around a partition that is healed; None if none were seen to."""
+        return None
+
+    def unwatched(self, layer: str) -> str | None:
+        """Return why a leak of a healed partition may have gone unseen, or None."""
+        return None
+
+
+class Network(_Layered, NetworkDefaults, Protocol):
+    """Partitions and packet faults between nodes; the controller's own connections are exempt."""
 
     def cut(self, layer: str, grudge: Grudge) -> Value:
         """Make each victim drop all packets from its peers; return the proof once all do."""
@@ -104,12 +117,31 @@ class Network(_Layered, Protocol):
         """
 
 
-class Daemons(_Layered, Protocol):
-    """The system's daemons; a daemon runs only if no layer keeps it stopped or paused.
+class DaemonsDefaults(Protocol):
+    """The optional members of `Daemons`."""
 
-    Where others restart daemons, the optional `why_over(layer)` says by node why a fault is over.
-    `marks_exits`, `is_restarted` and `last_lines` are optional too, as in `AgentDaemons`.
-    """
+    marks_exits: bool = True
+    """Whether only the harness restarts daemons, and says in their logs when they exit."""
+
+    def starting(self, nodes: Collection[str]) -> str | None:
+        """Return the daemons on these nodes that were restarted and are not ready yet, as text."""
+        return None
+
+    def is_restarted(self, node: str) -> bool:
+        """Return whether a node's daemons may be restarted when they exit, whatever their specs."""
+        return False
+
+    def why_over(self, layer: str) -> Mapping[str, str]:
+        """Return by node why a fault has ended early, as when others have restarted a daemon."""
+        return {}
+
+    def last_lines(self, node: str, name: str) -> str | None:
+        """Return the end of a daemon's output on one line, if it is known. Raises: HarnessError."""
+        return None
+
+
+class Daemons(_Layered, DaemonsDefaults, Protocol):
+    """The system's daemons; a daemon runs only if no layer keeps it stopped or paused."""
 
     def kill(self, layer: str, nodes: Sequence[str], daemon: str | None = None) -> Value:
         """Kill with SIGKILL and keep down; None means all daemons.
@@ -131,14 +163,6 @@ class Daemons(_Layered, Protocol):
 
     def running(self, node: str) -> Mapping[str, bool]:
         """Return for each daemon of a node whether it runs."""
-
-
-@runtime_checkable
-class TellsStarting(Protocol):
-    """Daemons that take time to become ready after a fault."""
-
-    def starting(self, nodes: Collection[str]) -> str | None:
-        """Return the daemons on these nodes that were restarted and are not ready yet, as text."""
 
 
 class Clocks(_Layered, Protocol):
@@ -527,6 +551,11 @@ class Testbed(Facets):
     """The roles by name, each with its `nodes`; empty if all nodes are alike."""
     daemon_names: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The names of each node's daemons."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "daemons", with_defaults(self.daemons, DaemonsDefaults))
+        if self.network is not None:
+            object.__setattr__(self, "network", with_defaults(self.network, NetworkDefaults))
 
 
 for _struct in (Skew, PacketFault, StressLoad, DiskFault, FileCorruption):

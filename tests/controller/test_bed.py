@@ -8,12 +8,14 @@ from typing import Any
 import pytest
 
 from splitbrain.controller.faults.testbed import left_out
+from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import UsageError
 from splitbrain.core.facets import Testbed
 
 NOWHERE: Any = None
 BED = Testbed(nodes=("n1", "n2"), host=NOWHERE, daemons=NOWHERE)
-CLUSTER: Any = SimpleNamespace(network_reason="no root", forbidden=lambda _: None)
+CLUSTER = Cluster()
+CLUSTER.network_reason = "no root"
 
 
 def nemeses(**reasons: str | None) -> Any:

@@ -42,6 +42,7 @@ from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.programs import run_tool
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import SHARED, Topology
+from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 
 logger = logging.getLogger(__name__)
@@ -95,6 +96,7 @@ class Compose(AgentCluster[ContainerHost]):
     def _reached(self) -> Mapping[str, ContainerHost]:
         return self._hosts
 
+    @override
     def cannot_end_daemons(self) -> str | None:
         if self._restarted:
             names = ", ".join(self._restarted)

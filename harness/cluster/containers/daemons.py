@@ -19,6 +19,7 @@ from splitbrain.cluster.containers.own_data import outlives_run
 from splitbrain.cluster.containers.readiness import lack_of, ready_limit_s
 from splitbrain.cluster.daemons import AgentDaemons
 from splitbrain.core.errors import DaemonStartError, HarnessError
+from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 from splitbrain.util.polling import wait_until
@@ -81,9 +82,11 @@ class ContainerDaemons(AgentDaemons):
         with self._lock:
             self._ended = True
 
+    @override
     def is_restarted(self, node: str) -> bool:
         return self._container_host(node).policy.applies(1, 0)
 
+    @override
     def last_lines(self, node: str, name: str) -> str:
         return fatal_lines(self._container_host(node).get(OUTPUT)[-READ_BYTES:], last=1)
 

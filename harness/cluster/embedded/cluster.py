@@ -55,6 +55,7 @@ from splitbrain.cluster.ssh_cluster import Running, SshCluster
 from splitbrain.core.errors import RemoteError, SetupError, UsageError
 from splitbrain.core.facets import CLIENTS, Branches
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 
@@ -455,6 +456,7 @@ class Embedded(SshCluster[_Running]):
             else:
                 return
 
+    @override
     def watch_replies(self, until: contextlib.ExitStack) -> Callable[[], Mapping[str, bool]]:
         """Return a function that says which nodes have sent to clients since. Raises: OSError."""
         with self._private_network.visited():

@@ -22,6 +22,7 @@ from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 from splitbrain.util.polling import wait_until
@@ -66,6 +67,7 @@ class AttachedInventory(Inventory):
                 + (self._shared_clock or "`real_clock = true` allows that")
             )
 
+    @override
     def cannot_end_daemons(self) -> str | None:
         silent = [node for node, entry in self._entries.items() if entry.start is None]
         if silent and not self.asks_managers:

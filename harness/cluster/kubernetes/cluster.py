@@ -54,6 +54,7 @@ class Kubernetes(AgentCluster[PodHost]):
     cluster_kind = KIND
     network: PodNetwork
     daemons: PodDaemons
+    pods: PodRemoval
 
     def __init__(self, source: str = "", node_count: int = 3, *, attach: bool = False) -> None:
         del attach  # the source says whether the pods run already

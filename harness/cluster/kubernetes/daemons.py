@@ -13,6 +13,7 @@ from splitbrain.cluster.kubernetes.host import PodHost
 from splitbrain.cluster.kubernetes.pods import Container
 from splitbrain.cluster.layers import Hold, Target
 from splitbrain.core.errors import DaemonStartError
+from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 
@@ -42,6 +43,7 @@ class PodDaemons(AgentDaemons):
         """Leave the containers as they are from now on."""
         self._ended = True
 
+    @override
     def why_over(self, layer: str) -> Mapping[str, str]:
         """Return the nodes on which a container that a fault held has been replaced."""
         return {

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from splitbrain.cluster.layers import DaemonLayers, Hold
 from splitbrain.cluster.sim.node import SimNode
 from splitbrain.core.errors import HarnessError, RemoteError
+from splitbrain.core.facets import Daemons
 from splitbrain.core.host import Completed
 from splitbrain.core.value import Value
 
@@ -66,7 +67,7 @@ class SimHosts:
 
 
 @dataclass(slots=True, kw_only=True)
-class SimDaemons:
+class SimDaemons(Daemons):
     """Kills, pauses and starts daemons."""
 
     nodes: Mapping[str, SimNode]

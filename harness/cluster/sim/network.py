@@ -12,7 +12,7 @@ from msgspec.structs import asdict
 from splitbrain.cluster.sim.record import Recorder
 from splitbrain.cluster.sim.swarm import MS, Swarm
 from splitbrain.cluster.sim.virtual_time import VirtualTime
-from splitbrain.core.facets import Grudge, PacketFault, PacketFaults
+from splitbrain.core.facets import Grudge, Network, PacketFault, PacketFaults
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.simulated import Event, NodeDied, ReceivedBytes
 from splitbrain.core.value import Value
@@ -50,7 +50,7 @@ class _Link:
 
 
 @dataclass(slots=True, kw_only=True)
-class SimNetwork:
+class SimNetwork(Network):
     """All links."""
 
     time: VirtualTime

@@ -16,7 +16,7 @@ logger = logging.getLogger(__name__)
 
 def watch_clients(experiment: Experiment, until: ExitStack) -> Callable[[], Mapping[str, Value]]:
     """Begin to watch; return a function that gives the facts so far, which may be none."""
-    watch = getattr(experiment.cluster, "watch_replies", None)
+    watch = experiment.cluster.watch_replies
     # Clients may rightly go to a leader, and the run's own queries for it look like their requests.
     if watch is None or experiment.own_clients is not None or reports_leader(experiment.system):
         return dict

@@ -14,7 +14,7 @@ from itertools import chain
 from splitbrain.controller.clients.completion import one_line
 from splitbrain.controller.evidence.fetcher import Fetcher
 from splitbrain.controller.evidence.own_logs import OwnLogs
-from splitbrain.core.cluster import Cluster
+from splitbrain.core.cluster import Cluster, daemons_facet
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, ExpectedLog, Log, Trace
 from splitbrain.core.fault import Schedule
@@ -52,7 +52,7 @@ def expected_evidence(
         dumps=implemented(system.dump) is not None or compares_replicas(system, cluster.topology),
         checkers=tuple(checkers),
         faults=tuple(fault.id for fault in schedule),
-        marks_exits=getattr(cluster.daemons, "marks_exits", True),
+        marks_exits=daemons_facet(cluster).marks_exits,
     )
 
 

@@ -9,9 +9,8 @@ from dataclasses import dataclass, field
 
 from splitbrain.controller.evidence.exit_reasons import reason_to_exit
 from splitbrain.controller.hosts import Specs
-from splitbrain.core.cluster import Cluster
+from splitbrain.core.cluster import Cluster, daemons_facet
 from splitbrain.core.errors import HarnessError
-from splitbrain.core.facets import TellsStarting
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.rules import AppliedRule, Rule
 
@@ -56,7 +55,7 @@ class DaemonWatch:
 
     def _start_again(self, lives: Sequence[FaultLife], earlier: Sequence[Daemon]) -> list[Daemon]:
         """Start the other daemons that had a reason to exit, wait for them, and return them."""
-        daemons, started = self.cluster.daemons, []
+        daemons, started = daemons_facet(self.cluster), []
         exited = {node for node, _ in earlier}
         counts = {node: len(specs) for node, specs in self.specs.items()}
         for node, name in [daemon for daemon in self._seen_down if daemon not in earlier]:
@@ -71,7 +70,7 @@ class DaemonWatch:
                     daemons.heal(_LAYER)
                 started.append((node, name))
                 self._seen_down[node, name] = (self.now_s(), self.now_s())
-        while isinstance(daemons, TellsStarting) and daemons.starting([it for it, _ in started]):
+        while daemons.starting([it for it, _ in started]):
             if self.stopped():
                 break
             self.wait(_POLL_S)
@@ -125,12 +124,13 @@ class DaemonWatch:
                 yield from ((node, name) for name, runs in running.items() if not runs)
 
     def _restarts(self, node: str, name: str) -> bool:
-        asks = getattr(self.cluster.daemons, "is_restarted", lambda _: False)
-        return asks(node) or any(spec.restarts for spec in self.specs[node] if spec.name == name)
+        if daemons_facet(self.cluster).is_restarted(node):
+            return True
+        return any(spec.restarts for spec in self.specs[node] if spec.name == name)
 
     def _text(self, node: str, name: str, what: str) -> str:
         text = f"the daemon {name} on {node} {what}"
         with contextlib.suppress(HarnessError):
-            if hasattr(self.cluster.daemons, "last_lines"):
-                text += f": {self.cluster.daemons.last_lines(node, name)}"
+            if (lines := daemons_facet(self.cluster).last_lines(node, name)) is not None:
+                text += f": {lines}"
         return text

@@ -62,7 +62,7 @@ class Observer:
 
     def __init__(self, plan: Plan, cluster: Cluster) -> None:
         self._plan, self._cluster = plan, cluster
-        self._observe = None if cluster.is_attached else getattr(cluster, "observe", None)
+        self._observe = None if cluster.is_attached else cluster.observe
         lack = "traffic and files are observed only on hosts whose daemons splitbrain starts"
         self._known = Observed(
             data_dirs={} if cluster.outlives_run else plan.data_dirs,

@@ -8,24 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol, runtime_checkable
+from typing import Any
 
 import msgspec
 
 from splitbrain.controller.hosts import Specs
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
-
-
-@runtime_checkable
-class FollowsLogs(Protocol):
-    """A cluster whose nodes can copy log files while they are written."""
-
-    def follow_logs(self, node: str, patterns: Sequence[str]) -> None:
-        """Begin at the present size of each file that matches."""
-
-    def followed_logs(self, node: str) -> Mapping[str, Any]:
-        """Stop, and return a `FollowedLog` as JSON for each pattern."""
 
 
 class FollowedLog(msgspec.Struct, frozen=True):
@@ -51,7 +40,7 @@ class OwnLogs:
         cluster = self.cluster
         for node, daemons in specs.items():
             named = (it for one in daemons for it in one.logs if it in cluster.log_paths(node, one))
-            if (patterns := [*dict.fromkeys(named)]) and isinstance(cluster, FollowsLogs):
+            if (patterns := [*dict.fromkeys(named)]) and cluster.follow_logs is not None:
                 cluster.follow_logs(node, patterns)
                 self._patterns[node] = patterns
 
@@ -63,7 +52,6 @@ class OwnLogs:
         if not self.is_followed(node, pattern):
             return None
         if node not in self._copies:
-            assert isinstance(self.cluster, FollowsLogs)
             self._copies[node] = self.cluster.followed_logs(node)
         if pattern not in self._copies[node]:
             raise HarnessError(f"{node} has lost its copy of {pattern}")

@@ -42,7 +42,7 @@ class ThreadWatch:
         """Pass on the packages, and let the places go first at which hunts have paused least."""
         pauses = any(Effect.PAUSES_THREADS in declared_effects(nemesis) for nemesis in nemeses)
         if pauses and isinstance(self._run, RunDirectory):
-            self._threads = getattr(self._cluster, "threads", None)
+            self._threads = self._cluster.threads
         if self._threads is not None:
             self._threads.packages = code_packages
             self._threads.counts.update(read_counts(self._run.path, self._plan))

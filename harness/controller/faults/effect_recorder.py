@@ -23,7 +23,9 @@ class _Watched:
 
     def __getattr__(self, name: str) -> Any:  # noqa: ANN401
         found = getattr(self._inner, name)
-        return _hooked(found, self._hooks[name]) if name in self._hooks else found
+        if found is None or name not in self._hooks:  # None: an optional method that it lacks
+            return found
+        return _hooked(found, self._hooks[name])
 
 
 def _hooked(call: Callable[..., Any], hook: Callable[..., None]) -> Callable[..., Any]:

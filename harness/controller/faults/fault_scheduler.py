@@ -268,7 +268,7 @@ class ActiveSchedule:
         left = [entry for entry in reversed(self._entries) if entry.state in _UNHEALED]
         attempts, since_s = 0, time.monotonic()
         while left and attempts <= LAST_ATTEMPTS:
-            if getattr(self.testbed.daemons, "starting", lambda _: None)(self.testbed.nodes):
+            if self.testbed.daemons.starting(self.testbed.nodes):
                 since_s = time.monotonic()
             for entry in left:
                 error = self._heal(entry)
@@ -371,7 +371,7 @@ class ActiveSchedule:
         ):
             entry.fault = structs.replace(entry.fault, duration_s=None)
             entry.is_directed, entry.heal_at_s = True, now + POLL_S
-        if entry.state == FaultState.ACTIVE and hasattr(self.testbed.daemons, "why_over"):
+        if entry.state == FaultState.ACTIVE:
             for node, why in self.testbed.daemons.why_over(entry.fault.id).items():
                 entry.heal_at_s = now
                 self._note("warning", f"{entry.fault.id} ended early: {why}", node=node)
@@ -598,8 +598,10 @@ class ActiveSchedule:
 
     def _leak(self, entry: ScheduledFault) -> Value:
         """Return what limits the proof of a healed partition: a leak, or that none could show."""
-        why = getattr(self.testbed.network, "leak", lambda _: None)(entry.fault.id)
-        unwatched = getattr(self.testbed.network, "unwatched", lambda _: None)(entry.fault.id)
+        network = self.testbed.network
+        if network is None:
+            return None
+        why, unwatched = network.leak(entry.fault.id), network.unwatched(entry.fault.id)
         if why:
             return {"unproved": why, "bypassed": True}
         return {"unwatched": unwatched} if unwatched else None

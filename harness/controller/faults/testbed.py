@@ -43,6 +43,7 @@ def make_testbed(
         addresses=topology.addresses,
         host=cluster.host,
         daemons=cluster.daemons,
+        # In a user's cluster, a facet may be a property that only works once the hosts are up.
         **{name: getattr(cluster, name, None) for name in _FACETS},
         primaries=None if primaries is None else lambda: primaries(cluster.topology),
         members=_members_of(system, cluster.topology),
@@ -77,7 +78,7 @@ def why_forbidden(kind: str, nemesis: Nemesis, cluster: Cluster) -> str | None:
     """Return why a kind of fault is refused, as far as that is known without the hosts."""
     reason, effects = cluster.forbidden(kind), declared_effects(nemesis)
     if reason is None and Effect.ENDS_PROCESS in effects and Effect.REBOOTS not in effects:
-        reason = getattr(cluster, "cannot_end_daemons", lambda: None)()
+        reason = cluster.cannot_end_daemons()
     return reason
 
 
@@ -117,7 +118,7 @@ def require_allowed(
 def _limits(testbed: Testbed, cluster: Cluster) -> str:
     """Return why facets are missing, where the cluster knows."""
     absent = [name for name in _FACETS if getattr(testbed, name) is None]
-    known = [getattr(cluster, f"{name}_reason", None) for name in absent]
+    known = [getattr(cluster, f"{name}_reason") for name in absent]
     reasons = [reason for reason in known if reason]
     return f" ({'; '.join(reasons)})" if reasons else ""
 

@@ -22,9 +22,10 @@ from typing import TYPE_CHECKING
 import msgspec
 import platformdirs
 
-from splitbrain.cluster.shell import LocalSession, Request, Session, serve
+from splitbrain.cluster.shell import LocalSession, Request, Session, ShellAccess, serve
 from splitbrain.core.errors import UsageError
 from splitbrain.core.facets import CLIENTS
+from splitbrain.core.optional_members import with_defaults
 
 if TYPE_CHECKING:
     from splitbrain.core.cluster import Cluster
@@ -90,12 +91,10 @@ def _session(cluster: Cluster, request: Request) -> AbstractContextManager[Sessi
         require_node(request.node, cluster.topology.nodes)
         argv = request.on_terminal(request.argv)
         return contextlib.nullcontext(LocalSession(argv, request.folder, request.environment))
-    host = cluster.host(request.node)
-    if hasattr(host, "session"):
-        session: AbstractContextManager[Session]
-        session = host.session(request.on_terminal(request.argv, "python3"))
-        return session
-    if hasattr(host, "entry_command"):
+    host: ShellAccess = with_defaults(cluster.host(request.node), ShellAccess)
+    if host.session is not None:
+        return host.session(request.on_terminal(request.argv, "python3"))
+    if host.entry_command is not None:
         entry = host.entry_command(request.argv, is_terminal=request.terminal is not None)
         return contextlib.nullcontext(LocalSession(request.on_terminal(entry)))
     message = f"the hosts of the cluster {cluster.name} cannot be entered"

@@ -1,0 +1,41 @@
+"""Supplies the optional members that a facet or a host does not define.
+
+The facets and hosts of a user's cluster need not inherit anything, and may be older than a member.
+Optional members are therefore declared in a class of defaults, which is combined with the object.
+The object itself is not changed, since it may be frozen or have slots.
+"""
+
+from __future__ import annotations
+
+import inspect
+from types import MethodType
+from typing import Any
+
+
+def with_defaults(own: object, defaults: type) -> Any:  # noqa: ANN401 - it has both types
+    """Return the object if it has all public members of `defaults`, or else a proxy that has."""
+    missing = {
+        name: default
+        for name, default in vars(defaults).items()
+        if not name.startswith("_") and not hasattr(own, name)
+    }
+    return _WithDefaults(own, missing) if missing else own
+
+
+class _WithDefaults:
+    """A proxy that falls back on a default where its object lacks a member."""
+
+    __wrapped__: object = None
+
+    def __init__(self, own: object, missing: dict[str, object]) -> None:
+        vars(self).update(__wrapped__=own, _missing_members=missing)
+
+    def __getattr__(self, name: str) -> object:
+        missing = vars(self).get("_missing_members", {})  # a copy starts without attributes
+        if name not in missing or hasattr(self.__wrapped__, name):
+            return getattr(self.__wrapped__, name)
+        default = missing[name]
+        return MethodType(default, self) if inspect.isfunction(default) else default
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self.__wrapped__, name, value)
