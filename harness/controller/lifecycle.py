@@ -369,7 +369,7 @@ class Lifecycle:
 
     def _load(self) -> None:
         self._experiment = within_room(self._experiment, self._specs)
-        self._run.write_json("facts.json", self._facts())
+        self._store_facts({})
         self._choose_faults()
         expected = expected_evidence(
             self._system,
@@ -405,8 +405,7 @@ class Lifecycle:
         )
         load = replace(load, time_limit_s=load.time_limit_s + self._main(load))
         if reached := client_traffic():
-            self._measured |= reached
-            self._run.write_json("facts.json", self._facts())
+            self._store_facts(reached)
         self._plugins.check()
         if self._control.stopped or self._failure is not None:
             return
@@ -435,7 +434,11 @@ class Lifecycle:
         ).perform()
 
     def _record_fact(self, name: str, value: Value) -> None:
-        self._measured[name] = value
+        self._store_facts({name: value})
+
+    def _store_facts(self, measured: Mapping[str, Value]) -> None:
+        """Add these measurements, and store all facts right away, since the controller may die."""
+        self._measured |= measured
         self._run.write_json("facts.json", self._facts())
 
     def _compare_replicas(self) -> None:
@@ -616,15 +619,16 @@ class Lifecycle:
     def _record_pacing(self, pacer: Pacer, played: Played, schedule: Schedule) -> None:
         """Store the faults with the times that they had, and by how much the load was longer."""
         self._store_schedule(schedule)
+        measured: dict[str, Value] = {}
         if pacer.overtime_reason is not None:
             text = f"the load went on for {pacer.overtime_s:g} s more: {pacer.overtime_reason}"
             self._records.note("info", text)
             self._monitor.message(text)
-            self._measured[OVERTIME] = pacer.overtime_s
+            measured[OVERTIME] = pacer.overtime_s
         if self._plan.plays_scenarios:
             played.writes = pacer.service.all_writes
-            self._measured[PLAYED] = played.to_value()
-        self._run.write_json("facts.json", self._facts())
+            measured[PLAYED] = played.to_value()
+        self._store_facts(measured)
 
     def _perform(
         self, generator: Generator | None, limit_s: float, ends: Callable[[], bool] = lambda: False
@@ -706,8 +710,7 @@ class Lifecycle:
             if self._scheduler is not None and (
                 paused := self._threads.end(self._scheduler.events)
             ):
-                self._measured |= paused
-                self._run.write_json("facts.json", self._facts())
+                self._store_facts(paused)
             if not self._control.abandoned and (observed := self._observer.end()):
                 self._record_fact(OBSERVED, json.decode(json.encode(observed)))
         ended_early = self._control.stopped and self._interpreter is None
