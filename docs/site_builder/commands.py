@@ -10,6 +10,7 @@ import click
 
 from splitbrain.cli.main import TASKS, commands
 from splitbrain.cli.manual import find_page, folder
+from splitbrain.cli.settings import PlanFlag
 from splitbrain.core.run import LIMITS
 
 DEFAULT = re.compile(r"\s*\[default: (.*)\]$")
@@ -86,11 +87,10 @@ def _bounds(option: click.Option) -> Sequence[str]:
     kind = option.type
     if isinstance(kind, (click.IntRange, click.FloatRange)):
         least, most = kind.min, kind.max
+    elif isinstance(option, PlanFlag) and option.field in LIMITS:
+        least, most = LIMITS[option.field]
     else:
-        names = {"nodes": "node_count", "rate": "rate_hz"}
-        field = names.get(str(option.name), str(option.name))
-        is_planned = type(kind).__name__ == "Number" or field == "concurrency"
-        least, most = LIMITS.get(field, LIMITS.get(f"{field}_s")) if is_planned else (None, None)
+        return []
     if most is None:
         return [] if least is None else [f"from {least:g}"]
     return [f"{_plain(least)} to {_plain(most)}"]

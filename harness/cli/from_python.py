@@ -20,10 +20,10 @@ import click
 
 from splitbrain import catalog
 from splitbrain.cli.main import usage_line
-from splitbrain.cli.options import PLAN_FIELDS
 from splitbrain.cli.output import Collected
 from splitbrain.cli.project_system import with_project_system
 from splitbrain.cli.run import run
+from splitbrain.cli.settings import PlanFlag
 from splitbrain.cluster.embedded.network_namespace import is_program_private
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.fault import Schedule
@@ -83,7 +83,8 @@ def options_by_name(command: click.Command = run) -> dict[str, click.Option]:
         assert isinstance(option, click.Option)
         name, flag = str(option.name), option.opts[0].removeprefix("--").replace("-", "_")
         if name not in ("as_json", "verbose"):  # they only change what the command prints
-            found |= dict.fromkeys((flag, name, PLAN_FIELDS.get(name, name)), option)
+            field = option.field if isinstance(option, PlanFlag) else name
+            found |= dict.fromkeys((flag, name, field), option)
     return found | {"nemeses": found["nemesis"]}
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import click
 
@@ -14,15 +14,17 @@ COMMON = {
 """For each command, the ten options that most people need."""
 
 _GROUPS = {
-    "System": "option release home mount attach disk bug finding",
-    "Load and checks": "commands parameter time-limit rate concurrency client-processes "
-    "operation-timeout plugin-timeout checker goal stop-on-violation",
-    "Faults": "interval drawing schedule resolved",
-    "Many runs": "require no-shrink accepted branches workers dask",
-    "Repeating": "seed load-edition repetitions new-machine trust",
-    "Debugging": "debug messages keep keep-for keep-data",
-    "Results": "verbose coverage json summary junit store keep-valid",
+    "System": "option release home mount attach disk bug",
+    "Load and checks": "commands parameter time-limit rate concurrency operation-timeout "
+    "plugin-timeout checker goal stop-on-violation",
+    "Faults": "interval schedule",
+    "Many runs": "require no-shrink accepted branches workers",
+    "Repeating": "seed repetitions new-machine trust",
+    "Debugging": "debug messages keep",
+    "Results": "verbose coverage json summary store keep-valid",
+    "Other options": "yes help",
 }
+"""An option that is not listed here follows the last listed one that is declared before it."""
 _DEFAULT = re.compile(r"\[default: .*\]$")
 
 
@@ -38,12 +40,24 @@ def write_options(
         if isinstance(option, click.Option) and (record := option.get_help_record(context)):
             name = max(option.opts, key=len).removeprefix("--")
             rows[name] = record[0], _description(option, defaults.get(name))
-    common = COMMON[str(context.command.name)]
-    groups = {"Common options": common, **_GROUPS, "Other options": " ".join(rows)}
+    groups = {"Common options": COMMON[str(context.command.name)].split(), **_grouped(rows)}
     for title, names in groups.items():
-        if group := [rows.pop(name) for name in names.split() if name in rows]:
+        if group := [rows.pop(name) for name in names if name in rows]:
             with formatter.section(title):
                 formatter.write_dl(group, col_max=22)
+
+
+def _grouped(declared: Iterable[str]) -> Mapping[str, list[str]]:
+    """Return the names of options by the title of their group. declared: in the command's order."""
+    blocks: dict[str, list[str]] = {name: [] for name in " ".join(_GROUPS.values()).split()}
+    block = blocks["help"]  # for options that are declared before any listed one
+    for name in declared:
+        block = blocks.get(name, block)
+        block.append(name)
+    return {
+        title: [name for first in listed.split() for name in blocks[first]]
+        for title, listed in _GROUPS.items()
+    }
 
 
 def _description(option: click.Option, changed_default: str | None) -> str:

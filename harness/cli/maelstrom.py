@@ -16,6 +16,7 @@ from splitbrain.cli.machine import kind_of
 from splitbrain.cli.options import Decorator, Number, adding, plan_option
 from splitbrain.cli.run import run
 from splitbrain.cli.serve import serve
+from splitbrain.cli.settings import PlanFlag
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import listed_names
 from splitbrain.core.run import LIMITS
@@ -140,6 +141,8 @@ def maelstrom(context: click.Context) -> None:
 @click.option(
     "--nemesis-interval",
     "interval",
+    cls=PlanFlag,
+    field="interval_s",
     type=Number("interval_s"),
     help="Approximate time between the start and the end of faults.  [default: a few seconds]",
     metavar="SECONDS",

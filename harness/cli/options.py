@@ -8,14 +8,15 @@ import os
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, get_type_hints
 
 import click
 
 from splitbrain.cli import completion
+from splitbrain.cli.settings import PlanFlag, plan_flags
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import listed_kinds, listed_names
-from splitbrain.core.run import LIMITS
+from splitbrain.core.run import LIMITS, Plan
 from splitbrain.core.value import Value, require_value
 
 if TYPE_CHECKING:
@@ -181,7 +182,7 @@ class Number(click.ParamType[float]):
     name = "number"
 
     def __init__(self, plan_field: str) -> None:
-        self._whole = plan_field in ("node_count", "client_processes")
+        self._field = plan_field
         self._is_time = plan_field.endswith("_s")
         self._least, self._most = LIMITS[plan_field]
 
@@ -189,12 +190,13 @@ class Number(click.ParamType[float]):
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> float:
         """Parse the number; NaN is invalid. A duration may have a unit."""
+        is_whole = get_type_hints(Plan)[self._field] in (int, int | None)
         try:
-            number = int(str(value)) if self._whole else float(str(value))
+            number = int(str(value)) if is_whole else float(str(value))
         except ValueError:
             number = seconds_of(str(value)) if self._is_time else math.nan
         if not self._least <= number <= self._most:
-            kind = "a whole number" if self._whole else "a number"
+            kind = "a whole number" if is_whole else "a number"
             self.fail(f"{value} is not {kind} from {self._least:g} to {self._most:g}.", param, ctx)
         return number
 
@@ -236,9 +238,16 @@ def values_option(name: str, text: str) -> Decorator:
     return click.option(f"--{name}", f"{name}s", multiple=True, metavar="NAME=JSON", help=text)
 
 
-def plan_option(name: str, field: str, text: str, *, metavar: str | None = None) -> Decorator:
-    """Return an option for a number of the plan. field: the plan's field, whose limits apply."""
-    return click.option(f"--{name}", type=Number(field), metavar=metavar, help=text)
+def plan_option(name: str, field: str, text: str, **attributes: Any) -> Decorator:  # noqa: ANN401
+    """Return an option that sets a field of `Plan`; without it, the plan keeps its own value.
+
+    attributes: those of `PlanFlag` and `click.Option`. A number with limits needs no `type`.
+    """
+    if field in LIMITS:
+        attributes.setdefault("type", Number(field))
+    return click.option(
+        f"--{name}", cls=PlanFlag, field=field, default=None, help=text, **attributes
+    )
 
 
 def _use_plugin_timeout(context: click.Context, _: object, timeout_s: float | None) -> float | None:
@@ -250,38 +259,32 @@ def _use_plugin_timeout(context: click.Context, _: object, timeout_s: float | No
     return timeout_s
 
 
-PLUGIN_TIMEOUT = click.option(
-    "--plugin-timeout",
-    type=Number("plugin_timeout_s"),
+PLUGIN_TIMEOUT = plan_option(
+    "plugin-timeout",
+    "plugin_timeout_s",
+    "Timeout for each call into your own system, nemesis, workload or checker.  "
+    "[default: 60; 1800 for install, and while a call waits for a long command]",
     metavar="SECONDS",
     callback=_use_plugin_timeout,
-    help="Timeout for each call into your own system, nemesis, workload or checker.  "
-    "[default: 60; 1800 for install, and while a call waits for a long command]",
+    always_applies=True,
 )
-
-PLAN_FIELDS = {
-    "nodes": "node_count",
-    "time_limit": "time_limit_s",
-    "rate": "rate_hz",
-    "interval": "interval_s",
-    "operation_timeout": "operation_timeout_s",
-    "plugin_timeout": "plugin_timeout_s",
-}
-"""The fields of a plan whose options have other names."""
 
 
 def plan_options(cluster: str, given: Mapping[str, Any]) -> PlanOptions:
-    """Return the options of a plan. given: the arguments of the command, by name."""
+    """Return the options of a plan. given: the arguments of the current command, by name."""
     from splitbrain.runs.preparation.plan import PlanOptions  # noqa: PLC0415 - slow to import
 
-    values = {PLAN_FIELDS.get(name, name): value for name, value in given.items()}
+    flags = plan_flags(click.get_current_context().command)
+    values = {flags[name].field if name in flags else name: value for name, value in given.items()}
     nemesis = values.pop("nemesis")
     cluster_options = {name: values.pop(name, None) for name in ("disk", "messages", "attach")}
     parameters = named_values("--parameter", values.pop("parameters"))
     if (commands := values.pop("commands", None)) is not None:
         parameters["directory"] = str(commands)
         values |= _for_commands(cluster, commands, values)
+    others = {name: values.pop(name) for name in values.keys() - PlanOptions.__annotations__.keys()}
     return PlanOptions(
+        other_fields={name: value for name, value in others.items() if value is not None},
         cluster=cluster,
         nemeses=listed_kinds(nemesis, "--nemesis") if nemesis else None,
         checkers=listed_names(values.pop("checkers"), "--checker"),

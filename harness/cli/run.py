@@ -110,10 +110,12 @@ _HELD_S = 3600.0
     "[default: 30, or more for a system with a slow failover]",
     metavar="SECONDS",
 )
-@click.option(
-    "--concurrency",
+@plan_option(
+    "concurrency",
+    "concurrency",
+    "Number of concurrent clients, or `2n` for two per node.  [default: 2n, from 10 to 18]",
+    type=str,
     metavar="NUMBER",
-    help="Number of concurrent clients, or `2n` for two per node.  [default: 2n, from 10 to 18]",
 )
 @plan_option(
     "client-processes",
@@ -141,25 +143,27 @@ _HELD_S = 3600.0
     "Approximate time from one fault to the next of the same kind.  [default: 10]",
     metavar="SECONDS",
 )
-@click.option(
-    "--drawing",
-    type=click.Choice(ALL_DRAWINGS),
-    help="Strategy for random faults, such as all kinds equally often, or one after the other and "
+@plan_option(
+    "drawing",
+    "drawing",
+    "Strategy for random faults, such as all kinds equally often, or one after the other and "
     "long enough for a failover (`splitbrain manual schedules`).  "
     "[default: failover on real hosts, else even]",
-)
-@click.option(
-    "--load-edition",
-    type=click.IntRange(1, LOAD_EDITION),
-    metavar="NUMBER",
-    help="Use 1 for the load of older releases: integer values, and keys that are used once.  "
-    f"[default: {LOAD_EDITION}]",
+    type=click.Choice(ALL_DRAWINGS),
 )
 @click.option(
     "--seed",
     type=click.IntRange(min=0),
     metavar="NUMBER",
     help="Seed of all random choices.  [default: a new one for each run]",
+)
+@plan_option(
+    "load-edition",
+    "load_edition",
+    "Use 1 for the load of older releases: integer values, and keys that are used once.  "
+    f"[default: {LOAD_EDITION}]",
+    type=click.IntRange(1, LOAD_EDITION),
+    metavar="NUMBER",
 )
 @click.option(
     "--schedule",

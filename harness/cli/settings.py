@@ -28,11 +28,9 @@ COMMANDS = ("run", "hunt")
 """The commands that the file applies to. A table with such a name applies only to that one."""
 _FILE_READ = "splitbrain.cli.settings"
 
-_PLANNED = (
-    *("system", "workload", "nemesis", "schedule", "resolved", "options", "parameters", "nodes"),
-    *("time_limit", "concurrency", "client_processes", "rate", "operation_timeout"),
-    *("interval", "drawing", "load_edition"),
-)
+_WHOLE_PLANS = ("replay", "bug", "finding")
+"""The options that bring a plan of their own, and so also determine each `PlanFlag`."""
+_PLANNED = ("system", "workload", "nemesis", "schedule", "resolved", "options", "parameters")
 _DECIDES: Mapping[str, Sequence[str]] = {
     "replay": (*_PLANNED, "bug", "cluster", "disk", "messages", "checkers", "seed"),
     "bug": _PLANNED,
@@ -46,6 +44,30 @@ _DECIDES: Mapping[str, Sequence[str]] = {
 }
 """The settings that an option determines or makes meaningless; weaker sources of them are
 ignored."""
+
+
+class PlanFlag(click.Option):
+    """An option that sets one field of `Plan`.
+
+    always_applies: whether its variable or setting also changes the plan of a stored run, a planted
+    bug or a finding.
+    """
+
+    def __init__(
+        self,
+        names: Sequence[str],
+        *,
+        field: str,
+        always_applies: bool = False,
+        **attributes: Any,  # noqa: ANN401 - click's own
+    ) -> None:
+        super().__init__(names, **attributes)
+        self.field, self.always_applies = field, always_applies
+
+
+def plan_flags(command: click.Command) -> Mapping[str, PlanFlag]:
+    """Return the options of a command that set a field of `Plan`, by the name of their argument."""
+    return {str(option.name): option for option in command.params if isinstance(option, PlanFlag)}
 
 
 class SettableCommand(click.Command):
@@ -222,10 +244,11 @@ def _origin(context: click.Context, option: click.Parameter) -> str | None:
 def _drop_overruled(context: click.Context) -> None:
     """Reset settings that a stronger option determines: `--bug` has its own schedule."""
     source = context.get_parameter_source
+    flags = [name for name, flag in plan_flags(context.command).items() if not flag.always_applies]
     for option, others in _DECIDES.items():
         if not context.params.get(option):
             continue
-        for other in others:
+        for other in (*others, *flags) if option in _WHOLE_PLANS else others:
             origin, ours = source(other), source(option)
             if origin in (None, ParameterSource.DEFAULT) or ours is None or origin <= ours:
                 continue

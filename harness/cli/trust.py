@@ -12,12 +12,13 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import fields
 from pathlib import Path
-from typing import Any
+from types import NoneType, UnionType
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 import click
 
 from splitbrain.core.errors import UsageError
-from splitbrain.core.run import LIMITS, Plan
+from splitbrain.core.run import Plan
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.store.run_directory import read_resolved, read_schedule
 from splitbrain.store.seal import is_sealed, is_unsealed_run, seal
@@ -52,13 +53,18 @@ def _of_cluster(options: Mapping[str, object]) -> Iterator[str]:
         yield from _unless_plain(value) if is_harmless else [f"{name}={value}"]
 
 
+def _is_number_or_choice(kind: object) -> bool:
+    """Return whether a type has no room for a path, a host or a command."""
+    if get_origin(kind) in (Union, UnionType):
+        return all(map(_is_number_or_choice, get_args(kind)))
+    return kind in (bool, int, float, NoneType) or get_origin(kind) is Literal
+
+
 _HARMLESS: Mapping[str, Callable[[Any], Iterable[str]]] = {
-    **dict.fromkeys((*LIMITS, "seed", "drawing", "overtime", "bug", "release"), _unless_plain),
-    **dict.fromkeys(("package_edition", "observes", "data_dirs", "failover_s"), _unless_plain),
-    **dict.fromkeys(
-        ("patient_timeout_s", "reader_timeout_s", "awaits_recovery", "retries"), _unless_plain
-    ),
-    **dict.fromkeys(("contended", "load_edition", "fill_bytes"), _unless_plain),
+    **{
+        name: _unless_plain for name, it in get_type_hints(Plan).items() if _is_number_or_choice(it)
+    },
+    **dict.fromkeys(("drawing", "bug", "release", "data_dirs"), _unless_plain),
     **dict.fromkeys(("system", "workload", "checkers", "cluster"), _unless_plain),
     "nemeses": lambda names: _unless_plain([name.removesuffix("?") for name in names]),
     # A setting of a database can be a command, such as PostgreSQL's archive_command.

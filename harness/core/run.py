@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field, fields, replace
 from pathlib import Path
 from typing import Annotated, Protocol
 
@@ -20,17 +20,7 @@ from splitbrain.core.scenario import Scenario
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status, Verdict, worst_first
 
-LIMITS: Mapping[str, tuple[float, float]] = {
-    "node_count": (1, 50),
-    "time_limit_s": (0.1, 7 * 24 * 3600.0),
-    "concurrency": (1, 1000),
-    "client_processes": (1, 64),
-    "rate_hz": (0.001, 1e6),
-    "interval_s": (0.1, 7 * 24 * 3600.0),
-    "operation_timeout_s": (0.01, 3600.0),
-    "plugin_timeout_s": (0.1, 7 * 24 * 3600.0),
-}
-"""The minimum and maximum of a plan's numbers."""
+_WEEK_S = 7 * 24 * 3600.0
 DRAWINGS = ("even", "mixed", "episodes", "events")
 """The strategies for drawing a schedule that hunts use in turn."""
 FOR_FAILOVER = "failover"
@@ -51,9 +41,9 @@ class Plan:
     package_edition: int = 3
     """Packages such as `all` grow: they stand for the kinds that they had in this edition."""
     cluster: str = "embedded"
-    node_count: int = 5
-    time_limit_s: float = 30.0
-    concurrency: int = 10
+    node_count: int = field(default=5, metadata={"limits": (1, 50)})
+    time_limit_s: float = field(default=30.0, metadata={"limits": (0.1, _WEEK_S)})
+    concurrency: int = field(default=10, metadata={"limits": (1, 1000)})
     contended: bool = False
     """Whether several clients of each node share a key, and start operations together. Commands and
     the pytest fixture set it. Stored plans and written tests from before it keep their load, and so
@@ -63,10 +53,10 @@ class Plan:
     other plans keep the load that they were made with."""
     fill_bytes: int = 0
     """If set, most values are large until so many bytes were sent. Needs `max_value_bytes`."""
-    client_processes: int = 1
+    client_processes: int = field(default=1, metadata={"limits": (1, 64)})
     """Processes that run the clients; 1 means the harness's own, as in the simulator."""
-    rate_hz: float | None = None
-    interval_s: float | None = None
+    rate_hz: float | None = field(default=None, metadata={"limits": (0.001, 1e6)})
+    interval_s: float | None = field(default=None, metadata={"limits": (0.1, _WEEK_S)})
     drawing: str = DRAWINGS[0]
     """How a schedule is drawn: one of `ALL_DRAWINGS`."""
     overtime: bool = False
@@ -79,9 +69,9 @@ class Plan:
     """Whether the final phase retries what has not worked since healing, also writes. False in
     stored plans from before that, whose load goes on instead while a kind of operation fails. Nor
     do they test `tolerates`."""
-    operation_timeout_s: float = 2.0
+    operation_timeout_s: float = field(default=2.0, metadata={"limits": (0.01, 3600.0)})
     """Time after which the outcome of an operation is unknown, on plain hardware."""
-    plugin_timeout_s: float | None = None
+    plugin_timeout_s: float | None = field(default=None, metadata={"limits": (0.1, _WEEK_S)})
     """Time limit for a call into your own code, on plain hardware; None for the usual ones."""
     patient_timeout_s: float | None = None
     """If set, one client of each node waits this long during the load, and so outwaits faults."""
@@ -141,6 +131,12 @@ class Plan:
     def files(self) -> tuple[str, ...]:
         """Return the paths of this machine's files that the hosts need."""
         return (*(() if self.home is None else (self.home,)), *self.mounts)
+
+
+LIMITS: Mapping[str, tuple[float, float]] = {
+    item.name: item.metadata["limits"] for item in fields(Plan) if "limits" in item.metadata
+}
+"""The minimum and maximum of a plan's numbers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -126,7 +126,7 @@ def test_former_loads_and_undeclared_workloads_keep_integers():
     stored = Plan(system="raft", workload="register", cluster="sim")
     assert has_texts(make_plan(new))
     assert not has_texts(make_plan(PlanOptions(cluster="sim"), stored))
-    assert not has_texts(make_plan(replace(new, load_edition=1)))
+    assert not has_texts(make_plan(replace(new, other_fields={"load_edition": 1})))
     assert not has_texts(make_plan(replace(new, workload=f"{OWN}:OwnRegister")))
     assert has_texts(make_plan(replace(new, workload=f"{OWN}:DeclaredRegister")))
 

@@ -8,13 +8,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import MappingProxyType
+from typing import Any
 
 from splitbrain import catalog
 from splitbrain.core.errors import HarnessError, PluginTimeoutError, UsageError
 from splitbrain.core.fault import At, DrawContext, Fault, Schedule
 from splitbrain.core.plugin import implemented
 from splitbrain.core.roles import node_count
-from splitbrain.core.run import FOR_FAILOVER, LIMITS, Plan
+from splitbrain.core.run import FOR_FAILOVER, Plan
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value
 from splitbrain.core.workload import LOAD_EDITION, MOST_CONTENDERS
@@ -48,8 +49,6 @@ class PlanOptions:
     rate_hz: float | None = None
     interval_s: float | None = None
     drawing: str | None = None
-    load_edition: int | None = None
-    operation_timeout_s: float | None = None
     plugin_timeout_s: float | None = None
     seed: int | None = None
     checkers: tuple[str, ...] = ()
@@ -59,6 +58,16 @@ class PlanOptions:
     home: Path | None = None
     release: str | None = None
     mounts: tuple[Path, ...] = ()
+    other_fields: Mapping[str, Any] = field(default_factory=dict)
+    """Further fields of `Plan` that were given. An option needs an attribute above only if other
+    defaults depend on it, or if it is not simply copied to the plan."""
+
+
+_COPIED = (
+    *("node_count", "time_limit_s", "client_processes", "rate_hz", "interval_s", "drawing"),
+    *("plugin_timeout_s", "seed"),
+)
+"""The attributes of `PlanOptions` that replace the plan's field of the same name."""
 
 
 def make_plan(options: PlanOptions, base: Plan | None = None) -> Plan:
@@ -76,8 +85,7 @@ def make_plan(options: PlanOptions, base: Plan | None = None) -> Plan:
 def _plan(options: PlanOptions, base: Plan | None) -> Plan:
     _require_cluster_options(options)
     plan = _defaults(options) if base is None else _repeated(base, options)
-    plain = {*LIMITS, "seed", "drawing", "load_edition"} - {"concurrency"}
-    given = {name: getattr(options, name) for name in plain}
+    given = {**{name: getattr(options, name) for name in _COPIED}, **options.other_fields}
     plan = replace(plan, **{name: item for name, item in given.items() if item is not None})
     if base is None:
         plan = with_two_clients_per_node(plan)
