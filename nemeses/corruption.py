@@ -20,7 +20,9 @@ from splitbrain.core.facets import FileCorruption, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.fault_slots import in_turn
 from splitbrain.core.fault_targets import nodes_of
+from splitbrain.core.host import Topology
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.nemeses.disk import Disk
 from splitbrain.nemeses.node_fault import NodeFault, copied, detail_of, require_ready, required
@@ -50,6 +52,11 @@ class Corruption(NodeFault[CorruptionParameters]):
     kind, effects = "corruption", (*KILL, Effect.DAMAGES_FILES)
     parameters = CorruptionParameters
     facet, lack = "disks", Disk.lack
+
+    @staticmethod
+    def is_promised(system: System, topology: Topology) -> bool:
+        """Return whether a system claims to survive this fault. Some roles may have no replica."""
+        return not topology.roles and system.survives_corruption(topology)
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
         """Draw corruption of all shapes in turn, always on the same node.

@@ -33,7 +33,9 @@ import msgspec
 from splitbrain.core.effects import Effect
 from splitbrain.core.facets import DiskFault, SyncFault, Testbed
 from splitbrain.core.fault import DrawContext, Injection
+from splitbrain.core.host import Topology
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.nemeses.node_fault import UniformFault, require_ready, required
 
@@ -148,6 +150,11 @@ class Fsync(_FailingDisk[FsyncParameters]):
     parameters = FsyncParameters
     shapes = (FsyncParameters().shape,)
     effect = SyncFault
+
+    @staticmethod
+    def is_promised(system: System, topology: Topology) -> bool:
+        """Return whether a system claims to survive this fault."""
+        return system.survives_failed_fsync(topology)
 
     def random_parameters(self, rng: Keyed, shape: str) -> Mapping[str, Value]:
         return {"error": round(rng.child("error").uniform(0.05, 1.0), 2)}

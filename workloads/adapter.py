@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.core.plugin import is_harness_module
+from splitbrain.core.plugin import is_harness_module, own_names
 from splitbrain.plugins.adapter import AdapterWithFacts
 from splitbrain.plugins.near_misses import names_in
 from splitbrain.workloads.workload import Workload
@@ -39,7 +39,7 @@ class WorkloadAdapter(AdapterWithFacts, Workload):
         classes = type(self.__wrapped__).__mro__
         used = {name for cls in classes if not _is_built_in(cls) for name in _names_used_by(cls)}
         for name, (phase, effect, advice) in _READ_BY.items():
-            if name not in self._own_names() or name in used or phase not in own:
+            if name not in own_names(self) or name in used or phase not in own:
                 continue
             if _is_built_in(getattr(self.__wrapped__, phase)):
                 parent = next(filter(_is_built_in, classes)).__name__

@@ -9,7 +9,7 @@ from typing import Any
 
 from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS, WORKLOADS
 from splitbrain.core.errors import ContractError
-from splitbrain.core.plugin import is_harness_module
+from splitbrain.core.plugin import is_harness_module, own_names
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.plugins.adapter import AdapterWithFacts
@@ -89,7 +89,7 @@ class SystemAdapter(AdapterWithFacts, System):
             own["checkers"] = tuple(declared_name(one, f"checker-{at}") for at, one in numbered)
         if "roles" in own:
             own["roles"] = with_named_systems(own["roles"])
-        if "max_value_bytes" in self._own_names():
+        if "max_value_bytes" in own_names(self):
             own.setdefault("max_value_bytes", None)  # which then overrides that of a protocol
         lend = getattr(getattr(self.__wrapped__, "client", None), "complete_abilities", None)
         return lend(own, self.facts) if lend else own

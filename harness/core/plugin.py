@@ -169,6 +169,13 @@ def unwrapped(plugin: object) -> Any:  # noqa: ANN401
     return plugin if inner is None else unwrapped(inner)
 
 
+def own_names(adapted: object) -> set[str]:
+    """Return the names that a user's object and classes define, without built-in parents."""
+    plugin = vars(adapted).get("__wrapped__", adapted)
+    classes = [cls for cls in type(plugin).__mro__ if not is_harness_module(cls.__module__)]
+    return {name for owner in (plugin, *classes) for name in getattr(owner, "__dict__", ())}
+
+
 @dataclass(frozen=True, slots=True)
 class _Derived:
     compute: Callable[[Any], object]

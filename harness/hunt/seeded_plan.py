@@ -12,7 +12,7 @@ from typing import Any
 
 from splitbrain import catalog
 from splitbrain.core.fault import DrawContext
-from splitbrain.core.plugin import implemented, is_harness_module, unwrapped
+from splitbrain.core.plugin import implemented, own_names
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS, FOR_FAILOVER, LIMITS, Plan
 from splitbrain.core.value import Value
@@ -76,10 +76,7 @@ def declared_rate_hz(workload: str) -> float | None:
     if catalog.is_builtin("workload", workload):
         return None
     adapted = catalog.workload(workload)
-    own = unwrapped(adapted)
-    owners = [own, *(cls for cls in type(own).__mro__ if not is_harness_module(cls.__module__))]
-    is_set = any("rate_hz" in getattr(owner, "__dict__", ()) for owner in owners)
-    return adapted.rate_hz if is_set else None
+    return adapted.rate_hz if "rate_hz" in own_names(adapted) else None
 
 
 def with_parameter(plan: Plan, name: str, value: Value) -> Plan:

@@ -53,6 +53,8 @@ DNS = EFFECTS[Effect.BREAKS_DNS].label
 _OF_STORAGE = (DISK, CRASH, POWER_CUT, THREAD_PAUSE, ADMIN, CORRUPTION)
 _DISK_ERRORS = ("full", "error", "full", "error", "read-only")
 """Those that can leave half of a change in the files come first, and twice as often."""
+_ONLY_IF_PROMISED = (Corruption, Fsync)
+"""Faults that `all` lacks, since many correct systems do not claim to survive them."""
 _DRAWS = 12
 """How often a nemesis is asked for a fault that keeps its target."""
 
@@ -276,7 +278,7 @@ def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
     requested = {catalog.nemesis(name).kind: name for name in names if name not in optional}
     nemeses = [
         nemesis
-        for kind, nemesis in experiment.nemeses.items()
+        for kind, nemesis in _with_promised(experiment).items()
         if not why_forbidden(kind, nemesis, cluster)
         and (
             testbed.members
@@ -284,13 +286,6 @@ def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
             or Effect.CHANGES_MEMBERS not in declared_effects(nemesis)
         )
     ]
-    wants_more = "all" in plan.nemeses and Corruption.kind not in requested and not context.roles
-    if wants_more and system.survives_corruption(cluster.topology):
-        nemeses.append(Corruption())
-    may_add_fsync = "all" in plan.nemeses and Fsync.kind not in experiment.nemeses
-    has_disks = any(nemesis.kind == Disk.kind for nemesis in nemeses)
-    if may_add_fsync and has_disks and system.survives_failed_fsync(cluster.topology):
-        nemeses.append(Fsync())
     # Scenarios are set up with the first kind of an effect, which a user's must not displace.
     own = {kind for kind, name in requested.items() if not catalog.is_builtin("nemesis", name)}
     nemeses.sort(key=lambda nemesis: nemesis.kind in own)
@@ -300,6 +295,16 @@ def kinds_of(experiment: Experiment, failover_s: float) -> list[FaultKind]:
         for role, within in _contexts(nemesis, context, cluster.topology.client_nodes).items():
             kinds.append(FaultKind(nemesis, within, role, testbed, name, nemesis.kind not in own))
     return kinds
+
+
+def _with_promised(experiment: Experiment) -> Mapping[str, Nemesis]:
+    """Return the nemeses of a run by kind; for `all`, also those that need a promise."""
+    nemeses = dict(experiment.nemeses)
+    if "all" in experiment.plan.nemeses:
+        for nemesis in _ONLY_IF_PROMISED:
+            if nemesis.is_promised(experiment.system, experiment.cluster.topology):
+                nemeses.setdefault(nemesis.kind, nemesis())
+    return nemeses
 
 
 def _contexts(

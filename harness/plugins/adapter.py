@@ -19,6 +19,7 @@ from splitbrain.core.plugin import (
     implemented,
     is_harness_module,
     members_of,
+    own_names,
 )
 from splitbrain.core.value import Value
 from splitbrain.plugins.calls import guard
@@ -87,7 +88,7 @@ class Adapter:
         """Return a member as the plug-in has it; None if it has none, or only the default."""
         if self._inherits and self._has_default(member.name):
             return None
-        if member.spec.only_own and member.name not in self._own_names():
+        if member.spec.only_own and member.name not in own_names(self):
             return None
         if member.spec.only_inherited and not self._inherits:
             if hasattr(type(self.__wrapped__), member.name):
@@ -101,12 +102,6 @@ class Adapter:
         except Exception as error:
             raise ContractError(f"{self._source}: {member.name}: {located_error(error)}") from error
         return implemented(value)
-
-    def _own_names(self) -> set[str]:
-        """Return the names that the user's object and classes define, without built-in parents."""
-        plugin = self.__wrapped__
-        classes = [cls for cls in type(plugin).__mro__ if not is_harness_module(cls.__module__)]
-        return {name for owner in (plugin, *classes) for name in getattr(owner, "__dict__", ())}
 
     def _has_default(self, name: str) -> bool:
         owners = (self.__wrapped__, *type(self.__wrapped__).__mro__)
@@ -174,7 +169,7 @@ class AdapterWithFacts(Adapter):
 
     def _own_promises(self) -> Iterator[tuple[str, Value]]:
         """Yield the user's promises. Those of a built-in parent are replaced by own `facts`."""
-        own = self._own_names()
+        own = own_names(self)
         for name, member in members_of(self._base).items():
             if member.spec.is_promise and name in own:
                 yield from as_facts(member, getattr(self, name)).items()

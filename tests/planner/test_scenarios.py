@@ -52,13 +52,20 @@ def kinds(*nemeses, system="raft"):
     return kinds_of(experiment_of(plans(*nemeses, system=system)[0]), TIMES.failover_s)
 
 
-def test_hunts_fail_fsync_only_if_it_is_named_or_promised(monkeypatch):
+@pytest.mark.parametrize(
+    ("name", "promise"), [("fsync", "survives_failed_fsync"), ("corruption", "survives_corruption")]
+)
+def test_hunts_use_some_faults_only_if_named_or_promised(monkeypatch, name, promise):
     def count_of(*nemeses):
-        return [kind.name for kind in kinds(*nemeses)].count("fsync")
+        return [kind.name for kind in kinds(*nemeses)].count(name)
 
-    assert (count_of("all"), count_of("fsync")) == (0, 1)
-    monkeypatch.setattr(splitbrain.System, "survives_failed_fsync", lambda self, topology: True)
-    assert (count_of("all"), count_of("all", "fsync"), count_of("disk")) == (1, 1, 0)
+    assert (count_of("all"), count_of(name)) == (0, 1)
+    monkeypatch.setattr(splitbrain.System, promise, lambda self, topology: True)
+    assert (count_of("all"), count_of("all", name), count_of("disk")) == (1, 1, 0)
+
+    experiment = experiment_of(plans("all")[0])
+    monkeypatch.setattr(experiment.cluster, "forbidden", {name: "its owner forbids it"}.get)
+    assert name not in [kind.name for kind in kinds_of(experiment, TIMES.failover_s)]
 
 
 def written(situation, all_kinds):
