@@ -42,8 +42,10 @@ class WorkloadAdapter(AdapterWithFacts, Workload):
             if name not in own_names(self) or name in used or phase not in own:
                 continue
             if _is_built_in(getattr(self.__wrapped__, phase)):
-                parent = next(filter(_is_built_in, classes)).__name__
-                self._warn(f"{name!r} {effect}, since {parent} has its own {phase!r}: {advice}")
+                parent = next(filter(_is_built_in, classes))
+                if name not in vars(parent):  # a built-in that defines a member also uses it
+                    why = f"{parent.__name__} has its own {phase!r}"
+                    self._warn(f"{name!r} {effect}, since {why}: {advice}")
             elif name == "process" and phase not in used:
                 self._warn(f"{name!r} is not used, since it also has {phase!r}: remove one of them")
 

@@ -1,4 +1,7 @@
-"""Identifiers that all clients request; none may be returned twice."""
+"""Identifiers that all clients request; none may be returned twice.
+
+This workload uses only the public interface, so you can copy it as the start of your own.
+"""
 
 from __future__ import annotations
 
@@ -6,15 +9,13 @@ from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.core.generator import Generator, Invocation
+from splitbrain import Checker, Floor, Keyed, Load, Process, Value, Workload
 from splitbrain.core.operation import IDS
-from splitbrain.core.randomness import Keyed
-from splitbrain.core.value import Value
-from splitbrain.core.verdict import Checker
-from splitbrain.core.workload import Load
-from splitbrain.generators import once, repeat
+from splitbrain.core.options import options_of
+from splitbrain.generators import Generator, Invocation, in_bursts, processes, rate, time_limit
 from splitbrain.workloads.final_reads import final_reads
-from splitbrain.workloads.keyed import KeyedWorkload, at_rate
+
+CLIENT_RATE_HZ = 100.0
 
 
 class UniqueIdsParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -24,24 +25,38 @@ class UniqueIdsParameters(msgspec.Struct, frozen=True, kw_only=True):
     """Whether each identifier must also be greater than all that were returned before."""
 
 
-class UniqueIds(KeyedWorkload[UniqueIdsParameters]):
+class UniqueIds(Workload):
     """Requests one identifier after another at all nodes, also after restarts."""
 
     name = "unique-ids"
     vocabulary = IDS
     parameters = UniqueIdsParameters
+    floor = Floor(during=10, after=1)
+    needs_contention = True
 
-    def operations(self, load: Load, parameters: UniqueIdsParameters, rng: Keyed) -> Generator:
-        return at_rate(repeat(once("generate")), load, rng)
+    async def process(self, client: Process) -> None:
+        await client.call("generate")
+
+    def checkers(self, load: Load) -> Sequence[Checker]:
+        from splitbrain.checkers.data_types import monotonic, unique_ids  # noqa: PLC0415 - slow
+
+        owner = f"the workload {self.name}"
+        if options_of(self.parameters, load.params, owner=owner, word="parameter").timestamps:
+            return [unique_ids.UniqueIds(), monotonic.Monotonic()]
+        return [unique_ids.UniqueIds()]
+
+    def main(self, load: Load) -> Generator:
+        """Run `process` at a rate that grows with the clients. Most workloads need no `main`."""
+        calls = processes(self.process, load)
+        hz = load.rate_hz or CLIENT_RATE_HZ * load.concurrency
+        rng = Keyed.of(load.seed, self.name).child("rate")
+        if load.contended:
+            return time_limit(in_bursts(calls, hz, rng, nodes=len(load.nodes)), load.time_limit_s)
+        return time_limit(rate(calls, hz, rng), load.time_limit_s)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
+        """Request a few more after healing, since there are no keys to read."""
         return final_reads(load, (Invocation("generate") for _ in load.nodes))
-
-    def judges(self, parameters: UniqueIdsParameters) -> Sequence[Checker]:
-        from splitbrain.checkers.data_types.monotonic import Monotonic  # noqa: PLC0415 - slow import
-        from splitbrain.checkers.data_types.unique_ids import UniqueIds as Judge  # noqa: PLC0415
-
-        return [Judge(), *([Monotonic()] if parameters.timestamps else [])]
 
     def retry_steps(
         self, load: Load, operation: Invocation, number: int

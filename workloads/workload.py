@@ -75,7 +75,7 @@ class Workload(Plugin):
         """Do what one client does. It is called again when it returns, until the time is up."""
         raise NotImplementedError
 
-    @MemberSpec(strict=True)
+    @MemberSpec(strict=True, synonyms=("judges",))
     def checkers(self, load: Load) -> Sequence[Checker]:
         """Return the checkers of the history; those of the system and of every run are added."""
         raise NotImplementedError
@@ -92,7 +92,7 @@ class Workload(Plugin):
         """
         return None
 
-    @MemberSpec(strict=True)
+    @MemberSpec(strict=True, synonyms=("operations",))
     def main(self, load: Load) -> Generator:
         """Return the operations during the faults; by default those of `process`, at the rate."""
         hz, rng = load.rate_hz or self.rate_hz, Keyed.of(load.seed, "rate")

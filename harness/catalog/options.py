@@ -13,7 +13,6 @@ import msgspec
 from splitbrain.catalog.field_docs import described
 from splitbrain.catalog.lookup import system_factory, workload
 from splitbrain.core.errors import UsageError
-from splitbrain.workloads.keyed import KeyedWorkload
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -39,15 +38,15 @@ def system_options(name: str) -> list[Option]:
 
 
 def workload_parameters(name: str) -> list[Option]:
-    """Return the parameters of a workload.
+    """Return the parameters of a workload: the fields of the struct in its `parameters`.
 
     Raises: UsageError if the name is unknown, or the workload does not declare its parameters.
     """
-    found = workload(name)
-    if not isinstance(found, KeyedWorkload):
+    declared = getattr(workload(name), "parameters", None)
+    if not (isinstance(declared, type) and issubclass(declared, msgspec.Struct)):
         message = f"the workload {name!r} does not declare its parameters"
         raise UsageError(message, advice="look for `params` in its source")
-    return _options(found.parameters)
+    return _options(declared)
 
 
 def _options(factory: Callable[..., object]) -> list[Option]:

@@ -7,11 +7,12 @@ defaults apply to options that are not given. Rules across several fields are ch
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from collections.abc import Mapping, Sequence
 from functools import cache
 from types import UnionType
-from typing import TypeVar, Union, get_args, get_origin
+from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
 
 import msgspec
 from msgspec import inspect
@@ -72,6 +73,17 @@ def options_of(
         return kind(**values)
     except ValueError as error:
         raise UsageError(f"{owner}: {error}") from error
+
+
+def check_options(system: Any, *, owner: str) -> None:  # noqa: ANN401 - any dataclass
+    """Check the fields of a dataclass against their types. owner: its name in error messages.
+
+    Raises: UsageError for an invalid value.
+    """
+    types = get_type_hints(type(system), include_extras=True)
+    given = {it.name: getattr(system, it.name) for it in dataclasses.fields(system) if it.init}
+    kind = msgspec.defstruct("Options", [(name, types[name]) for name in given])
+    options_of(kind, given, owner=owner)
 
 
 def _converted(value: object, kind: object, *, is_lax: bool) -> object:

@@ -308,7 +308,7 @@ class System(Plugin):
         """Return the daemons of a node. Not needed for containers, or roles with a `system`."""
         return ()
 
-    @MemberSpec(strict=True, may_raise=True)
+    @MemberSpec(strict=True, may_raise=True, synonyms=("client_options",))
     def client(self, vocabulary: Vocabulary, topology: Topology) -> ClientFactory:
         """Return a function without arguments that creates a client. Default: `client_class`.
 
@@ -352,6 +352,7 @@ class System(Plugin):
         """Return whether a rolling upgrade between these versions is supported."""
         return True
 
+    @MemberSpec(synonyms=("weaker_levels",))
     def guarantee(self, workload: str, topology: Topology) -> Guarantee | None:
         """Return the level that it promises to a workload with its current settings and nodes."""
         return None

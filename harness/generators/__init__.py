@@ -13,6 +13,7 @@ from splitbrain.generators.choice import mix, soonest
 from splitbrain.generators.functions import accepted, changed, from_function
 from splitbrain.generators.keys import independent_keys
 from splitbrain.generators.limits import limit, time_limit, until_ok
+from splitbrain.generators.processes import processes
 from splitbrain.generators.sequence import once, phases, repeat, sequence
 from splitbrain.generators.simulate import (
     Ending,
@@ -51,6 +52,7 @@ __all__ = [
     "once",
     "perfect",
     "phases",
+    "processes",
     "quick",
     "rate",
     "repeat",

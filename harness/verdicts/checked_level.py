@@ -13,13 +13,14 @@ from splitbrain.catalog.contracts import plugin_code
 from splitbrain.core.errors import ContractError, PluginError, UsageError
 from splitbrain.core.guarantee import ANY_VERSION, CheckedLevel, Guarantee, Source
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin import is_harness_module, unwrapped
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
 from splitbrain.verdicts.implied_levels import IMPLIED, SOURCES
 from splitbrain.verdicts.options import Recipe
 from splitbrain.workloads.derived import Derived
-from splitbrain.workloads.keyed import WITH_LINEARIZABLE_WRITES, KeyedWorkload
+from splitbrain.workloads.keyed import WITH_LINEARIZABLE_WRITES
 from splitbrain.workloads.workload import Workload
 
 _PARAMETERS: Mapping[str, str] = {
@@ -120,7 +121,8 @@ def _is_built_in(workload: Workload) -> bool:
     """Return whether a workload is one of ours or a subclass, and not just named like one."""
     while isinstance(workload, Derived):
         workload = workload.original
-    return isinstance(workload, KeyedWorkload)
+    classes = {*type(unwrapped(workload)).__mro__} - {*Workload.__mro__}
+    return any(is_harness_module(cls.__module__) for cls in classes)
 
 
 def _level(workload: Workload, load: Load) -> str | None:

@@ -140,7 +140,9 @@ def test_the_usual_timeout_proves_nothing() -> None:
 
 @pytest.mark.parametrize("name", sorted({one.system for one in catalog.findings()}))
 def test_clients_of_databases_keep_to_timeouts(name: str) -> None:
-    assert {client.cannot_cancel() for client in catalog.system(name, {}, seed=0).clients} == {None}
+    system = catalog.system(name, {}, seed=0)
+    clients = [system.client_class] if system.client_class else system.clients
+    assert {client.cannot_cancel() for client in clients} == {None}
 
 
 WITHOUT_LIMIT = """

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Sequence
 from threading import Thread
 from typing import TypeVar, cast
 
@@ -20,9 +19,7 @@ from hazelcast.proxy.map import Map
 from hazelcast.proxy.multi_map import MultiMap
 from hazelcast.proxy.queue import Queue
 
-from splitbrain.core.client import Ok, Reply
-from splitbrain.core.value import Value
-from splitbrain.system_under_test.client.database_client import DatabaseClient, SessionLocks
+from splitbrain import ConnectedClient, Fail, Info, Ok, Reply, Value
 from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.client.names import name_of
 
@@ -32,11 +29,14 @@ PORT = 5701
 logging.getLogger("hazelcast").addHandler(logging.NullHandler())  # operations receive its errors
 
 
-class MemberClient(DatabaseClient[HazelcastClient]):
+class MemberClient(ConnectedClient[HazelcastClient]):
     """A connection to one member, which forwards requests to those that have the data.
 
     The library has no time limit for answers: the harness gives up operations that take too long.
     """
+
+    has_changed = False
+    """Whether the current operation has sent a request that may change data."""
 
     def connect(self, timeout_s: float) -> HazelcastClient:
         return HazelcastClient(
@@ -54,8 +54,13 @@ class MemberClient(DatabaseClient[HazelcastClient]):
 
     def limit(self, connection: HazelcastClient, timeout_s: float) -> None:
         """Start an operation. Raises: ConnectionError if the connection is lost."""
+        self.has_changed = False
         if not connection.lifecycle_service.is_running():
             raise ConnectionError("the connection is lost")
+
+    def only_reads(self, f: str, argument: Value) -> bool:
+        """An operation that fails before its first change certainly did not happen."""
+        return not self.has_changed
 
     def change(self, request: Future[T]) -> T:
         """Wait for the answer to a request that may change data, even if no answer arrives."""
@@ -111,8 +116,13 @@ class Queues(MemberClient):
         return hazelcast.get_queue(f"queue-{name_of(key)}")
 
 
-class Locks(MemberClient, SessionLocks[HazelcastClient]):
+class Locks(MemberClient):
     """Locks, each that of a key of a map."""
+
+    def invoke(self, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:
+        """A release that fails still takes effect later, when the holder's connection ends."""
+        reply = super().invoke(f, key, argument, timeout_s)
+        return Info(reply.error) if f == "release" and isinstance(reply, Fail) else reply
 
     def acquire(self, hazelcast: HazelcastClient, key: Value, _: Value) -> Reply:
         return Ok(applied=self.change(_map(hazelcast, "lock").try_lock(json_text(key))))
@@ -159,6 +169,14 @@ class CpLocks(Locks):
         return self._unlock(hazelcast.cp_subsystem.get_lock(f"lock-{name_of(key)}").unlock())
 
 
+class Client(Registers, Queues, Locks):
+    """All data types whose operations have different names."""
+
+
+class CpClient(CpRegisters, CpLocks):
+    """The data types of the CP subsystem."""
+
+
 def _map(hazelcast: HazelcastClient, name: str) -> Map[str, str]:
     return hazelcast.get_map(name)
 
@@ -171,7 +189,3 @@ def _text(value: Value) -> str | None:
 def _value(text: str | None) -> Value:
     value: Value = None if text is None else json.loads(text)
     return value
-
-
-DATA_TYPES: Sequence[type[MemberClient]] = (Registers, Sets, Queues, Locks)
-CP_DATA_TYPES: Sequence[type[MemberClient]] = (CpRegisters, CpLocks)

@@ -1,29 +1,41 @@
-"""Hazelcast as a system under test: one cluster of all nodes, which keeps everything in memory."""
+"""Hazelcast as a system under test: one cluster of all nodes, which keeps everything in memory.
+
+This system and its clients use only the public interface, so you can copy them to start your own.
+"""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 from urllib.request import ProxyHandler, build_opener
 
-from splitbrain.core.errors import UsageError
-from splitbrain.core.host import Host, Topology
-from splitbrain.core.system import DaemonSpec, LogLines
-from splitbrain.core.value import Value
+from splitbrain import (
+    ClientFactory,
+    DaemonSpec,
+    Host,
+    LogLines,
+    System,
+    Topology,
+    UsageError,
+    Value,
+    Vocabulary,
+    ask_every_node,
+)
+from splitbrain.core.options import check_options
 from splitbrain.releases.maven import MavenProject
-from splitbrain.system_under_test.client.every_node import ask_every_node, silent
+from splitbrain.system_under_test.client.every_node import silent
 from splitbrain.system_under_test.client.home import server_jar
-from splitbrain.system_under_test.databases.hazelcast.client import CP_DATA_TYPES, DATA_TYPES, PORT
-from splitbrain.system_under_test.databases.shared.database import Database
+from splitbrain.system_under_test.databases.hazelcast.client import PORT, Client, CpClient, Sets
 
+CP_FUNCTIONS = frozenset({"read", "write", "cas", "acquire", "release"})
 ANSWER_LIMIT_S = 2.0
 
 
 @dataclass(kw_only=True, eq=False)
-class Hazelcast(Database):
+class Hazelcast(System):
     """A cluster of equal members, each with a part of the data and backups of another part."""
 
     cp: bool = False
@@ -36,22 +48,48 @@ class Hazelcast(Database):
     max_value_bytes = 100_000
     """Only the heap limits an entry, and all entries are in `heap_mb`."""
     documentation = "https://docs.hazelcast.com/hazelcast/5.4/cp-subsystem/cp-subsystem"
-    clients = DATA_TYPES
+    client_class = cast("ClientFactory", Client)  # `cp` selects another one
+    functions = CP_FUNCTIONS | {"add", "enqueue", "dequeue"}
     needed_memory_mb = 125
     usual_nodes = 3
+    home = None
     packages_with_home = ("default-jre-headless",)
     releases = MavenProject("com.hazelcast", "hazelcast", "hazelcast.xml")
     default_release = "5.4.0"
     recovery_bound_s = 60.0
     tolerates_after_faults = False  # a CP member that was killed never votes again
+    settle_limit_s = 120.0
     failover_s = 8.0
     consistency_levels = {"queue": "fifo-queue"}
     log_lines = LogLines(ordinary=("Integrity Checker is disabled",))
 
     def __post_init__(self) -> None:
-        super().__post_init__()
+        check_options(self, owner=self.name)
         if self.cp:
-            self.clients = CP_DATA_TYPES
+            self.client_class, self.functions = CpClient, CP_FUNCTIONS
+
+    @property
+    def data(self) -> str:
+        """The data directory on a host."""
+        return f"/var/lib/splitbrain/{self.name}"
+
+    @property
+    def config(self) -> str:
+        """The directory for configuration files on a host."""
+        return f"/etc/splitbrain/{self.name}"
+
+    def write_config(self, host: Host, name: str, lines: Iterable[str]) -> None:
+        """Write a configuration file on a host."""
+        host.put("".join(f"{line}\n" for line in lines).encode(), f"{self.config}/{name}")
+
+    def client(self, vocabulary: Vocabulary, topology: Topology) -> ClientFactory:
+        """Use `client_class`, except for sets: their `read` is not that of a register."""
+        if all(hasattr(self.client_class, f) for f in vocabulary.functions):
+            return super().client(vocabulary, topology)
+        if all(hasattr(Sets, f) for f in vocabulary.functions) and not self.cp:
+            return Sets
+        operations = ", ".join(sorted(vocabulary.functions))
+        raise UsageError(f"{self.name} has no data type with the operations {operations}")
 
     def install(self, host: Host, topology: Topology) -> None:
         if self.cp and len(topology.nodes) < 3:
@@ -111,7 +149,15 @@ class Hazelcast(Database):
             str(self._jar()),
             "com.hazelcast.core.server.HazelcastMemberStarter",
         )
-        return [self.daemon(topology, *argv, port=PORT, ready_line="is STARTED", ready_s=120.0)]
+        member = DaemonSpec(
+            name=self.name,
+            argv=argv,
+            data_dirs=(self.data,),
+            ready_port=PORT,
+            ready_line="is STARTED",
+            ready_timeout_s=120.0 * topology.pace,
+        )
+        return [member]
 
     def _jar(self) -> Path:
         stem = "lib/hazelcast"

@@ -1,21 +1,19 @@
-"""The base of all databases as systems under test."""
+"""The shared base of databases as systems under test."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import Field, fields
+from dataclasses import Field
 from functools import partial
 from importlib import resources
-from typing import TYPE_CHECKING, Any, ClassVar, get_type_hints
-
-import msgspec
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from splitbrain.core.client import ClientFactory
 from splitbrain.core.former_names import former_names
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
-from splitbrain.core.options import options_of
+from splitbrain.core.options import check_options
 from splitbrain.core.system import DaemonSpec, LogLines, System
 from splitbrain.system_under_test.client.connected_client import (
     ConnectedClient,
@@ -49,10 +47,7 @@ class Database(System):
     log_lines: LogLines = LogLines()
 
     def __post_init__(self) -> None:
-        types = get_type_hints(type(self), include_extras=True)
-        given = {item.name: getattr(self, item.name) for item in fields(self) if item.init}
-        options = msgspec.defstruct("Options", [(name, types[name]) for name in given])
-        options_of(options, given, owner=self.name)
+        check_options(self, owner=self.name)
 
     @property
     def functions(self) -> frozenset[str]:  # type: ignore[override]

@@ -12,6 +12,7 @@ from one_node import one_node
 
 from splitbrain import Ok, catalog
 from splitbrain.core import operation
+from splitbrain.core.client import with_addresses
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import ADD, READ, REMOVE, Vocabulary
 from splitbrain.core.plugin import implemented
@@ -29,7 +30,7 @@ class Session:
     """Invokes operations and returns their results; None for one that was not applied."""
 
     def __init__(self, system, vocabulary, topology):
-        self.client = system.client(vocabulary, topology)()
+        self.client = with_addresses(system.client(vocabulary, topology), topology)()
         self.client.open("n1", 7)
 
     def __call__(self, f, key=None, argument=None):

@@ -127,7 +127,7 @@ DATABASES: Mapping[str, tuple[ConnectedClient, Callable[[str], Exception]]] = {
         cassandra.Registers({}, lightweight_transactions=True),
         cassandra_error,
     ),
-    "hazelcast": (hazelcast.Registers({}), hazelcast_error),
+    "hazelcast": (hazelcast.Client(), hazelcast_error),
     "zookeeper": (ZooKeeperClient({}, sync=True, seen={}), zookeeper_error),
 }
 

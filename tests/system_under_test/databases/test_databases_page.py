@@ -9,7 +9,6 @@ from page_generators import databases
 from site_builder.listings import with_listings
 
 from splitbrain import catalog
-from splitbrain.system_under_test.databases.shared.database import Database
 
 DATABASES = (
     "etcd",
@@ -48,4 +47,4 @@ def test_every_database_has_a_generated_page_that_the_index_links(repository: Pa
 
 def _is_database(name: str) -> bool:
     system = catalog.system(name, {}, seed=0)
-    return isinstance(system, Database) and not name.endswith("-protocol")
+    return ".databases." in type(system).__module__

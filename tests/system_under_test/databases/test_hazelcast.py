@@ -8,11 +8,14 @@ from collections.abc import Mapping
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from splitbrain import Fail, Info
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
+from splitbrain.system_under_test.databases.hazelcast.client import Client
 from splitbrain.system_under_test.databases.hazelcast.system import Hazelcast
 
 ONE = Topology(addresses={"n1": "10.0.0.1"})
@@ -53,6 +56,16 @@ def test_the_cp_subsystem_has_all_members_and_needs_three() -> None:
     assert configured(system, THREE)["cp-subsystem"]["cp-member-count"] == 3
     with pytest.raises(UsageError, match="cp=true needs three nodes"):
         system.install(Files(), ONE)
+
+
+def test_only_an_operation_that_may_take_effect_is_unknown() -> None:
+    client, connection = Client(), Mock()
+    client.connect = Mock(return_value=connection)
+    connection.get_map().set().result.side_effect = TimeoutError
+    assert isinstance(client.invoke("write", 1, 2, 1.0), Info)
+    connection.lifecycle_service.is_running.return_value = False
+    assert isinstance(client.invoke("write", 1, 2, 1.0), Fail)
+    assert isinstance(client.invoke("release", 1, None, 1.0), Info)
 
 
 def test_the_cp_subsystem_has_neither_sets_nor_queues() -> None:
