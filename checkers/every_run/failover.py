@@ -31,6 +31,7 @@ from splitbrain.service.kinds import ATTEMPTS, UNLIKELY
 from splitbrain.service.model import NS, Outage, QuietPeriod, Service
 
 NO_FAILOVER = "no-failover"
+_OTHER_MEMBERS = "the members had been changed, so these nodes may not have been a quorum"
 _DECLARE = (
     'if the system is replicated to survive that, declare `tolerates = "minority"` to have it '
     "checked; if not, `tolerates = 0`"
@@ -119,7 +120,7 @@ class _Judge:
         """Return why an outage is no proof against the system."""
         service = self._service
         if not absence.is_promised:
-            return _DECLARE
+            return _OTHER_MEMBERS if absence.have_members_changed else _DECLARE
         if not outage.outlasts_bound:
             return f"the fault was too short to test the recovery bound of {service.bound_s:g} s"
         from_ns = max(outage.from_ns, absence.counts_from_ns(service.bound_ns))

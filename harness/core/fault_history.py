@@ -76,6 +76,15 @@ class FaultLife:
         return frozenset(node for effect in effects for node in found.get(effect, ()))
 
     @property
+    def changed_members(self) -> frozenset[str]:
+        """The nodes that it may have removed or added. A transfer of leadership does neither."""
+        match self.resolved:
+            case {"detail": {"wish": "transfer"}}:
+                return frozenset()
+            case _:
+                return self.hit(Effect.CHANGES_MEMBERS)
+
+    @property
     def variant(self) -> str:
         """Its shape as a word beside its kind; empty if that adds nothing to its nodes."""
         is_single = self.shape == "majority" and len(self.nodes) == 1

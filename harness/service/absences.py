@@ -5,8 +5,8 @@ healthy. A system promises to fail over only if nothing else is wrong.
 
 The method: the run is cut at each step of a fault. A piece is an `Absence` if all faults in it have
 taken hold, and only hold nodes down or cut links. Even slow links rule it out. Nodes whose disks
-were harmed earlier count as lost too. After a change of members, or a fault with unknown effects,
-nobody knows what a quorum is, so nothing counts any more.
+were harmed earlier count as lost too. After a change of members the quorum may be another one,
+so nothing is promised any more. After a fault with unknown effects nothing counts at all.
 
 The pacer and the checker both ask this module, so a run waits for what it is judged by.
 """
@@ -25,7 +25,6 @@ from splitbrain.service.blocking import cut_directions
 _OPEN = 2**63 - 1
 _HOLDING = frozenset({Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS, Effect.HOLDS_DOWN})
 _HARMING = (Effect.DAMAGES_FILES, Effect.LOSES_ALL_DATA, Effect.DENIES_WRITES)
-_OBSCURING = frozenset({Effect.CHANGES_MEMBERS, Effect.UNKNOWN})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,6 +39,7 @@ class Absence:
     """Those of `away` that run, and reach none of the rest. Their answers do not count."""
     rest: frozenset[str]
     is_promised: bool
+    have_members_changed: bool
     healed_ns: int | None
     """When the last earlier fault that hit one of the rest was healed."""
 
@@ -62,15 +62,19 @@ def absences(lives: Sequence[FaultLife], quorum: Quorum) -> Iterator[Absence]:
     current: list[FaultLife] = []
     harmed: set[str] = set()
     healed_ns: dict[str, int] = {}
+    have_members_changed = False
     for from_ns, until_ns in pairwise([*sorted(at for at in steps if at is not None), _OPEN]):
         while ahead and ahead[-1].begun_ns == from_ns:
             current.append(ahead.pop())
-        if any(_OBSCURING & life.effects.keys() for life in current):
+        if any(Effect.UNKNOWN in life.effects for life in current):
             return
         for life in [life for life in current if life.healed_ns == from_ns]:
             current.remove(life)
             harmed |= life.hit(*_HARMING)
-            healed_ns |= dict.fromkeys(life.hit(*Effect), from_ns)
+            have_members_changed |= bool(life.changed_members)
+            # An operator's request names one node, but the leader and all voters take part.
+            hit = quorum.nodes if Effect.CHANGES_MEMBERS in life.effects else life.hit(*Effect)
+            healed_ns |= dict.fromkeys(hit, from_ns)
         if not current or not all(_takes_out(life, from_ns) for life in current):
             continue
         for connected, isolated in _sides(current, quorum):
@@ -84,7 +88,8 @@ def absences(lives: Sequence[FaultLife], quorum: Quorum) -> Iterator[Absence]:
                     away=away,
                     isolated=isolated,
                     rest=rest,
-                    is_promised=quorum.promises(away | harmed),
+                    is_promised=quorum.promises(away | harmed) and not have_members_changed,
+                    have_members_changed=have_members_changed,
                     healed_ns=max((healed_ns[it] for it in rest & {*healed_ns}), default=None),
                 )
                 break

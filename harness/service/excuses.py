@@ -96,7 +96,8 @@ class Excuses:
         if "leave" in service.kinds and service.meanings["leave"].may_be_refused:
             return ()  # the workload itself removes members
         excused = self._nodes_with(Rule.ENDED_DAEMON, Rule.DOWN_DAEMON)
-        excused |= nodes_hit(service.faults, Effect.CHANGES_MEMBERS, *_DAMAGE)
+        excused |= nodes_hit(service.faults, *_DAMAGE)
+        excused |= {node for life in service.faults for node in life.changed_members}
         return [node for node in service.nodes if node not in excused]
 
     # Kinds and nodes.

@@ -28,6 +28,11 @@ def cut(links, from_s=BEGIN, until_s=END):
     return fault("partition", from_s, until_s, resolved=resolved)
 
 
+def transfer(from_s, until_s):
+    resolved = {"nodes": ["n1"], "detail": {"wish": "transfer"}}
+    return fault("membership", from_s, until_s, resolved=resolved)
+
+
 def around(node):
     return [link for link in permutations(NODES, 2) if node in link]
 
@@ -80,7 +85,9 @@ def test_a_failover_is_timed_by_its_first_write():
         ({"tolerates": None}, "declare `tolerates"),
         ({"tolerates": 0}, None),
         ({"faults": [KILL, fault("packets", 1, END, ["n2"])]}, None),
-        ({"faults": [KILL, fault("membership", 1, 2)]}, None),
+        ({"faults": [KILL, fault("membership", 1, 2)]}, "the members had been changed"),
+        ({"faults": [KILL, fault("membership", 1, END)]}, None),
+        ({"faults": [KILL, transfer(17, 19)]}, "still have been recovering"),
         ({"faults": [KILL, fault("wipe", 1, 2, ["n2"])]}, None),
         ({"faults": [fault("restart", BEGIN, END)]}, None),
         ({"faults": [KILL, cut([("n2", "clients")])]}, None),
@@ -100,7 +107,9 @@ def test_what_is_no_accusation(case, warning):
     assert [warning in text for text in own] == ([True] if warning else [])
 
 
-@pytest.mark.parametrize("earlier", [fault("kill", 1, 2, ["n2"]), fault("wipe", 17, 19)])
+@pytest.mark.parametrize(
+    "earlier", [fault("kill", 1, 2, ["n2"]), fault("wipe", 17, 19), transfer(1, 2)]
+)
 def test_faults_long_ago_or_of_the_same_node_are_no_excuse(earlier):
     assert judged([earlier, KILL]).anomalies
 

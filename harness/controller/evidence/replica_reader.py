@@ -130,7 +130,7 @@ class ReplicaReader:
                 return self.system.members(self.topology)
             except Exception:  # noqa: BLE001 - as for `read_replica`
                 return ()
-        changed = {node for life in self.faults for node in life.hit(Effect.CHANGES_MEMBERS)}
+        changed = {node for life in self.faults for node in life.changed_members}
         return [node for node in self.topology.nodes if node not in changed]
 
     def _mark_stuck(
