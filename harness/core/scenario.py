@@ -117,6 +117,7 @@ class CompareReplicas(msgspec.Struct, frozen=True, tag="compare-replicas"):
 
     `diverged-replicas` or `stuck-replica` ends the load. Nothing is compared without
     `read_replica`, under a fault that lasts "throughout", or if the clients take locks.
+    As the last step, it is also taken if the scenario ends early.
     """
 
 

@@ -11,6 +11,7 @@ from splitbrain.analysis.controller_pause import NS, overload_note
 from splitbrain.core.replica import COMPARED_IN_LOAD
 from splitbrain.core.scenario import (
     AwaitFault,
+    AwaitQuorum,
     CheckService,
     CompareReplicas,
     Inject,
@@ -127,6 +128,14 @@ def test_the_time_for_which_clients_were_held_is_no_outage():
     options = {"settle_limit_s": 3 * BOUND_S, "stale_connections": 60}
     run = simulate(plan_with(REPLICAS, "stuck", 2 * BOUND_S, **options))
     assert run.valid, run.verdicts
+
+
+def test_replicas_are_also_compared_if_the_scenario_ends_early():
+    plan = plan_with(REPLICAS, "stuck-if-idle", **DRIFTS)
+    first = Scenario("first", (*crash("first"), AwaitQuorum(), REPLICAS))  # none is declared
+    run = simulate(replace(plan, scenarios=(first, plan.scenarios[1])))
+    assert not Played.of(run.evidence.facts).took_hold[0]
+    assert names(run) == {"stuck-replica"}
 
 
 def test_replicas_are_not_compared_under_a_lasting_fault():

@@ -111,14 +111,19 @@ class ScenarioPlayer:
         for index, step in enumerate(scenario.steps):
             if isinstance(step, AwaitFailover):
                 if not (yield from self._await_failover(step)) and needs_failover:
-                    return False
+                    break
                 needs_failover = False
             elif isinstance(step, CheckService | CompareReplicas):
                 if not (yield from self._check(step, scenario)):
                     return not any(isinstance(it, Inject) for it in scenario.steps[index:])
             elif not (yield from self._take(step)):
-                return False
-        return True
+                break
+        else:
+            return True
+        # A stuck replica may be the very reason why the scenario could not go on.
+        if isinstance(scenario.steps[-1], CompareReplicas) and not self.pacer.has_outage:
+            yield from self._check(scenario.steps[-1], scenario)
+        return False
 
     def _check(self, step: Step, scenario: Scenario) -> Waiting[bool]:
         """Heal the faults of a scenario, and check the system; return whether it can take more."""
