@@ -47,13 +47,10 @@ HISTORY = """\
 
 def test_every_folder_with_modules_is_a_package_that_is_shipped(repository: Path) -> None:
     project = tomllib.loads((repository / "pyproject.toml").read_text())
-    listed = set(project["tool"]["setuptools"]["packages"])
-    found = set()
-    for folder, package in SOURCES.items():
-        for init in (repository / folder).rglob("__init__.py"):
-            parts = init.parent.relative_to(repository / folder).parts
-            found.add(".".join([package, *parts]))
-    assert found == listed - set(DATA.values())
+    shipped = set(project["tool"]["setuptools"]["package-dir"].values())
+    packages = [*repository.glob("*/__init__.py"), *repository.glob("tools/*/__init__.py")]
+    found = {init.parent.relative_to(repository).as_posix() for init in packages}
+    assert found == shipped - set(DATA) == set(SOURCES)
 
 
 def test_constraints_contain_only_versions(repository: Path) -> None:
