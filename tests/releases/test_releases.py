@@ -25,7 +25,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.cli.main import run_command
-from splitbrain.deprecated.names import MODULES, NAMES
+from splitbrain.deprecated.names import MODULES, MOVED, NAMES
 from splitbrain.version import __version__
 
 HERE = Path(__file__).parent
@@ -152,6 +152,8 @@ for module, names in {[(module, [*names]) for module, names in NAMES.items()]!r}
         getattr(importlib.import_module(module), name)
 for module in {[*MODULES]!r}:
     assert importlib.import_module(module).__all__
+for module in {[*MOVED]!r}:
+    importlib.import_module(module)
 """
     subprocess.run([sys.executable, "-c", code], check=True, env={**os.environ, "COLUMNS": "80"})
 
