@@ -44,7 +44,7 @@ REGROUPED: Mapping[tuple[str, str], str] = {
     "upgrade_releases",
     ("runs", "runs.hosts"): "attached_service held kept_hosts lingering node_data",
     ("runs", "runs.emulator"): "emulated guest machine_export time_travel",
-    ("report", "report.terminal"): "anomaly_card checker_table console coverage ending "
+    ("report", "report.terminal"): "anomaly_card checker_table console coverage "
     "fault_table headline indented legal_order listing live live_view many_runs shrunk story "
     "time_scale timeline",
     ("report", "report.exports"): "as_json ci_files hunt_ci_files plot trace_file",
