@@ -124,7 +124,7 @@ class Inventory(LastingCluster[InventoryRunning]):
         self._set_addresses({node: entry.peer_address for node, entry in self._entries.items()})
 
     @property
-    def hosts(self) -> Hosts | None:
+    def hosts(self) -> Hosts | None:  # type: ignore[override]
         return self if any(entry.reboot for entry in self._entries.values()) else None
 
     @property
