@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import replace
 from types import MappingProxyType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from splitbrain.core import facets
 from splitbrain.core.cluster_kind import ClusterKind
@@ -71,7 +71,7 @@ class Cluster:
     """If hosts have this machine's files, the directories that they have only through `mount`."""
     interrupt: Callable[[], None] | None = None
     """A method that makes pending waits for hosts fail soon; another thread calls it."""
-    observe: Callable[[str, Mapping[str, Value]], Value] | None = None
+    observe: Callable[[str, Mapping[str, Any]], Any] | None = None
     """If nodes can observe traffic and files, a method that sends a request to one's observer."""
     watch_replies: Callable[[ExitStack], Callable[[], Mapping[str, bool]]] | None = None
     """If packets to clients can be seen, a method that watches them until the stack is closed. The

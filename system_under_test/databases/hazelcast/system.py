@@ -48,7 +48,7 @@ class Hazelcast(System):
     max_value_bytes = 100_000
     """Only the heap limits an entry, and all entries are in `heap_mb`."""
     documentation = "https://docs.hazelcast.com/hazelcast/5.4/cp-subsystem/cp-subsystem"
-    client_class = cast("ClientFactory", Client)  # `cp` selects another one
+    client_class = cast("ClientFactory | None", Client)  # `cp` selects another one
     functions = CP_FUNCTIONS | {"add", "enqueue", "dequeue"}
     needed_memory_mb = 125
     usual_nodes = 3
