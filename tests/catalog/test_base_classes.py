@@ -181,6 +181,26 @@ def test_an_impossible_promise_is_refused(name, value):
         loaded(System, **{name: value})
 
 
+@pytest.mark.parametrize("value", ["libaio1", b"", ["libaio1", 1], 1])
+def test_only_a_collection_of_strings_passes_for_a_list_of_strings(value):
+    tested = loaded(System, packages_with_home=value)
+    assert tested.packages_with_home == ()
+    (warning,) = warnings_of(tested)
+    assert "'packages_with_home' is ignored: it is not a list of strings" in warning
+
+
+@pytest.mark.parametrize(
+    ("needed", "is_used"),
+    [({"unsettled": lambda *_: None}, True), ({"unsettled": lambda _: None}, False), ({}, False)],
+    ids=["usable", "wrong signature", "missing"],
+)
+def test_a_method_is_used_only_if_the_one_that_it_needs_is_usable(needed, is_used):
+    tested = loaded(System, survives_wipe=lambda *_: True, **needed)
+    assert (implemented(tested.survives_wipe) is not None) == is_used
+    is_warned = "'survives_wipe' is not used without 'unsettled'" in "".join(warnings_of(tested))
+    assert is_warned != is_used
+
+
 def test_former_protocols_can_be_inherited_in_any_order_and_asked_for():
     class Leads(system.Primaries):
         def primaries(self, topology):

@@ -21,6 +21,13 @@ SOURCES = (
     "harness/cluster/agent/files/creations.py",
     "harness/cluster/agent/files/ownership.py",
     "harness/cluster/agent/files/shared_folders.py",
+    # What stands between users' code and the harness.
+    "harness/generators/processes.py",
+    "harness/plugins/adapter.py",
+    "harness/plugins/type_checks.py",
+    "harness/values/translation.py",
+    # What orders the events of a report.
+    "harness/report/explanation/event.py",
 )
 
 TESTS = (
@@ -52,6 +59,11 @@ TESTS = (
     "tests/controller/test_waiting_for_recovery.py",
     "tests/recovery/test_*.py",
     "tests/workloads/test_contention.py",
+    "tests/catalog/test_base_classes.py",
+    "tests/catalog/test_broken_plugins.py",
+    "tests/generators/test_coroutines.py",
+    "tests/values/test_*.py",
+    "tests/report/test_event_order.py",
 )
 """Only their quick tests count. A test notices a mutant only if it runs the code in its own
 process, so tests that start commands or hosts do not belong here."""

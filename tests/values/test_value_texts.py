@@ -140,6 +140,13 @@ def test_a_remembered_element_is_foreign_in_another_set_each_time():
         assert "foreign" in texts.result("read", 2, read)[1]
 
 
+def test_a_result_with_two_corrupt_values_reports_the_first():
+    cut, foreign = text_of("1", 5, 40)[:-1], text_of("2", 6, 40)
+    texts = Translation(settings(OF_SETS))
+    assert texts.result("read", 1, [cut, foreign])[1].startswith("corrupt value: cut")
+    assert texts.result("read", 1, [foreign, cut])[1].startswith("corrupt value: foreign")
+
+
 def test_only_declared_parts_change():
     shape = {"rows": [["key", None, "value"]]}
     texts = Translation(settings({"put": {"argument": shape, "result": shape}}, initial=0))
