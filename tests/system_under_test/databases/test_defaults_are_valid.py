@@ -2,17 +2,20 @@
 
 The same holds for each isolation level that a database has as an option, and its commands of
 administration work. The matrix is long: choose a part by `-k postgres`, or `-k 'galera and bank'`.
+Consecutive cases of one database share its cluster; see `tests/support/shared_cluster.py`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Literal, get_args, get_type_hints
 
 import pytest
 from one_node import require_packages
+from shared_cluster import SharedCluster
 
 from splitbrain import catalog
 from splitbrain.core.errors import UsageError
@@ -24,6 +27,7 @@ from splitbrain.core.verdict import found_anomalies
 from splitbrain.core.workload import Load
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.runs.hosts.kept_hosts import has_keys
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.preparation.vocabulary import vocabulary_of
@@ -38,6 +42,17 @@ NODES = {"postgres": 2, "patroni": 3}
 """Fewer nodes start sooner, and are enough without faults."""
 
 DEPLOYED = [name for name in catalog.SYSTEMS if not name.endswith("-protocol")]
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[SharedCluster]:
+    with closing(SharedCluster()) as cluster:
+        yield cluster
+
+
+@pytest.fixture(autouse=True)
+def _nothing_left() -> None:
+    """Switch off the check of conftest.py: these hosts outlive a case. `close` checks instead."""
 
 
 def plan_of(system: str, workload: str, **options: Value) -> Plan:
@@ -72,7 +87,9 @@ def supported_workloads(system: str, **options: Value) -> Sequence[str]:
             return False
         return unpromised is None
 
-    return [name for name in catalog.WORKLOADS if is_supported(name)]
+    # A workload without keys needs an empty database, so it comes first, which saves a start.
+    supported = filter(is_supported, catalog.WORKLOADS)
+    return sorted(supported, key=lambda name: has_keys(catalog.workload(name).vocabulary))
 
 
 def distinct_workloads(system: str) -> Sequence[str]:
@@ -90,17 +107,20 @@ def isolation_levels(system: str) -> Sequence[str]:
 
 
 def by_isolation() -> Iterator[tuple[str, str, str]]:
+    """Yield each system, level and workload that `test_defaults_are_valid` does not run."""
     for system in DEPLOYED:
         for level in isolation_levels(system):
+            is_default = level == catalog.system(system, {}, seed=1).isolation
+            tested = distinct_workloads(system) if is_default else ()
             for workload in supported_workloads(system, isolation=level):
-                if workload in TRANSACTIONS:
+                if workload in TRANSACTIONS and workload not in tested:
                     yield system, level, workload
 
 
-def run(plan: Plan, store: Path) -> None:
+def run(shared: SharedCluster, plan: Plan, store: Path) -> None:
     """Execute a plan, and show the verdicts unless the run is valid."""
     require_packages(catalog.system(plan.system, plan.options, seed=plan.seed))
-    result = execute(plan, store=store, monitor=NullMonitor())
+    result = shared.execute(plan, store)
     assert result.failure is None
     found = {
         name: (verdict.status.value, verdict.reasons, verdict.anomalies[:1])
@@ -125,17 +145,19 @@ def is_repaired_later(result: RunResult) -> bool:
     ("system", "workload"),
     [(name, item) for name in DEPLOYED for item in distinct_workloads(name)],
 )
-def test_defaults_are_valid(system: str, workload: str, tmp_path: Path) -> None:
-    run(plan_of(system, workload), tmp_path)
+def test_defaults_are_valid(
+    system: str, workload: str, shared: SharedCluster, tmp_path: Path
+) -> None:
+    run(shared, plan_of(system, workload), tmp_path)
 
 
 @pytest.mark.embedded
 @pytest.mark.slow
 @pytest.mark.parametrize(("system", "level", "workload"), [*by_isolation()])
 def test_every_isolation_level_is_valid(
-    system: str, level: str, workload: str, tmp_path: Path
+    system: str, level: str, workload: str, shared: SharedCluster, tmp_path: Path
 ) -> None:
-    run(plan_of(system, workload, isolation=level), tmp_path)
+    run(shared, plan_of(system, workload, isolation=level), tmp_path)
 
 
 def has_commands(system: str) -> bool:
@@ -145,7 +167,10 @@ def has_commands(system: str) -> bool:
 @pytest.mark.embedded
 @pytest.mark.slow
 @pytest.mark.parametrize("system", [name for name in DEPLOYED if has_commands(name)])
-def test_every_command_of_administration_is_carried_out(system: str, tmp_path: Path) -> None:
+def test_every_command_of_administration_is_carried_out(
+    system: str, shared: SharedCluster, tmp_path: Path
+) -> None:
+    shared.close()  # this run has hosts of its own, so the database's shutdown is tested too
     plan = plan_of(system, catalog.system(system, {}, seed=1).default_workload)
     experiment = prepare(plan).experiment
     require_packages(experiment.system)
