@@ -7,6 +7,14 @@ Each release has a folder, named after its commit: `programs` are the examples o
     stale-read  --bug stale-read --rate 30 --seed 3
     store       --system store --workload quorum-register --nemesis partition --nodes 3
                 --time-limit 5 --rate 50 --seed 1
+
+Since 0.7.0, values have sizes, and a result records the rules that applied. These runs show that,
+each with `--time-limit 5 --rate 50 --seed 1`:
+
+    cut-value   --bug cut-value --nodes 3
+    excused     --nemesis kill --nodes 1
+    warned      --nemesis none --nodes 1 --concurrency 1
+    no-leader   --bug votes-never-enough --nodes 3
 """
 
 from __future__ import annotations
@@ -26,12 +34,28 @@ import pytest
 
 from splitbrain.cli.main import run_command
 from splitbrain.deprecated.names import MODULES, MOVED, NAMES
+from splitbrain.runs.simulate import simulate
+from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 from splitbrain.version import __version__
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.name for path in HERE.iterdir() if (path / "runs").is_dir())
-EXIT_CODES = {"valid": 0, "store": 0, "stale-read": 1}
-RUNS = [(release, run) for release in RELEASES for run in EXIT_CODES]
+EXIT_CODES = {
+    "valid": 0,
+    "store": 0,
+    "stale-read": 1,
+    "cut-value": 1,
+    "excused": 0,
+    "warned": 0,
+    "no-leader": 1,
+}
+RUNS = [(path.parts[-3], path.name) for path in sorted(HERE.glob("*/runs/*"))]
+RULES = {
+    "excused": "nothing-could-serve",
+    "warned": "uncontended-load",
+    "no-leader": "failing-operation",
+}
+"""A rule that applies to each of these runs."""
 
 
 def each_version_of(*patterns: str) -> pytest.MarkDecorator:
@@ -125,6 +149,23 @@ def test_stored_runs_are_replayed_without_an_accusation(
     again = ["run", "--replay", str(stored), "--store", str(stored.parent)]
     assert run_command(again) == EXIT_CODES[run]
     assert "the repeated run differs" not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("release", "run"), [("e392f52f", run) for run in RULES])
+def test_stored_rules_are_shown_and_apply_again(stored: Path, run: str):
+    assert RULES[run] in {record.rule for record in show_path(stored).rules}
+    assert RULES[run] in {record.rule for record in check_path(stored, CheckOptions()).rules}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("release", "run"), [("e392f52f", "cut-value")])
+def test_a_replay_writes_values_of_the_same_sizes(stored: Path):
+    def explanations(result):
+        return [anomaly.explanation for anomaly in result.verdicts["values"].anomalies]
+
+    original = show_path(stored)
+    assert "cut off after" in explanations(original)[0]
+    assert explanations(simulate(original.plan)) == explanations(original)
 
 
 @pytest.mark.thorough
