@@ -28,7 +28,13 @@ from splitbrain.core.options import check_options
 from splitbrain.releases.maven import MavenProject
 from splitbrain.system_under_test.client.every_node import silent
 from splitbrain.system_under_test.client.home import server_jar
-from splitbrain.system_under_test.databases.hazelcast.client import PORT, Client, CpClient, Sets
+from splitbrain.system_under_test.databases.hazelcast.client import (
+    PORT,
+    Client,
+    CpClient,
+    MemberClient,
+    Sets,
+)
 
 CP_FUNCTIONS = frozenset({"read", "write", "cas", "acquire", "release"})
 ANSWER_LIMIT_S = 2.0
@@ -48,7 +54,7 @@ class Hazelcast(System):
     max_value_bytes = 100_000
     """Only the heap limits an entry, and all entries are in `heap_mb`."""
     documentation = "https://docs.hazelcast.com/hazelcast/5.4/cp-subsystem/cp-subsystem"
-    client_class = cast("ClientFactory | None", Client)  # `cp` selects another one
+    client_class = cast("type[MemberClient]", Client)  # `cp` selects another one
     functions = CP_FUNCTIONS | {"add", "enqueue", "dequeue"}
     needed_memory_mb = 125
     usual_nodes = 3
