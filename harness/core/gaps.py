@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from enum import StrEnum
 
-from splitbrain.core.former_names import former_names
 from splitbrain.core.rules import Action, AppliedRule, Rule
 
 GAP_RULES = (
@@ -29,7 +28,8 @@ GAP_RULES = (
     Rule.FAILED_PLUGIN,
 )
 """The rules that release 0.7.0 listed as gaps. New rules are not added here."""
-_KINDS = frozenset(map(str, GAP_RULES))
+GapKind = StrEnum("GapKind", {rule.name: str(rule) for rule in GAP_RULES})  # type: ignore[misc]
+_KINDS = {str(kind): kind for kind in GapKind}
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,9 +52,6 @@ class Gap:
 
 def gaps_among(records: Iterable[AppliedRule]) -> tuple[Gap, ...]:
     """Return the records that are also listed as gaps."""
-    gaps = (Gap(it.rule, it.text, it.node, it.daemon) for it in records if it.rule in _KINDS)
+    listed = (record for record in records if record.rule in _KINDS)
+    gaps = (Gap(_KINDS[it.rule], it.text, it.node, it.daemon) for it in listed)
     return tuple(dict.fromkeys(gaps))
-
-
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

@@ -367,7 +367,6 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "Shape": "splitbrain.core.fault:DrawContext",
         "View": "splitbrain.core.fault:ClusterView",
     },
-    "splitbrain.core.gaps": {"GapKind": "splitbrain.deprecated.gaps:GapKind"},
     "splitbrain.core.generator": {"NEMESIS": _GENERATORS["NEMESIS"]},
     "splitbrain.core.recovery_bound": {
         "DEFAULT_S": "splitbrain.core.system:DEFAULT_RECOVERY_BOUND_S",

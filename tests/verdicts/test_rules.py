@@ -119,6 +119,7 @@ def test_a_checker_can_still_add_gaps(name, is_valid):
     gap = gaps.Gap(gaps.GapKind[name], "gone", "n1")
     verdict = judged(valid().with_gaps([gap])).verdicts["mine"]
     assert verdict.valid == gap.allows_valid == is_valid
+    assert verdict.gaps[0].kind is gap.kind
     assert (verdict.gaps, verdict.rules) == ((gap,), (Rule[name].record("gone", node="n1"),))
 
 
