@@ -404,10 +404,17 @@ def load_builtin(reference: str) -> object:
 
 
 def _signature(factory: Callable[..., object]) -> inspect.Signature | None:
+    if isinstance(factory, type) and _has_no_constructor(factory):
+        return inspect.Signature()  # to find that out, inspect would copy all of sys.modules
     try:
         return inspect.signature(factory)
     except (TypeError, ValueError):
         return None  # a builtin without a signature
+
+
+def _has_no_constructor(kind: type) -> bool:
+    bases = kind.__mro__[:-1]  # all but `object`
+    return not any(name in vars(base) for base in bases for name in ("__init__", "__new__"))
 
 
 def _accepted(
