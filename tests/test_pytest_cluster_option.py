@@ -40,6 +40,7 @@ def test_whose_option_it_is(tmp_path, folder, conftest, arguments, seen):
     for name, text in {**files, "pytest.ini": "[pytest]", "lab/hosts.toml": ""}.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
-    command = (sys.executable, "-m", "pytest", "-qs", *arguments.split())
+    # To rewrite assertions, pytest would compile all of splitbrain and Hypothesis anew.
+    command = (sys.executable, "-m", "pytest", "-qs", "--assert=plain", *arguments.split())
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert f"seen: {seen}\n" in done.stdout, done.stdout + done.stderr

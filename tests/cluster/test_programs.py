@@ -34,8 +34,9 @@ def _interrupts() -> Iterator[None]:
 
 
 @pytest.fixture
-def slow(tmp_path: Path) -> Path:
+def slow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A folder with slow programs that have a child and clean up when interrupted."""
+    monkeypatch.setattr("splitbrain.cluster.programs._GRACE_S", 2.0)  # the child ignores SIGINT
     for name in ("apt-get", "vagrant"):
         (tmp_path / name).write_text(SLOW.format(folder=tmp_path))
         (tmp_path / name).chmod(0o755)

@@ -9,7 +9,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from scipy.stats import betabinom
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import from_journal
@@ -389,6 +388,8 @@ def test_runs_that_tested_too_little_do_not_count(run, why):
 
 @pytest.mark.parametrize("measured", [Tally(4, 4), Tally(1, 1), Tally(4, 8), Tally(1, 8)])
 def test_required_runs_are_the_fewest_that_make_a_miss_unlikely(measured):
+    from scipy.stats import betabinom  # slow to import
+
     runs = required_runs(HUNTED, measured)
     rate = measured.failed + 1, measured.runs - measured.failed + 1
     assert betabinom.pmf(0, runs, *rate) <= MISS_CHANCE < betabinom.pmf(0, runs - 1, *rate)

@@ -69,7 +69,7 @@ def engine(tmp_path):
 
     path = str(tmp_path / "engine.sock")
     with socketserver.ThreadingUnixStreamServer(path, Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         found = Engine(path)
         found.answers, found.requests = answers, requests
         yield found
