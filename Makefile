@@ -6,9 +6,10 @@
 ## make format        formats the sources
 ## make clean         removes the virtual environment, and all that was built
 ##
+## make test-changed  the tests near the files that you changed: at most a minute
 ## make check         format, lint, types, import contracts, and the quick tests without hosts
 ## make test          make check without types, and the quick tests on embedded hosts: 5 minutes
-## make test-all      every test; takes hours, and resumes where it stopped (root)
+## make test-all      every test; takes hours, and resumes where it stopped: MINUTES=60 (root)
 ##
 ## make gate          finds every planted bug, and nothing in correct systems: docs/development/gate.md
 ## make findings      reproduces known findings on real databases: docs/findings.md
@@ -54,11 +55,15 @@ TESTS :=
 PYTEST_ARGS :=
 RESUME :=
 TABLE :=
+MINUTES :=
+PARTS :=
+FILES :=
+HOSTS :=
 ifeq ($(origin TIER),command line)
 $(error there are no tiers any more: choose tests with ONLY=WORD, or a part of `.ci/run --list`)
 endif
 
-.PHONY: test-packages findings-ci blind-ci lint-scripts install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-judging test-commands test-running test-others test-embedded test-thorough test-with-hosts test-without-hosts test-with-wheel test-wheel test-slow databases test-defaults constraints clean
+.PHONY: test-packages findings-ci blind-ci lint-scripts install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-changed test-embedded test-without-hosts test-box-builds pytest test-wheel test-slow databases test-defaults constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
 
@@ -197,35 +202,31 @@ lint-scripts:
 types: install
 	$(BIN)/mypy -p splitbrain
 
-# Four at a time, since most tests of commands wait. QUICK is --quick, --after-quick or nothing.
-# The make of macOS, 3.81, cannot keep their output apart.
-SIDE_BY_SIDE := $(MAKE) --no-print-directory -j4 $(if $(filter output-sync,$(.FEATURES)),--output-sync=target)
+# The make of macOS, 3.81, cannot keep the output of targets apart.
+SIDE_BY_SIDE := $(MAKE) --no-print-directory --keep-going -j3 $(if $(filter output-sync,$(.FEATURES)),--output-sync=target)
+# --quick, --after-quick or nothing.
 QUICK ?=
-
-# Makes all the given targets with --quick, and ends with what was skipped and the totals.
-define quickly
-@totals=$$(mktemp); \
-$(SIDE_BY_SIDE) --keep-going $(1) QUICK="--quick --totals=$$totals"; status=$$?; \
-sed -n 's/^reason /skipped: /p' $$totals | sort | uniq -c | sort -rn; \
-awk '/^[0-9]/ {p += $$1; f += $$2; s += $$3} END {printf "%d passed, %d failed, %d skipped\n", p, f, s}' $$totals; \
-rm -f $$totals; exit $$status
-endef
+# More than there are cores, since many tests wait. Each worker collects all tests, hence the limit.
+WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN); echo $$((cores < 6 ? cores + 2 : 8)))
 
 check: install
-	$(call quickly,lint test-commands test-running test-judging test-others)
+	@$(SIDE_BY_SIDE) QUICK=--quick test-without-hosts lint
 
 test: install
-	$(call quickly,style test-embedded test-commands test-running test-judging test-others)
+	@$(SIDE_BY_SIDE) QUICK=--quick test-without-hosts test-embedded style
+
+test-changed: install
+	@$(BIN)/python tests/support/changed_tests.py --files $(FILES) $(if $(MINUTES),--minutes $(MINUTES)) \
+	    -- $(PYTEST) -m 'not slow and $(NO_HOSTS)'
 
 test-all: install
-	@$(BIN)/python tests/support/all_tests.py $(if $(RESUME),--resume $(RESUME)) $(if $(TABLE),--table)
+	@$(BIN)/python tests/support/all_tests.py $(if $(RESUME),--resume $(RESUME)) $(if $(TABLE),--table) \
+	    $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
 
 # What `make test` leaves out or shortens, except the slow tests.
-test-rest: types test-thorough
+test-rest: types
+	@$(MAKE) --no-print-directory test-without-hosts QUICK=--after-quick
 	$(BRIEFLY_ON_HOSTS) $(ALL_HOSTS)
-
-test-thorough: install
-	@$(SIDE_BY_SIDE) -j2 --keep-going QUICK=--after-quick test-commands test-judging test-others test-running
 
 # Of a plug-in that pytest finds by itself, it compiles the whole package anew to rewrite assertions.
 PLUGINS := --disable-plugin-autoload -p splitbrain.pytest_plugin -p timeout -p hypothesispytest
@@ -233,22 +234,10 @@ PYTEST := $(BIN)/python -m pytest -q $(PLUGINS) $(if $(SPLITBRAIN_CI),--duration
 NO_MACHINES := not vagrant and not containers and not kubernetes and not replay
 NO_HOSTS := not embedded and not browser and not wheel and $(NO_MACHINES)
 
-# The tests that need no hosts, in four parts.
-FAST := $(QUICK) -p no:cacheprovider -m 'not slow and $(NO_HOSTS)'
-JUDGING := tests/checkers tests/system_under_test
-COMMANDS := $(addprefix tests/,catalog cli demos docs hunt parallel/calls planner project releases runs shrinking verdicts)
-RUNNING := tests/cluster tests/controller
-test-judging: install
-	$(PYTEST) $(FAST) $(JUDGING)
-
-test-commands: install
-	$(PYTEST) $(FAST) tests/test_*.py $(COMMANDS)
-
-test-running: install
-	$(PYTEST) $(FAST) $(RUNNING)
-
-test-others: install
-	$(PYTEST) $(FAST) tests --ignore-glob 'tests/test_*.py' $(addprefix --ignore ,$(JUDGING) $(COMMANDS) $(RUNNING))
+# A file stays with one worker, since its tests share fixtures.
+test-without-hosts: install
+	$(PYTEST) -p xdist -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(QUICK) \
+	    -p no:cacheprovider -m 'not slow and $(NO_HOSTS)' tests
 
 QUICK_HOSTS := tests/runs/test_embedded_runs.py \
     $(patsubst %,tests/cluster/test_embedded_%.py,network daemons disks clocks)
@@ -280,35 +269,15 @@ OF_WHEEL := $$(grep -rl --include='test_*.py' 'mark\.wheel' tests)
 test-wheel: install
 	$(PYTEST) -m 'wheel and not slow and not vagrant' $(OF_WHEEL)
 
-# Parts of test-all. tests/support/all_tests.py says which of them run side by side.
+# For the parts of test-all, which tests/support/all_tests.py lists.
 WITH_HOSTS := (embedded or browser) and not wheel and $(NO_MACHINES)
 DATABASES := tests/system_under_test/databases
-HEAVY := cassandra or galera or hazelcast or kafka or mongodb or mysql or rabbitmq
-.PHONY: test-slow-with-hosts test-slow-without-hosts test-heavy-databases test-light-databases test-box-builds
-test-with-hosts: install
-	$(ON_HOSTS) -m 'not slow and $(WITH_HOSTS)' tests system_under_test/suites
-
-test-without-hosts: install
-	$(PYTEST) -m 'not slow and $(NO_HOSTS)' tests
-
-test-slow-with-hosts: install
-	$(ON_HOSTS) -m 'slow and $(WITH_HOSTS)' tests --ignore $(DATABASES)
-
-test-slow-without-hosts: install
-	$(PYTEST) -m 'slow and $(NO_HOSTS)' tests
-
-test-heavy-databases: install
-	$(ON_HOSTS) -m 'slow and $(WITH_HOSTS)' -k '$(HEAVY)' $(DATABASES)
-
-test-light-databases: install
-	$(ON_HOSTS) -m 'slow and $(WITH_HOSTS)' -k 'not ($(HEAVY))' $(DATABASES)
+pytest: install
+	$(if $(HOSTS),$(ON_HOSTS),$(PYTEST)) $(TESTS)
 
 test-box-builds: container-engines
 	sh harness/cluster/install_packages.sh qemu-system-arm qemu-efi-aarch64
 	@$(MAKE) --no-print-directory test-vagrant TESTS=tests/cluster/vagrant/test_vagrant_builds.py
-
-test-with-wheel: install
-	$(PYTEST) -m 'wheel and $(NO_MACHINES)' $(OF_WHEEL)
 
 databases: install
 	$(BIN)/splitbrain doctor --fix --system etcd,redis,postgres,patroni,zookeeper,rabbitmq,nats,kafka,cassandra,hazelcast,galera,mysql,mongodb
@@ -376,4 +345,4 @@ constraints: $(STAMP)
 	    --fork-strategy fewest --python-version 3.11 --all-extras --upgrade pyproject.toml -o constraints.txt
 
 clean:
-	rm -rf $(VENV) build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis
+	rm -rf $(VENV) build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .testmondata*

@@ -12,7 +12,8 @@ ci-lint: lint lint-scripts site
 	$(PYTEST) -m slow tests/catalog/test_base_classes.py
 
 # What needs no hosts and `make test` left out or shortened, such as the runs of all releases.
-ci-thorough: test-thorough
+ci-thorough:
+	$(MAKE) test-without-hosts QUICK=--after-quick WORKERS=2
 
 # Every database and known protocol, on one node. Patroni needs three, and is in ci-faults.
 ONE_NODE := $(DATABASES)/test_data_types.py tests/system_under_test/protocols

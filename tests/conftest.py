@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import fcntl
 import gc
 import os
 import sys
 from collections import defaultdict
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
 import pytest
 from allowed_skips import SkipGuard
 from hypothesis import HealthCheck, settings
-from recorded_results import ResultRecorder
+from hypothesis.internal.conjecture import providers
+from recorded_results import ResultRecorder, Results
 from scaling import EXAMPLES, is_scaled
+from time_limit import TimeLimit
 
 from splitbrain.cluster.embedded import preflight, user_namespace
 from splitbrain.cluster.embedded.state import parent
@@ -43,20 +47,27 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--results",
         type=Path,
-        help="record results in this file, and leave out what has passed in it",
+        help="record results in this folder of a commit, and leave out what has passed in it",
     )
     parser.addoption(
-        "--totals",
-        type=Path,
-        help="append the numbers of passed, failed and skipped tests to this file, and the reasons",
+        "--earlier-results",
+        action="append",
+        default=[],
+        help="also leave out what has passed on this commit",
     )
+    parser.addoption("--stop-at", type=float, help="start no test after this Unix time")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if IN_CI:
+    if IN_CI and not _is_worker(config):  # workers report their skips to the main process
         config.pluginmanager.register(SkipGuard())
-    if file := config.getoption("--results"):
-        config.pluginmanager.register(ResultRecorder(file))
+    if folder := config.getoption("--results"):
+        results = Results(folder.resolve(), config.getoption("--earlier-results"))
+        config.pluginmanager.register(ResultRecorder(results))
+    if stop_at := config.getoption("--stop-at"):
+        config.pluginmanager.register(TimeLimit(stop_at))
+    if (folder or stop_at) and config.getoption("numprocesses", None):
+        raise pytest.UsageError("--results and --stop-at need a single process: leave out -n")
     quick = config.getoption("--quick")
     divisor = 10 if quick else 3 if config.getoption("--after-quick") else 1
     settings.register_profile(
@@ -67,6 +78,21 @@ def pytest_configure(config: pytest.Config) -> None:
         suppress_health_check=[HealthCheck.too_slow],
     )
     settings.load_profile("splitbrain")
+    if quick:
+        # Hypothesis would parse all our sources in each worker, to use their constants as examples.
+        # It has no setting for that. The same tests get those constants with --after-quick.
+        providers.is_local_module_file = lambda _path: False
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector):
+    """Let one worker compile a test file and its imports; the others then read the cache."""
+    if not (_is_worker(collector.config) and isinstance(collector, pytest.Module)):
+        return (yield)
+    with collector.path.open() as file:
+        with suppress(OSError):  # not every file system has locks
+            fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -90,14 +116,9 @@ def pytest_collection_finish() -> None:
     gc.freeze()  # modules and tests stay until the end, so the collector need not visit them
 
 
-def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
-    if path := config.getoption("--totals"):
-        stats = terminalreporter.stats
-        columns = [("passed", "xpassed"), ("failed", "error"), ("skipped", "xfailed")]
-        with path.open("a") as file:
-            print(*(sum(len(stats.get(n, ())) for n in names) for names in columns), file=file)
-            for report in stats.get("skipped", ()):
-                print("reason", *report.longrepr[2].removeprefix("Skipped: ").split(), file=file)
+def _is_worker(config: pytest.Config) -> bool:
+    """Return whether this process is a worker of pytest-xdist."""
+    return hasattr(config, "workerinput")
 
 
 def _is_selected(item: pytest.Item, case: int) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import shutil
@@ -11,11 +12,11 @@ from pathlib import Path
 
 import all_tests
 import pytest
-from recorded_results import append_result, passed_cases
+from recorded_results import Results
 
 MAKE = f"""#!/bin/sh
 echo "$1" >>calls
-[ "$1" != test-replay ] || exec {sys.executable} -m pytest "${{2#PYTEST_ARGS=}}"
+[ "$1" != test-replay ] || exec {sys.executable} -m pytest ${{2#PYTEST_ARGS=}}
 """
 TESTS = """
 import os, pathlib, signal, time
@@ -66,26 +67,71 @@ def run(repository, tmp_path, monkeypatch):
 
 
 @pytest.mark.thorough
-def test_it_resumes_and_keeps_the_results_of_commits_apart(run):
+def test_it_resumes_and_keeps_the_results_of_commits_apart(run, capsys):
     Path("broken").touch()
     assert run() == (1, [1, 2, 0, 1])
-    assert Path("calls").read_text().split()[-1] in all_tests.SESSIONS[0]
+    assert Path("calls").read_text().split()[-1] in ("pytest", "test-replay")
     Path("broken").unlink()
     assert run() == (0, [4, 0, 0, 0])
     assert Path("calls").read_text().split().count("lint") == 1
     (earlier,) = all_tests.FOLDER.iterdir()
     subprocess.run(COMMIT.split(), check=True)
-    assert run("--table") == (1, [0, 0, 0, 4])
-    assert run("--resume", earlier.name) == (0, [4, 0, 0, 0])
+    assert run("--minutes", "0") == (1, [0, 0, 0, 4])
+    (later,) = set(all_tests.FOLDER.iterdir()) - {earlier}
+    Path("tests/test_new.py").write_text("def test_new(): pass")
+    assert run("--resume", earlier.name) == (0, [5, 0, 0, 0])
+    commits = re.findall("all cases(.*)", capsys.readouterr().out)[-1].split()[5:]
+    assert set(commits) == {earlier.name, later.name}
+    subprocess.run(COMMIT.split(), check=True)
+    assert run("--table", "--resume", earlier.name) == (0, [5, 0, 0, 0])
+
+
+def results_of(commit: str) -> Results:
+    (all_tests.FOLDER / commit).mkdir(parents=True)
+    return Results(all_tests.FOLDER / commit)
+
+
+@pytest.mark.usefixtures("run")
+def test_the_chosen_parts_run_with_the_stalest_first(monkeypatch):
+    monkeypatch.setattr(all_tests.signal, "signal", lambda *_: None)
+    old = results_of("old")
+    old.append("site", "passed", 1)
+    old.append("lint", "passed", 1)
+    all_tests.run_parts(results_of("new"), ["lint", "site", "demo"], math.inf)
+    assert Path("calls").read_text().split() == ["test-packages", "demo", "site", "lint"]
+
+
+@pytest.mark.thorough
+@pytest.mark.usefixtures("run")
+def test_a_session_begins_with_the_stalest_file_and_stops_when_its_time_is_up():
+    Path("test_a.py").write_text("def test_it(): pass")
+    Path("test_b.py").write_text("import time\ndef test_it(): time.time = lambda: 9e9")
+    results_of("old").append("test_a.py::test_it", "passed", 1)
+    new = results_of("new")
+    arguments = (f"--results={new.folder}", "--stop-at=8e9", "test_a.py", "test_b.py")
+    subprocess.run((sys.executable, "-m", "pytest", *arguments), check=True)
+    assert set(new.latest()) == {"test_b.py::test_it"}
+
+
+def test_the_latest_result_of_any_machine_counts(tmp_path):
+    (tmp_path / "results-a.jsonl").write_text('["x", "passed", 1, 1]\n["y", "passed", 1, 4]')
+    (tmp_path / "results-b.jsonl").write_text('["x", "failed", 1, 2]\n["y", "failed", 1, 3]')
+    assert Results(tmp_path).passed() == {"y"}
 
 
 def test_a_line_that_was_cut_short_spoils_no_other(tmp_path):
-    file = tmp_path / "results"
-    file.write_text('["first", "passed", 1]\n["second", "pas')
-    append_result(file, "third", "passed", 1.0)
-    assert passed_cases(file) == {"first", "third"}
+    results = Results(tmp_path)
+    results.append("first", "passed", 1.0)
+    (file,) = tmp_path.iterdir()
+    file.write_text(file.read_text() + '\n["second", "pas')
+    results.append("third", "passed", 1.0)
+    assert results.passed() == {"first", "third"}
 
 
-def test_its_targets_exist(repository):
-    for command in all_tests.COMMANDS:
-        assert f"\n{command.split()[1]}:" in (repository / "Makefile").read_text()
+def test_the_makefile_has_the_targets_and_variables_of_all_parts(repository):
+    makefile = (repository / "Makefile").read_text()
+    assert set(all_tests.SESSIONS) <= set(all_tests.PARTS)
+    for _, target, *arguments in map(all_tests.command_of, all_tests.PARTS):
+        assert f"\n{target}:" in makefile
+        for variable in re.findall(r"\$\((\w+)\)", " ".join(arguments)):
+            assert f"\n{variable} :=" in makefile

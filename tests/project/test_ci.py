@@ -175,7 +175,8 @@ def test_a_skip_that_is_not_listed_fails_in_ci(repository, tmp_path):
     }
     project.run(command, **variables)
     project.run(f"{command} test_some.py::test_listed", SPLITBRAIN_CI="1", **variables)
-    output = project.run(command, status=1, SPLITBRAIN_CI="1", **variables)
-    assert "FAILED test_some.py::test_probe: no FUSE" in output
-    assert "FAILED test_file.py: could not import" in output
-    assert output.count("FAILED") == 4
+    for workers in ("", "-p xdist -n 2"):
+        output = project.run(f"{command} {workers}", status=1, SPLITBRAIN_CI="1", **variables)
+        assert "FAILED test_some.py::test_probe: no FUSE" in output
+        assert "FAILED test_file.py: could not import" in output
+        assert output.count("FAILED") == 4

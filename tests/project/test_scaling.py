@@ -28,19 +28,20 @@ def test_seeds(seed): pass
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("option", "totals"), [("--quick", "4 0 1"), ("--after-quick", "6 4 0")])
+@pytest.mark.parametrize(
+    ("option", "totals"),
+    [("--quick", "4 passed, 1 skipped"), ("--after-quick", "4 failed, 6 passed")],
+)
 def test_only_shortened_tests_come_again(repository, tmp_path, option, totals):
     (tmp_path / "test_some.py").write_text(TESTS)
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "conftest", option, "--totals=totals"],
+        [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "conftest", option],
         cwd=tmp_path,
         env=os.environ | {"PYTHONPATH": f"{repository}/tests:{repository}/tests/support"},
         capture_output=True,
         check=False,
     )
-    numbers, *reasons = (tmp_path / "totals").read_text().splitlines()
-    assert numbers == totals, done.stdout
-    assert [line.split()[0] for line in reasons] == ["reason"] * int(totals[-1])
+    assert f" {totals}, " in done.stdout.decode().splitlines()[-1], done.stdout
 
 
 @pytest.mark.parametrize(

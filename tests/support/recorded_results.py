@@ -1,13 +1,18 @@
-"""The results of tests in a file that outlasts pytest, so that `make test-all` can resume.
+"""The results of tests in files that outlast pytest, so that `make test-all` can run in pieces.
 
-`pytest --results FILE` leaves out the cases that the file has as passed, and appends the result of
-each other one as soon as it ends. A line is a JSON list: the case, its outcome, and its seconds.
+Each commit has a folder, and each machine a file in it, so copying folders merges their results.
+A line is a JSON list: the case, its outcome, its seconds, and when it ended.
 """
 
 from __future__ import annotations
 
 import json
+import platform
+import time
+from collections import defaultdict
+from collections.abc import Collection
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -17,32 +22,51 @@ import pytest
 class Result(NamedTuple):
     outcome: str
     seconds: float
+    ended: float
+    commit: str
 
 
-def read_results(file: Path) -> dict[str, Result]:
-    """Return the last result of each case."""
-    results = {}
-    for line in file.read_text().splitlines() if file.exists() else ():
-        with suppress(json.JSONDecodeError):  # a crash cut the line short, so its case runs again
-            case, outcome, seconds = json.loads(line)
-            results[case] = Result(outcome, seconds)
-    return results
+NOT_RUN = Result("not run", 0.0, 0.0, "")
 
 
-def passed_cases(file: Path) -> set[str]:
-    return {case for case, result in read_results(file).items() if result.outcome == "passed"}
+@dataclass(frozen=True)
+class Results:
+    folder: Path
+    """The folder of the commit under test. Those of other commits are beside it."""
+    earlier: Collection[str] = ()
+    """The other commits whose results count."""
 
+    def append(self, case: str, outcome: str, seconds: float) -> None:
+        with (self.folder / f"results-{platform.node()}.jsonl").open("a") as output:
+            output.write(f"\n{json.dumps([case, outcome, round(seconds, 3), time.time()])}")
 
-def append_result(file: Path, case: str, outcome: str, seconds: float) -> None:
-    with file.open("a") as output:
-        output.write(f"\n{json.dumps([case, outcome, round(seconds, 3)])}")
+    def latest(self) -> dict[str, Result]:
+        """Return the last result of each case, among the commits that count."""
+        commits = {self.folder.name, *self.earlier}
+        return {case: result for case, result in self._read() if result.commit in commits}
+
+    def passed(self) -> set[str]:
+        return {case for case, result in self.latest().items() if result.outcome == "passed"}
+
+    def last_runs(self) -> defaultdict[str, float]:
+        """Return when each case last ran on any commit, or 0."""
+        return defaultdict(float, {case: result.ended for case, result in self._read()})
+
+    def _read(self) -> list[tuple[str, Result]]:
+        rows = []
+        for file in self.folder.parent.glob("*/results-*.jsonl"):
+            for line in file.read_text().splitlines():
+                with suppress(json.JSONDecodeError):  # a crash cut it short: its case runs again
+                    case, *fields = json.loads(line)
+                    rows.append((case, Result(*fields, commit=file.parent.name)))
+        return sorted(rows, key=lambda row: row[1].ended)
 
 
 class ResultRecorder:
-    """The plug-in behind `--results`."""
+    """The plug-in behind `--results`: it leaves out what has passed, and records the rest."""
 
-    def __init__(self, file: Path) -> None:
-        self._file = file.resolve()  # tests change the working directory
+    def __init__(self, results: Results) -> None:
+        self._results = results
         self._reports: list[pytest.TestReport] = []
         self._has_resumed = False
 
@@ -50,11 +74,16 @@ class ResultRecorder:
     def pytest_collection_modifyitems(
         self, config: pytest.Config, items: list[pytest.Item]
     ) -> None:
-        passed = passed_cases(self._file)
+        """Begin with the stalest file. Its cases stay together, since they may share a cluster."""
+        passed, last_runs = self._results.passed(), self._results.last_runs()
         left_out = [item for item in items if item.nodeid in passed]
         self._has_resumed = bool(left_out)
         config.hook.pytest_deselected(items=left_out)
         items[:] = [item for item in items if item.nodeid not in passed]
+        times = defaultdict(list)
+        for item in items:
+            times[item.path].append(last_runs[item.nodeid])
+        items.sort(key=lambda item: min(times[item.path]))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._reports.append(report)
@@ -63,7 +92,7 @@ class ResultRecorder:
         """Record the worst outcome of the set-up, the test itself and the teardown."""
         reports, self._reports = self._reports, []
         worst = min((one.outcome for one in reports), key=("failed", "skipped", "passed").index)
-        append_result(self._file, nodeid, worst, sum(one.duration for one in reports))
+        self._results.append(nodeid, worst, sum(one.duration for one in reports))
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         if self._has_resumed and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
