@@ -8,7 +8,7 @@
 ##
 ## make test-changed  the tests near the files that you changed: at most a minute
 ## make check         format, lint, types, import contracts, and the quick tests without hosts
-## make test          make check without types, and the quick tests on embedded hosts: 5 minutes
+## make test          make check without types, and the quick tests on embedded hosts: 4 minutes
 ## make test-all      every test; takes hours, and resumes where it stopped: MINUTES=60 (root)
 ##
 ## make gate          finds every planted bug, and nothing in correct systems: docs/development/gate.md
@@ -207,7 +207,7 @@ SIDE_BY_SIDE := $(MAKE) --no-print-directory --keep-going -j3 $(if $(filter outp
 # --quick, --after-quick or nothing.
 QUICK ?=
 # More than there are cores, since many tests wait. Each worker collects all tests, hence the limit.
-WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN); echo $$((cores < 6 ? cores + 2 : 8)))
+WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN); echo $$((cores < 7 ? cores + 1 : 8)))
 
 check: install
 	@$(SIDE_BY_SIDE) QUICK=--quick test-without-hosts lint

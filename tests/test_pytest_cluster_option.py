@@ -18,7 +18,7 @@ def test_it(splitbrain, request):
 """
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("folder", "conftest", "arguments", "seen"),
     [

@@ -62,7 +62,7 @@ def test_a_schedule_that_is_not_there_fails_the_test_with_one_line(
     assert "\n" not in str(caught.value)
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("nemeses", ["partition, kill", ["partition", "kill"], ["partition,kill"]])
 def test_names_come_as_a_list_or_by_comma(runner: Runner, nemeses: str | list[str]) -> None:
     run = runner.run(nemeses=nemeses, checkers="regular,staleness", time_limit_s=4.0, rate_hz=50.0)
@@ -85,6 +85,7 @@ def test_every_option_of_the_command_is_an_argument() -> None:
     assert {options_by_name()[flag[2:].replace("-", "_")].opts[0] for flag in flags} == flags
 
 
+@pytest.mark.thorough
 def test_options_reach_the_run_and_variables_do_not(
     runner: Runner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -42,6 +42,7 @@ def apart(monkeypatch):
     monkeypatch.setattr(from_python, "needs_own_program", lambda _: True)
 
 
+@pytest.mark.thorough
 def test_a_class_of_the_test_file_can_be_replayed(runner):
     first = runner.run(checker=Counts, **SHORT)
     assert first.result.plan.checkers == (f"{__file__}:Counts",)
@@ -50,6 +51,7 @@ def test_a_class_of_the_test_file_can_be_replayed(runner):
     assert "cannot be replayed" not in first.explanation
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("apart")
 def test_local_classes_and_instances_reach_the_process_of_the_run(runner):
     class Own(Raft):
@@ -76,6 +78,7 @@ def test_a_subclass_of_a_reference_system_may_have_its_own_name(cluster, tmp_pat
     assert checked.result.label == "own register"
 
 
+@pytest.mark.thorough
 def test_an_instance_cannot_be_replayed_and_says_so(runner):
     first = runner.run(checker=Counts(held=threading.Lock()), **SHORT)
     assert "cannot be replayed" in " ".join(first.explanation.split())
@@ -85,6 +88,7 @@ def test_an_instance_cannot_be_replayed_and_says_so(runner):
         origin_of(first.result.plan.names())
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("apart")
 def test_what_cannot_be_pickled_says_so(runner):
     with pytest.raises(pytest.fail.Exception, match=r"Counts cannot be sent to another .*lock"):
@@ -151,6 +155,7 @@ def test_a_class_can_aim_at_a_role():
     assert named == {"nemeses": ["in-python:End@db", "kill"]}
 
 
+@pytest.mark.thorough
 def test_the_system_of_the_project_is_the_default(runner):
     Path("pyproject.toml").write_text(
         '[tool.splitbrain]\nsystem = "store"\nworkload = "register"\ntest-count = 9\n'

@@ -148,7 +148,7 @@ def test_plugins_that_behave_are_not_blamed(plugins: Any, tmp_path: Path, system
     assert "plug-ins" not in ending.result.verdicts
 
 
-@pytest.mark.thorough(after=4)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("role", "name", "how"), CASES)
 def test_a_method_that_misbehaves_is_named(
     plugins: Any, tmp_path: Path, role: str, name: str, how: str
@@ -188,7 +188,7 @@ def test_a_method_that_misbehaves_is_named(
             assert not check_path(ending.result.path, CheckOptions()).valid
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("how", ["exit", "raise", "hang"])
 @pytest.mark.parametrize("culprit", ["System.after_end", "Checker.check", "Workload.final"])
 def test_an_invalid_history_stays_invalid(
@@ -200,7 +200,7 @@ def test_an_invalid_history_stays_invalid(
     assert LOCATION.search(str(ending.message))
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("how", ["hang", "spin"])
 @pytest.mark.parametrize("culprit", ["Generator.step", "Generator.update"])
 def test_a_generator_that_hangs_during_a_fault_keeps_nothing_from_being_healed(

@@ -186,6 +186,7 @@ def traces(draw: st.DrawFn) -> list[dict[str, Any]]:
     return records
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(500))
 @given(traces(), st.lists(st.sampled_from(["", "family/c", "family/d"]), min_size=4, max_size=4))
 def test_every_rule_matches_its_definition(

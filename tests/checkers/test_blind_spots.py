@@ -64,6 +64,7 @@ def random_operations(rng, *, are_transactions):
         yield replace(one, process=process, session=process, invoke_index=start, complete_index=end)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("are_transactions", [False, True])
 def test_the_figures_agree_with_brute_force(are_transactions):
     for seed in range(100):

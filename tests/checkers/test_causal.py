@@ -40,7 +40,7 @@ def check(history, model="ccv", **facts):
     return Causal(model=model).check(from_history(history, **facts))
 
 
-@pytest.mark.thorough(after=3)
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("name", SPECIMENS)
 def test_each_example_is_reported_by_name(name):
     rejecting, text = SPECIMENS[name]

@@ -161,6 +161,7 @@ def random_operation(rng: Random, begin: int) -> Operation:
     return at(begin, f, values[f], node, outcome, rng.choice([0, 1, "1"]), length=5)
 
 
+@pytest.mark.thorough
 def test_agrees_with_the_definition():
     covered = set()
     for seed in range(200):

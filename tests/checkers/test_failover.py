@@ -161,6 +161,7 @@ def by_brute_force(down, links, partial, serves_from):
     return found
 
 
+@pytest.mark.thorough
 def test_the_verdict_is_that_of_trying_every_majority():
     counts = Counter()
     for seed in range(200):

@@ -260,6 +260,7 @@ def hard(key, processes=26):
     ]
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("limit", "why"),
     [({"time_limit_s": 0.1}, "time limit of 0.1 s"), ({"memory_mb": 1}, "memory limit of 1 MB")],

@@ -161,6 +161,7 @@ def _in_sequence(
     ]
 
 
+@pytest.mark.thorough
 @given(st.integers(0, 2**40))
 def test_logs_match_brute_force(seed: int) -> None:
     rng = Random(seed)
@@ -351,6 +352,7 @@ def test_parts_do_not_change_the_verdict(seed: int, monkeypatch: pytest.MonkeyPa
     assert judge(*rows, settled=True) == whole
 
 
+@pytest.mark.thorough
 def test_a_committed_offset_may_skip_only_entries_that_a_poll_had_reached():
     seen = set()
     for seed in range(scaled(1000)):

@@ -24,6 +24,7 @@ def judge(path: Path, level: str = "read_committed"):
     return Log(isolation_level=level).check(from_history(imported.history, **imported.facts))
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("path", sorted(SPECIMENS.glob("*.edn")), ids=lambda path: path.stem)
 def test_specimens(path, tmp_path):
     """Each is named ANOMALY.edn, or ANOMALY.uncommitted.edn if `read_uncommitted` allows it."""

@@ -64,6 +64,7 @@ def test_ancestry_agrees_with_the_transitive_closure(bits, monkeypatch):
         assert some.diagonal().any() == every.diagonal().any()
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("_in_small_parts")
 @pytest.mark.parametrize("model", ["cc", "ccv", "cm"])
 def test_causal_agrees_with_the_definition(model):
@@ -73,6 +74,7 @@ def test_causal_agrees_with_the_definition(model):
         test_causal.test_each_example_is_reported_by_name(name)
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.usefixtures("_in_small_parts")
 @pytest.mark.parametrize("name", test_session_guarantees.GUARANTEES)
 def test_session_guarantees_agree_with_the_definition(name):
@@ -80,6 +82,7 @@ def test_session_guarantees_agree_with_the_definition(name):
         test_session_guarantees.agree(seed, name)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("checker", ["causal", "sequential"])
 def test_verdicts_are_those_of_clocks(checker, monkeypatch):
     for seed in range(scaled(100)):
@@ -111,7 +114,7 @@ def with_timeouts(size: int) -> list[Operation]:
     ]
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize("checker", ["causal", *test_session_guarantees.GUARANTEES])
 def test_memory_is_linear_with_timeouts(checker, monkeypatch):
     monkeypatch.setattr(ancestry, "BITS", 256)

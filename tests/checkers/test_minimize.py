@@ -163,6 +163,7 @@ def histories(draw, functions=("read", "write", "cas"), least=2, most=6):
     return rows
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     ("judge", "is_timely", "functions"),
     [
@@ -189,6 +190,7 @@ def test_subset_of_a_valid_history_is_valid(judge, is_timely, functions, data):
     assert explained(rest, judge.precedes)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("judge", [TIMED, SESSIONS])
 @pytest.mark.parametrize(
     "functions",

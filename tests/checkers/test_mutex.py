@@ -131,6 +131,7 @@ def locked(rng: Random) -> list[Operation]:
     ]
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     "parameters", [{}, {"reentrant": True}, {"permits": 2}, {"permits": 3}], ids=str
 )

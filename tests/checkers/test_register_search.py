@@ -47,7 +47,7 @@ def crowded(seed, *, nodes=5, timeouts=0.1, count=1500, **parameters):
     return History.of(done)
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "options", [{}, {"concurrent_keys": 1, "ops_per_key": 1000, "count": 4000}], ids=str
 )

@@ -98,6 +98,7 @@ CHOICES = """w x 1 \n w x 2 \n w y 1 \n w y 2
 """Two sessions contradict each order of the writes of x and y, and causality none."""
 
 
+@pytest.mark.thorough
 def test_search_decides_if_no_simpler_condition_does():
     verdict = check(sessions(CHOICES))
     assert verdict.status is Status.INVALID
@@ -143,6 +144,7 @@ def agree(seed, size):
     return {verdict.status, *(anomaly.name for anomaly in verdict.anomalies)}
 
 
+@pytest.mark.thorough
 def test_agrees_with_brute_force():
     seen = set()
     for seed in range(100):  # always the same, so that what must have been met is met

@@ -171,6 +171,7 @@ def parts_agree(seed):
     return {*methods, "searched"}
 
 
+@pytest.mark.thorough
 def test_each_method_agrees_with_brute_force():
     seen = set().union(*map(parts_agree, range(400)))
     assert seen == {"scheduled", "refuted", "searched"}

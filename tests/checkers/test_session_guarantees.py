@@ -137,7 +137,7 @@ def agree(seed, name, size=20):
     return {verdict.status, *(anomaly.name for anomaly in verdict.anomalies)}
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", GUARANTEES)
 def test_agrees_with_the_definition(name):
     seen = set()

@@ -319,6 +319,7 @@ def reads_after_writes(rows: Sequence[Operation]) -> bool:
     return True
 
 
+@pytest.mark.thorough
 def test_read_after_write_equals_its_definition() -> None:
     for seed in range(scaled(1000)):
         rng = random.Random(seed)

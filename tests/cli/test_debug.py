@@ -50,6 +50,7 @@ def test_no_timeout_counts_the_time_at_a_prompt():
     assert DEBUG_CLOCK.stopped_ns() == 0
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("more", "clients"), [((), 1), (("--concurrency=3",), 3)])
 def test_each_operation_and_fault_is_printed(more, clients, capsys):
     run_command([*RUN, "--nemesis=kill", "--interval=1", *more])
@@ -60,6 +61,7 @@ def test_each_operation_and_fault_is_printed(more, clients, capsys):
     assert "fault kill-1 active" in printed
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("role", "body"),
     [
@@ -102,6 +104,7 @@ def test(splitbrain):
 """
 
 
+@pytest.mark.thorough
 def test_pytest_gives_its_terminal_to_the_run(monkeypatch):
     Path("test_stops.py").write_text(IN_PYTEST)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")

@@ -67,6 +67,7 @@ def test_a_terminal_gets_the_page_formatted_in_a_pager(monkeypatch, capsys):
     assert "# Limits" not in paged[0]
 
 
+@pytest.mark.thorough
 def test_messages_cite_pages_that_exist_and_no_path_of_a_checkout(repository):
     files = [file for top in SOURCES for file in (repository / top).rglob("*.py")]
     texts = {file: file.read_text("utf-8") for file in files if file.name != "manual.py"}

@@ -51,6 +51,7 @@ def test_the_minimal_history_of_a_specimen_has_its_verdict(specimen, tmp_path, c
     assert names[0] == found["checkers"]["linearizable"]["anomalies"][0]["name"]
 
 
+@pytest.mark.thorough
 def test_the_report_shows_it_with_the_command_that_judges_it(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("stale.jsonl").write_text(STALE)

@@ -76,7 +76,7 @@ def test_a_new_compose_file_names_its_system(
     assert "compose.yaml already exists" in capsys.readouterr().err
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("arguments", "printed"),
     [

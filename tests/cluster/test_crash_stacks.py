@@ -85,6 +85,7 @@ def ended(folder, tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("action", "status", "frames"),
     [

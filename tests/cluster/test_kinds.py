@@ -57,6 +57,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (info / "entry_points.txt").write_text(f"[splitbrain.clusters]\n{entries}")
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("lab")
 def test_a_plugin_has_its_own_files_and_defaults(capsys):
     assert run_command([*RUN.split(), "--nemesis", "none"]) == 0
@@ -95,6 +96,7 @@ def test_a_subclass_is_of_the_kind_of_its_base(tmp_path):
     assert (type(cluster).__name__, cluster.cluster_kind.emulated) == ("Own", True)
 
 
+@pytest.mark.thorough
 def test_kinds_import_no_cluster():
     code = (
         "import sys; from splitbrain import catalog; catalog.cluster_kinds();"

@@ -40,6 +40,7 @@ def begun(tmp_path):
         copy.close()
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("pattern", ["db.log", "db.log*"])
 def test_each_line_of_the_run_is_copied_once(tmp_path, begun, pattern):
     for seed in range(scaled(200)):

@@ -99,6 +99,7 @@ def test_the_imitation_covers_child_processes(tmp_path):
     assert macos(tmp_path, "-c", parent, program="python") == (0, "darwin False\n")
 
 
+@pytest.mark.thorough
 def test_both_entry_points(tmp_path):
     status, printed = macos(tmp_path, "--version")
     assert status == 0, printed

@@ -112,11 +112,13 @@ def test_a_host_with_a_network_needs_no_download(guest):
     assert not unreachable_sources(guest)
 
 
+@pytest.mark.thorough(after=1)
 def test_a_host_gets_what_it_lacks_for_its_own_architecture(download, tmp_path):
     assert download(["db"]) == {"db_1+b1_riscv64.deb": b"db", "new_1+b1_riscv64.deb": b"new"}
     assert not (tmp_path / "lists").exists()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("file", "old", "new", "reason"),
     [

@@ -135,6 +135,7 @@ def test_system_packages_must_be_package_names():
         SystemAdapter(Named(), "x")
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(shutil.which("shellcheck") is None, reason="apt-get install shellcheck")
 def test_script_passes_shellcheck():
     from importlib import resources

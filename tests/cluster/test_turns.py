@@ -45,6 +45,7 @@ def repeated(counts=(), seed=1):
     return Turns(places, dict(counts), rng, 0.0, lengths_s=(0.001, 0.03), share=SHARE)
 
 
+@pytest.mark.thorough
 def test_every_place_that_runs_gets_its_turn_within_the_share_of_time():
     pauses = [*imitate(repeated(), 60)]
     counts = Counter(place for _, place, _ in pauses)
@@ -54,6 +55,7 @@ def test_every_place_that_runs_gets_its_turn_within_the_share_of_time():
     assert all(0.001 <= length_s <= 0.03 for _, _, length_s in pauses)
 
 
+@pytest.mark.thorough
 def test_the_end_of_rare_code_is_paused_about_as_often_as_its_beginning():
     counts = Counter(place for _, place, _ in imitate(repeated(), 60))
     first, last = (sum(counts[place] for place in half) for half in (RARE[:20], RARE[20:]))

@@ -70,6 +70,7 @@ ILLNESSES = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("step", "illness", "options", "anomaly"), ILLNESSES)
 def test_a_check_finds_what_the_next_crash_would_cure(step, illness, options, anomaly, tmp_path):
     assert not names(simulate(plan_with(Sleep(0), illness, **options)))
@@ -80,6 +81,7 @@ def test_a_check_finds_what_the_next_crash_would_cure(step, illness, options, an
     assert names(simulate(load_replay(run.path).plan)) == {anomaly}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("step", "illness", "options", "anomaly"), ILLNESSES[1::2])
 def test_the_time_limit_does_not_cut_a_check_short(step, illness, options, anomaly):
     plan = replace(plan_with(step, illness, **options), overtime=False)
@@ -87,6 +89,7 @@ def test_the_time_limit_does_not_cut_a_check_short(step, illness, options, anoma
     assert names(simulate(plan)) == {anomaly}
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("step", "illness", "options"),
     [
@@ -103,6 +106,7 @@ def test_a_correct_system_pays_a_fraction_of_a_second(step, illness, options):
     assert took_s(run) - took_s(unchecked) < 0.6
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("step", "illness", "options"),
     [

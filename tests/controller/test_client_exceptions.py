@@ -45,6 +45,7 @@ class Client(sb.ConnectedClient):
 """
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("is_apart", [False, True])
 def test_each_kind_is_kept_once(is_apart, tmp_path):
     (file := tmp_path / "raising.py").write_text(SYSTEM + CLIENT)

@@ -146,6 +146,7 @@ def test_clients_of_a_process_share_a_processor_and_their_programs_do_not(
     assert {tuple(own) for _, own, _ in found} == {(number,) for number in allowed[-2:]}
 
 
+@pytest.mark.thorough
 def test_programs_of_a_client_that_hangs_end_with_all_that_they_began(
     tmp_path: Path, fragile: str
 ) -> None:
@@ -184,6 +185,7 @@ def test_an_error_in_creating_clients_is_reported_in_one_line(tmp_path: Path, fr
     journal.close()
 
 
+@pytest.mark.thorough
 def test_a_process_that_ended_before_it_was_ready_can_be_closed(fragile: str) -> None:
     process = ClientProcess(program(fragile.replace(":OnlyClients", ":Unwilling")), 0)
     while process.receive():

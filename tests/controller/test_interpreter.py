@@ -247,7 +247,7 @@ class UnprintableError(Exception):
         raise RuntimeError
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     "error", [ValueError("boom"), SystemExit(3), UnprintableError(), TimeoutError()]
 )
@@ -725,7 +725,7 @@ def test_pushes_are_observed_with_their_session(bench: Bench):
 # Everything at once
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(4))
 def test_the_history_is_valid_with_slow_stuck_and_failing_clients(bench: Bench, seed: int):
     """Slow, stuck, raising and lying clients at once; each OK was truly given, in time."""

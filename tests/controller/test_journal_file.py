@@ -237,11 +237,13 @@ def check_filled(path: Path, lines: list[str], reason: str) -> None:
     assert sum(op.outcome is Outcome.OK for op in history) == 50
 
 
+@pytest.mark.thorough
 def test_a_full_disk_is_one_line_and_operations_and_faults_still_end(tmp_path: Path):
     lines = fill(tmp_path / "journal", 1_000_000)
     check_filled(tmp_path / "journal", lines, "File too large")
 
 
+@pytest.mark.thorough
 def test_at_its_limit_it_keeps_what_it_has_and_operations_and_faults_still_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):

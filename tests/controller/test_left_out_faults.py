@@ -22,6 +22,7 @@ WAITS = Fault(id="waits", kind="kill", start=When(NEVER, 9.0), duration_s=0.3, t
 """While it waits the schedule is looked at again and again."""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [5, 11])  # 11: a healing came a nanosecond later
 def test_a_fault_that_never_comes_changes_no_moment_of_others(seed):
     rng = random.Random(seed)
@@ -58,6 +59,7 @@ def test_a_fault_that_never_comes_changes_no_moment_of_others(seed):
     assert moments(Schedule((*others, WAITS))) == moments(Schedule(tuple(others)))
 
 
+@pytest.mark.thorough
 @settings(deadline=None, max_examples=scaled(6))
 @given(st.sampled_from(DRAWINGS), st.integers(0, 2**32), st.floats(0, 1, exclude_max=True))
 def test_to_leave_out_a_drawn_fault_changes_none_before_it(

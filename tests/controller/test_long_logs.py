@@ -36,6 +36,7 @@ def run(tmp_path, monkeypatch):
     return create_run(tmp_path, Plan(system="raft", workload="register"))
 
 
+@pytest.mark.thorough
 def test_pieces_give_the_verdict_of_the_whole_text(run, monkeypatch):
     monkeypatch.setattr(logs, "TRACEBACK_LINES", 6)
     checker = Logs(ordinary=[r"boom\n(.*\n)*but it is harmless"])

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
+import pytest
+
 from splitbrain.controller.faults.episode_player import EpisodePlayer, Overtime, without_time_limit
 from splitbrain.controller.faults.pacer import Pacer
 from splitbrain.core.episode import Episode
@@ -42,6 +44,7 @@ def test_a_run_with_too_few_operations_during_faults_goes_on_until_it_has_enough
     ]
 
 
+@pytest.mark.thorough
 def test_a_run_that_tested_enough_ends_at_its_time_limit():
     plan = replace(SHORT, nemeses=("partition", "kill"), drawing="failover", time_limit_s=20.0)
     result = simulate(replace(plan, overtime=True))
@@ -50,6 +53,7 @@ def test_a_run_that_tested_enough_ends_at_its_time_limit():
     assert len(result.schedule) > 3
 
 
+@pytest.mark.thorough
 def test_a_system_that_survives_no_fault_stays_unknown():
     result = simulate(replace(SHORT, node_count=2, overtime=True))
     assert result.status is Status.UNKNOWN

@@ -50,6 +50,7 @@ def played(*scenarios: Scenario, **changes):
     return run, Played.of(run.evidence.facts)
 
 
+@pytest.mark.thorough
 def test_one_failover_follows_another_until_the_last_crash():
     run, found = played(
         *(failover(f"k{n}") for n in range(50)), hitting("end", "kill", "all", when="last")
@@ -97,6 +98,7 @@ def test_a_situation_that_did_not_come_about_does_not_count():
     assert all(life.is_healed for life in lives.values())
 
 
+@pytest.mark.thorough
 def test_a_system_that_stays_down_gets_no_further_faults():
     run, _ = played(
         hitting("down", "kill", "all", when="throughout"),

@@ -266,6 +266,7 @@ def test_after_waits_until_the_other_took_hold_or_was_healed(stage: Stage):
     assert times["c", "injecting"] - times["b", "healed"] >= 9_000_000
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("healed", [False, True])
 def test_what_waits_for_a_fault_that_is_not_there_or_was_missed_is_missed(
     stage: Stage, healed: bool
@@ -339,6 +340,7 @@ def test_a_fault_with_the_target_of_another_waits_for_it(stage: Stage):
     assert stage.error("e") == "its target depends on 'd', which was missed"
 
 
+@pytest.mark.thorough
 def test_a_fault_waits_for_somebody_to_hit_only_so_long(stage: Stage):
     now_s = [0.0]
     stage.primaries = tuple
@@ -388,6 +390,7 @@ def test_when_is_missed_if_its_condition_does_not_hold_in_time(stage: Stage):
     stage.wait_for("b", "missed")
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("error", [HarnessError("it writes no traces"), KeyError("term")])
 def test_a_condition_that_cannot_be_watched_misses_only_its_own_fault(
     stage: Stage, error: Exception
@@ -574,6 +577,7 @@ def test_the_next_fault_waits_until_daemons_are_ready_and_others_are_healed_in_t
     stage.wait_for("next", "active")
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("healed", [False, True])
 def test_a_missed_fault_stays_missed_while_its_daemons_restart(stage: Stage, healed: bool):
     starts = Starts(stage)
@@ -772,6 +776,7 @@ def test_what_is_done_by_the_way_keeps_no_fault_waiting(stage: Stage):
     scheduler.stop()
 
 
+@pytest.mark.thorough
 def test_a_pending_query_for_the_leader_delays_nothing(stage: Stage):
     """One node is paused: who asks it waits long, and who asks later learns of the new leader."""
     silent, requests = threading.Event(), iter(range(1000))

@@ -40,6 +40,7 @@ def test_a_system_that_reads_and_writes_gets_no_compare_and_set(
     assert result.status is Status.VALID, {k: v.reasons for k, v in result.verdicts.items()}
 
 
+@pytest.mark.thorough
 def test_the_default_recovery_bound_is_reported(tmp_path: Path) -> None:
     recovery = execute(PLAN, store=tmp_path, monitor=NullMonitor()).verdicts["recovery"]
     assert recovery.status is Status.VALID

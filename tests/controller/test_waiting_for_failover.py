@@ -40,6 +40,7 @@ def outcome(run):
     return names, max(it.duration_s for it in run.schedule) > BOUND_S
 
 
+@pytest.mark.thorough
 def test_a_random_fault_stays_and_is_stored_with_its_real_length():
     run = simulate(BROKEN)
     assert outcome(run) == (["no-failover"], True)
@@ -47,6 +48,7 @@ def test_a_random_fault_stays_and_is_stored_with_its_real_length():
     assert outcome(simulate(again)) == (["no-failover"], True)
 
 
+@pytest.mark.thorough
 def test_a_correct_system_gets_the_same_faults_as_before():
     run = simulate(CORRECT)
     assert run.valid
@@ -54,6 +56,7 @@ def test_a_correct_system_gets_the_same_faults_as_before():
     assert 0 < run.verdicts["recovery"].stats["slowest_failover_s"] < BOUND_S
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     "change", [{"retries": False}, {"schedule": schedule(fault("down", "kill", 2, 3, "leader"))}]
 )
@@ -76,6 +79,7 @@ def test_some_runs_of_a_simulated_hunt_wait_for_failovers():
     assert waiting(["drawing"]) == waiting(system="membership", workload="membership") == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["kill", "pause", "partition"])
 def test_a_hunt_takes_each_node_away_in_turn(tmp_path, kind):
     options = PlanOptions(cluster="embedded", system="raft", seed=0, nemeses=(kind,), node_count=3)

@@ -104,6 +104,7 @@ def test_the_example_of_the_page_prints_what_it_says(repository, capsys):
     assert capsys.readouterr().out.strip() == said
 
 
+@pytest.mark.thorough
 def test_every_checker_judges_a_bare_history():
     from splitbrain import catalog
 

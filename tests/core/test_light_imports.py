@@ -7,6 +7,7 @@ import sys
 
 import numpy as np
 import pandas as pd
+import pytest
 
 from splitbrain.checkers.shared.numbering import compacted
 
@@ -18,6 +19,7 @@ assert "pyarrow" in sys.modules and "pandas" not in sys.modules
 """
 
 
+@pytest.mark.thorough
 def test_a_run_does_not_import_pandas(tmp_path):
     subprocess.run([sys.executable, "-c", PROGRAM], cwd=tmp_path, check=True)
 

@@ -59,6 +59,7 @@ def test_a_loop_that_catches_everything_is_given_up(call: Callable[..., Any]) ->
     assert sys.gettrace() is before
 
 
+@pytest.mark.thorough(after=1)
 def test_a_busy_loop_is_ended(call: Callable[..., Any]) -> None:
     ended = threading.Event()
 

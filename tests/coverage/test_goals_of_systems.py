@@ -40,6 +40,7 @@ def test_without_faults_nobody_replaces_the_leader():
     assert ("trace lead", "no fault") in set(run)
 
 
+@pytest.mark.thorough
 def test_a_leader_that_is_cut_off_is_replaced_and_gets_a_snapshot():
     options = {"snapshot_entries": 20}
     run = coverage_of(replace(QUIET, schedule=LEADER_CUT_OFF, options=options))
@@ -53,6 +54,7 @@ def test_a_leader_that_is_cut_off_is_replaced_and_gets_a_snapshot():
     assert ("trace lead", "partition elsewhere") in set(run)
 
 
+@pytest.mark.thorough(after=6)
 @pytest.mark.parametrize("name", sorted(catalog.names("system")))
 def test_every_goal_can_be_read(name):
     system = catalog.system(name, {}, seed=0)

@@ -56,6 +56,7 @@ def test_the_run_waits_at_a_breakpoint_and_reports_the_exception(page):
     assert first.start_ns + 3.5e9 < first.end_ns <= second.start_ns
 
 
+@pytest.mark.thorough
 def test_the_test_of_the_checker_passes(page, monkeypatch):
     monkeypatch.syspath_prepend(Path.cwd())
     runpy.run_path("test_reads.py")["test_a_value_that_nobody_wrote_is_found"]()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
 from site_builder.menu import CONTENTS, SUBPAGES
 
 PAGES = (
@@ -59,6 +60,7 @@ def test_every_page_is_in_the_menu(repository: Path) -> None:
     assert set(docs.rglob("*.md")) - listed == {docs / "README.md"}, "add it to docs/README.md"
 
 
+@pytest.mark.thorough
 def test_pages_that_the_source_names_exist(repository: Path) -> None:
     files = [file for top in SOURCES for file in (repository / top).rglob("*.py")]
     named = {

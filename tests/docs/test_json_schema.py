@@ -55,6 +55,7 @@ def failed(store: Path) -> dict:
     return output("run", *words, "--store", store)[0]
 
 
+@pytest.mark.thorough
 def test_the_schema_is_one_and_refuses_wrong_output(failed: dict) -> None:
     Draft202012Validator.check_schema(SCHEMA)
     Draft202012Validator(SCHEMA).validate({**failed, "of_a_later_release": 1})

@@ -34,6 +34,7 @@ def page_of(repository: Path, name: str) -> str:
     return (repository / "docs" / name).read_text()
 
 
+@pytest.mark.thorough
 def test_the_page_quotes_the_files_that_are_written(repository: Path, folder: Path) -> None:
     step = page_of(repository, "start/your-own-system.md").partition("## 2.")[0]
     assert run_command(["new", "system", "kv"]) == VALID

@@ -44,6 +44,7 @@ def workload(page: str, tmp_path: Path) -> str:
     return f"{tmp_path / name}:HotKey"
 
 
+@pytest.mark.thorough
 def test_a_correct_system_stands_it(workload: str) -> None:
     result = simulate(replace(PLAN, workload=workload))
     assert result.status is Status.VALID, result.verdicts

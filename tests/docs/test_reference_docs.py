@@ -101,6 +101,7 @@ def first_cells(page: str, heading: str) -> set[str]:
     return {name for row in rows for name in re.findall(r"`([^`]+)`", row)}
 
 
+@pytest.mark.thorough
 def test_the_listed_files_are_those_of_a_run(reference: Path, stored: tuple[Path, dict]) -> None:
     listed = first_cells((reference / "run-directory.md").read_text(), "Files of a run")
     run, _ = stored

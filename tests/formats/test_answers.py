@@ -44,6 +44,7 @@ FITS = [
 ]
 
 
+@pytest.mark.thorough(after=9)
 @pytest.mark.parametrize(("asked", "answered", "why"), MISFITS)
 @pytest.mark.parametrize("copies", [1, 300])
 def test_an_answer_that_does_not_fit_its_transaction_is_refused(

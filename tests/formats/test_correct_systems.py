@@ -149,7 +149,7 @@ def line(event: dict, file: str) -> str:
     return edn({f":{k}": f":{v}" if k in ("type", "f") else v for k, v in event.items()})
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("file", FILES)
 @pytest.mark.parametrize(
     "kind", ["register", "set", "counter", "queue", "bank", "append", "write", "kafka"]

@@ -44,6 +44,7 @@ edits = st.lists(
 )
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("name", SOUND)
 def test_damage_is_read_or_refused_in_one_line(name, tmp_path):
     path = tmp_path / name

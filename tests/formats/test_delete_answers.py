@@ -77,7 +77,7 @@ def two_deletes(first: Any, second: Any) -> list[Row]:
     ]
 
 
-@pytest.mark.thorough(after=4)
+@pytest.mark.thorough(after=1)
 @each_format
 @pytest.mark.parametrize(
     ("found", "nothing", "meaning"),

@@ -5,10 +5,12 @@ from __future__ import annotations
 import random
 
 import numpy as np
+import pytest
 
 from splitbrain.util.digits import digits_in, numbers_at, runs_of
 
 
+@pytest.mark.thorough
 def test_numbers_are_exact_or_refused():
     rng = random.Random(1)
     for _ in range(3000):

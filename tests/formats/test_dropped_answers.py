@@ -59,6 +59,7 @@ def test_a_failed_write_that_was_read_is_still_invalid(check):
 WRITTEN = op("write", 5) + op("read", result=5)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("failed", "error"),
     [

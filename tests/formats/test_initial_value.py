@@ -81,6 +81,7 @@ def test_an_initial_value_that_is_none_is_refused() -> None:
         judge(_history(("read", None, 1)), "linearizable", initial=float("nan"))
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("empty", [0, "", False, []])
 def test_the_first_reads_show_that_registers_begin_empty(empty: Value, tmp_path: Path) -> None:
     path = _file(

@@ -47,7 +47,7 @@ DOUBTFUL = {
 }  # fmt: skip
 
 
-@pytest.mark.thorough(after=4)
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("option", DOUBTFUL)
 def test_the_report_names_the_options_that_decide(option: str, tmp_path: Path) -> None:
     path = write(tmp_path / "h.jsonl", *DOUBTFUL[option])

@@ -23,6 +23,7 @@ class Names:
 """
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("copies", [1, 500])
 def test_only_built_in_checkers_get_the_usual_names(tmp_path: Path, copies: int) -> None:
     steps = [("invoke", "SET", 1), ("ok", "SET", 7), ("invoke", "get", None), ("ok", "get", 1)]

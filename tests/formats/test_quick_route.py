@@ -286,7 +286,7 @@ def _long_history(rng):
     return events
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(10))
 def test_blocks_of_any_size_and_content(seed, tmp_path, monkeypatch):
     rng, quick = random.Random(seed), 0
@@ -331,6 +331,7 @@ def _of_independent_keys(rng, odd_share):
             yield f"{{:process {process}, :type :{kind}, :f :{f}, :value {as_edn(whole)}}}\n"
 
 
+@pytest.mark.thorough
 def test_independent_keys_are_read_as_one_by_one(tmp_path, monkeypatch):
     path, quick = tmp_path / "h.edn", 0
     for seed in range(500):

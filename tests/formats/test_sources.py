@@ -69,6 +69,7 @@ def test_text_is_read_as_windows_saves_it(tmp_path: Path, encoding: str, is_comp
     assert list(read_history(path).history) == list(read_history(plain).history)
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("indent", [None, 2])
 @pytest.mark.parametrize("name", ["h.json", "h.jsonl", "h"])
 def test_an_object_may_wrap_the_events(tmp_path: Path, indent: int | None, name: str):

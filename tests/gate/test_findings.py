@@ -83,6 +83,7 @@ def test_unknown_runs_are_repeated_on_the_given_release(tmp_path, monkeypatch):
     assert "| not run | Redis 8.8.0, 2 of 2 |" in page.read_text()
 
 
+@pytest.mark.thorough
 def test_a_release_that_lacks_what_a_finding_needs_is_named_in_the_page(tmp_path, monkeypatch):
     reason = "RabbitMQ 4.2.5 has no mirrored queues; leave out --option queue=mirrored"
     seeds = []

@@ -72,6 +72,7 @@ def test_it_cannot_pass_before_a_correct_system_has_run(
     assert gate(tmp_path, *out_of_time) == 0
 
 
+@pytest.mark.thorough
 def test_it_fails_if_a_bug_is_not_found(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

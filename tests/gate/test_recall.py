@@ -36,6 +36,7 @@ def stale(tmp_path_factory):
     return run
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("changes", "fits"),
     [

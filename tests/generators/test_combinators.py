@@ -152,6 +152,7 @@ def test_delay_keeps_operations_apart():
     assert [op.start_ns for op in done.operations] == [number * 10 * MS for number in range(20)]
 
 
+@pytest.mark.thorough
 def test_stagger_has_random_intervals_of_its_mean():
     done = simulate(limit(stagger(forever("a"), 0.01, Keyed.of(1)), 2000), workers=5)
     starts = [op.start_ns for op in done.operations]
@@ -162,6 +163,7 @@ def test_stagger_has_random_intervals_of_its_mean():
     assert 9.5 < sum(gaps) / len(gaps) / MS < 10.5
 
 
+@pytest.mark.thorough
 def test_a_rate_applies_to_all_workers_together_without_a_burst_after_a_stall():
     done = simulate(rate(forever("a"), 100, Keyed.of(1)), workers=10, limit_s=20)
     assert 1900 < len(done.operations) < 2100

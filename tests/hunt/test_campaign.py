@@ -73,6 +73,7 @@ def test_unreached_goals_of_a_campaign_are_printed(
     assert {"goal": "snapshot installed", "runs": 0, "seed": None} in goals
 
 
+@pytest.mark.thorough
 def test_failures_are_grouped_stored_and_reproduced_by_their_seed(tmp_path: Path) -> None:
     campaign, received = carry_out(STALE, 5, tmp_path)
     assert sorted(result.plan.seed for result in received if result.plan) == [1, 2, 3, 4, 5]

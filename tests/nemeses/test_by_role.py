@@ -53,7 +53,7 @@ def drawn(drawing: str, seed: int, **fields) -> list[ResolvedFault]:
     return found
 
 
-@pytest.mark.thorough(after=4)
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("drawing", FOR_ROLES)
 def test_a_random_fault_hits_one_role_and_never_a_spared_one(drawing: str) -> None:
     hit = set()
@@ -70,6 +70,7 @@ def test_the_drawing_damage_refuses_roles() -> None:
         drawn("damage", 0)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("drawing", FOR_ROLES)
 def test_a_kind_that_aims_at_a_role_hits_no_other(drawing: str) -> None:
     found = [

@@ -113,6 +113,7 @@ def test_clients_of_the_target_give_up_until_it_is_healed(clients: Clients) -> N
     assert {op.result for op in clients.write()} == {50}
 
 
+@pytest.mark.thorough(after=1)
 def test_a_client_that_ignores_its_timeout_proves_nothing(clients: Clients) -> None:
     nemesis = catalog.nemesis("cancel")
     with pytest.raises(NotInjectedYetError):
@@ -122,6 +123,7 @@ def test_a_client_that_ignores_its_timeout_proves_nothing(clients: Clients) -> N
         nemesis.inject(clients.testbed, RESOLVED)
 
 
+@pytest.mark.thorough(after=1)
 def test_the_errors_of_another_fault_prove_nothing(clients: Clients) -> None:
     cancels = clients.testbed.cancels
     cancels.cancel("c", NODES, 2)

@@ -72,6 +72,7 @@ def test_sublists_are_schedules_and_survive_json(shape, seed, data):
     assert Schedule.from_value(json.loads(json.dumps(part.to_value()))) == part
 
 
+@pytest.mark.thorough
 @settings(deadline=None)
 @given(shapes, seeds, st.sets(st.sampled_from(["partition", "kill", "pause", "clock"])))
 def test_a_kind_more_or_less_leaves_the_others_as_they_were(shape, seed, kinds):

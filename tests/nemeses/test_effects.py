@@ -103,6 +103,7 @@ def own(**members):
     return NemesisAdapter.of(SimpleNamespace(**{"heal": Mock(), **members}), "own")
 
 
+@pytest.mark.thorough(after=4)
 @pytest.mark.parametrize("kind", [kind for kind in NEMESES if kind != "branch"])
 def test_a_built_in_nemesis_is_judged_alike_under_another_name(kind, monkeypatch):
     monkeypatch.setattr("splitbrain.nemeses.failpoint._Server.advance", lambda *_: {"point": 1})
@@ -120,7 +121,7 @@ def test_a_built_in_nemesis_is_judged_alike_under_another_name(kind, monkeypatch
     assert Outages.of(found.faults, 100) == Outages.of(expected.faults, 100)
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["kill", "pause", "restart", "power", "partition"])
 def test_a_run_keeps_its_verdicts_when_its_nemesis_is_renamed(kind, tmp_path):
     (tmp_path / "own.py").write_text(

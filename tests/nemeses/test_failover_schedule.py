@@ -48,6 +48,7 @@ def test_later_faults_are_alone_or_overlap_and_mostly_long():
     assert {"majority", "all", "leader"} <= {episode.faults[0].target for episode in episodes}
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("limit_s", [0.1, 3, 30, 600])
 def test_every_kind_starts_within_any_time_limit(limit_s):
     for seed in range(5):

@@ -112,6 +112,7 @@ def test_service_is_checked_before_the_last_crash(tmp_path):
     assert {scenario.steps[0] for scenario in crashes} == {CheckService()}
 
 
+@pytest.mark.thorough
 def test_each_link_deposes_a_different_leader_and_correct_raft_survives(tmp_path):
     plan = Planner(plans(cluster="sim"), tmp_path).plan_of(1)
     run = simulate(replace(plan, scenarios=plan.scenarios[:1], time_limit_s=5.0))

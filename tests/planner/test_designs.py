@@ -182,13 +182,14 @@ def test_a_spoiled_survey_is_outvoted():
     assert majority_of([LEADERLESS, ELECTED, ELECTED]) == ELECTED
 
 
+@pytest.mark.thorough
 def test_an_elected_leader_stays_a_guess_since_shards_that_fail_over_look_the_same(plans, tmp_path):
     planner = Planner(plans(), tmp_path, ["node_count"])
     hunted(planner, SECOND_VOTE_AFTER_RUNS + 4, ELECTED)
     assert planner.tested().observed["design"] == "an elected leader (a guess)"
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("design", [SHARDS, LEADERLESS, FIXED])
 def test_only_an_elected_leader_has_failovers(plans, tmp_path, design):
     planner = Planner(plans(), tmp_path, ["node_count"])

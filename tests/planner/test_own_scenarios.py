@@ -75,6 +75,7 @@ def test_a_mistake_is_refused_before_the_first_run(tmp_path, steps, message):
         planner_with(tmp_path, steps)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("given", "rate_hz"), [({}, 30), ({"rate_hz": 500.0}, 500)])
 def test_a_hunt_keeps_the_rate_of_a_workload_unless_it_is_given_one(tmp_path, given, rate_hz):
     planner = planner_with(tmp_path, workload="Slow", **given)

@@ -191,6 +191,7 @@ def test_a_declared_failover_wins_over_the_observed_one(tmp_path):
     assert (usual_s("redis"), usual_s("nats")) == ({0.7}, {9.0})
 
 
+@pytest.mark.thorough
 def test_heavy_runs_mostly_write_and_get_what_needs_many_writes(tmp_path):
     def result(plan):
         valid, writes = result_of(plan), round(plan.rate_hz * plan.time_limit_s / 2)
@@ -218,6 +219,7 @@ def pauses_of(plan):
     return [fault for fault in faults_of(plan.scenarios) if fault.kind == "thread-pause"]
 
 
+@pytest.mark.thorough
 def test_some_runs_look_for_races_and_have_other_faults_only_at_a_paused_thread(tmp_path):
     plans = hunted(without_chains(planned(), tmp_path), 30)
     racing = [plan for plan in plans if any(it.params.get("once") for it in pauses_of(plan))]
@@ -235,6 +237,7 @@ def test_some_runs_look_for_races_and_have_other_faults_only_at_a_paused_thread(
     assert 0 < sum(bool(pauses_of(plan)) for plan in plans if plan not in racing) < 10
 
 
+@pytest.mark.thorough
 def test_a_single_node_has_more_runs_for_races_and_a_hunt_may_have_only_those(tmp_path):
     single = hunted(without_chains(planned(node_count=1), tmp_path, ("node_count",)), 16)
     single = [plan for plan in single[1:] if not plan.fill_bytes]  # the first only finds the files
@@ -245,6 +248,7 @@ def test_a_single_node_has_more_runs_for_races_and_a_hunt_may_have_only_those(tm
         assert faults_of(plan.scenarios) == pauses_of(plan)
 
 
+@pytest.mark.thorough
 def test_workloads_that_a_register_implies_get_few_runs(tmp_path):
     planner = without_chains(planned(workloads=("register", "sessions", "causal-chains")), tmp_path)
     runs = Counter(planner.plan_of(seed).workload for seed in range(20))
@@ -353,6 +357,7 @@ def test_a_single_node_does_not_only_wait_for_rare_file_operations(tmp_path):
     assert sum("at write log" in one.situation for one in single.scenarios[:6]) == 3
 
 
+@pytest.mark.thorough
 def test_no_early_light_run_lacks_compare_and_set(tmp_path):
     planner = without_chains(planned(workloads=("register",)), tmp_path)
     lacking = [seed for seed in range(24) if planner.plan_of(seed).parameters.get("cas") == 0]
@@ -447,6 +452,7 @@ def test_nothing_in_a_hunt_reads_the_list_of_released_bugs():
     assert readers == ["recall.py"]
 
 
+@pytest.mark.thorough
 def test_a_workload_that_the_client_does_not_fit_gets_one_run(tmp_path):
     gap = Rule.UNFIT_CLIENT.record("the client does not fit this workload: TypeError")
     verdicts = {"set": unknown(gap.text).with_rules([gap])}
@@ -486,6 +492,7 @@ def test_without_peers_a_disk_error_also_meets_a_start(tmp_path):
     assert (type(scenario.steps[-1]), scenario.steps[-1].fault) == (Heal, crash.id)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("count", "at_start", "crashes"), [(500, False, 8), (500, True, 8), (3, True, 1)]
 )

@@ -166,6 +166,7 @@ def kinds_by_run(planner, runs):
     return [{step.kind for it in plan.scenarios for step in it.injects} for plan in planned]
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("nemeses", "accepted", "without_faults"),
     [
@@ -183,6 +184,7 @@ def test_some_runs_have_no_faults_once_a_finding_is_accepted(
     assert [number for number, used in enumerate(runs, 1) if not used] == without_faults
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("effect", "avoided"), [(Effect.REBOOTS, "reboot"), (Effect.PAUSES_PROCESS, "pause")]
 )

@@ -14,6 +14,7 @@ from splitbrain.cli.main import run_command
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
 
+@pytest.mark.thorough
 def test_every_module_can_be_imported():
     names = [item.name for item in pkgutil.walk_packages(splitbrain.__path__, "splitbrain.")]
     assert "splitbrain.system_under_test.databases.zookeeper.client" in names

@@ -73,6 +73,7 @@ def checkout(repository, tmp_path) -> Checkout:
     return checkout
 
 
+@pytest.mark.thorough
 def test_every_part_runs_once(checkout, repository):
     assert checkout.run("sh .ci/run").splitlines()[-1].startswith("ci: passed in")
     targets = re.findall(r"^(ci-\S+):", (repository / ".ci/parts.mk").read_text(), re.MULTILINE)
@@ -89,6 +90,7 @@ def test_the_tests_that_parts_name_exist(repository):
         assert (f"def {test}(" if test else "def test_") in (repository / file).read_text()
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 @pytest.mark.parametrize(("part", "after"), [("hosts", "faults"), ("thorough", "replay")])
 def test_a_failure_ends_it_and_is_not_retried(checkout, shell, part, after):
@@ -99,6 +101,7 @@ def test_a_failure_ends_it_and_is_not_retried(checkout, shell, part, after):
     assert f"ci: not run: {after} demo" in output
 
 
+@pytest.mark.thorough
 def test_it_can_go_on_and_name_all_failures(checkout):
     command = "bash .ci/run --keep-going --without vagrant"
     output = checkout.run(command, status=1, FAILS="test ci-demo")
@@ -107,6 +110,7 @@ def test_it_can_go_on_and_name_all_failures(checkout):
     assert checkout.calls[-1] == "ci-vagrantfile"
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("words", "status"),
     [("--list", 0), ("--help", 0), ("demo tset", 2), ("demo --without demo", 2)],
@@ -121,6 +125,7 @@ def test_a_part_ends_at_its_deadline(checkout):
     assert "FAILED: not done after" in output
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_part_cleans_up(checkout, number, tmp_path):
     process = checkout.start(

@@ -261,6 +261,7 @@ def test_an_article_that_was_never_in_stock_is_no_lock_that_must_be_granted():
 # Stored runs.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("store", "anomaly"), [("DropsWrites", "lost-element"), ("ReadOnly", "no-recovery")]
 )

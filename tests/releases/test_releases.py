@@ -95,7 +95,7 @@ def test_every_release_of_the_changelog_has_stored_runs(repository: Path):
     assert set(dated) - versions <= {__version__}  # its folder is named after the final commit
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.usefixtures("programs")
 @each_version_of("workloads/*.py")
 def test_a_workload_of_ones_own_runs():

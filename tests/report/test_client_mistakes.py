@@ -53,6 +53,7 @@ def test_a_reply_that_is_not_json_names_its_method(value, advice, monkeypatch):
     assert errors[0].endswith(f"{advice} (test_client_mistakes.py, line {line})")
 
 
+@pytest.mark.thorough
 def test_an_invalid_reply_is_reported_once(splitbrain, monkeypatch):
     def with_sets(index, reply, now_ns, texts, asked):
         reply = Ok({1}) if asked[0] == "read" else reply
@@ -68,6 +69,7 @@ def test_an_invalid_reply_is_reported_once(splitbrain, monkeypatch):
         assert misleading not in report
 
 
+@pytest.mark.thorough
 def test_an_exception_is_reported_once(splitbrain, monkeypatch):
     def ask(*_):
         raise KeyError("valeu")
@@ -98,6 +100,7 @@ class Crashes(Checker):
         return 1 / 0
 
 
+@pytest.mark.thorough
 def test_the_traceback_of_a_checker(splitbrain):
     result = splitbrain.run(**SHORT, checker=Crashes).result
     assert "return 1 / 0" in (result.path / "run.log").read_text()
@@ -111,6 +114,7 @@ def test_the_traceback_of_a_checker(splitbrain):
     assert "run.log" not in report_of(result)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("debug", [True, False])
 def test_debugging_expects_no_overlaps(debug, tmp_path, capsys):
     command = "run --cluster sim --nodes 1 --time-limit 1 --rate 30 --nemesis none --seed 1"
@@ -119,6 +123,7 @@ def test_debugging_expects_no_overlaps(debug, tmp_path, capsys):
     assert ("overlapped" in capsys.readouterr().out) != debug
 
 
+@pytest.mark.thorough
 def test_advice_and_notes_depend_on_faults(splitbrain):
     result = splitbrain.run(**SHORT | {"nemesis": "kill", "time_limit": 4}).result
     (result.path / "tracebacks.txt").touch()

@@ -225,7 +225,7 @@ def test_messages_from_several_threads(samples):
     assert all(re.search(r"thread \d speaks$|main .* of 30.0 s", line) for line in lines)
 
 
-@pytest.mark.thorough(after=4)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("width", [30, 60, 80, 200])
 @pytest.mark.parametrize("glyphs", [UNICODE, ASCII])
 def test_the_view_fits_its_width(width, glyphs):

@@ -46,6 +46,7 @@ def with_logs(result, **texts: str):
     return replace(result, evidence=replace(result.evidence, logs=logs))
 
 
+@pytest.mark.thorough
 def test_every_report_has_the_fault_and_the_leader_as_the_journal_has_them(
     samples, stale, tmp_path
 ):

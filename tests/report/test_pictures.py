@@ -315,6 +315,7 @@ def test_overlapping_reads_are_told_apart_by_node_and_value(half_written, node, 
     assert [line[:2] for line in lines or () if line.endswith(", counted")] == counted
 
 
+@pytest.mark.thorough
 def test_a_wrong_lookup_is_shown_on_the_ring():
     plan = catalog.plan_of_bug(catalog.bug("exact-hit"), seed=1, cluster="sim")
     evidence = simulate(replace(plan, time_limit_s=1.0)).evidence
@@ -332,6 +333,7 @@ def test_a_doubt_is_shown_among_the_heartbeats_of_its_peer():
     assert_golden("heartbeats", [step.text, *drawn(evidence, anomaly)])
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("bug", ["silence-is-death", "unbounded-mailbox", "phi-on-heartbeat"])
 def test_records_of_actors_and_members_are_told_in_true_words(monkeypatch, bug):
     plan, truth = catalog.plan_of_bug(catalog.bug(bug), seed=1, cluster="sim"), Truth(monkeypatch)

@@ -266,6 +266,7 @@ def nasty_result(samples) -> RunResult:
     )
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize("width", [20, 60, 80, 200])
 @pytest.mark.parametrize("verbose", [False, True])
 def test_control_characters_from_nodes_are_escaped(samples, width, verbose):
@@ -316,6 +317,7 @@ def large_history(count: int) -> History:
     )
 
 
+@pytest.mark.thorough
 def test_many_operations_and_faults_cost_little_more_than_a_few(samples):
     def seconds(result: RunResult) -> float:
         spent = []
@@ -404,6 +406,7 @@ except BrokenPipeError:
 """
 
 
+@pytest.mark.thorough
 def test_closed_pipe_does_not_exit_with_the_code_of_invalid():
     done = subprocess.run([sys.executable, "-c", SHOW_TO_NOBODY], check=False, timeout=60)
     assert done.returncode == 77

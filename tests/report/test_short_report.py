@@ -46,6 +46,7 @@ def crowded(samples, status, verdict):
     )
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("proof", ["operations", "records", "cycle", "nothing"])
 def test_any_anomaly_takes_32_rows_at_most(samples, proof):
     operations = tuple(

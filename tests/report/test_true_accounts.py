@@ -51,6 +51,7 @@ def stale():
     return watched(plan_of("stale-read", 1))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("nemeses", MIXES[1:3])
 def test_accounts_under_random_faults_are_true(nemeses):
     truth, evidence, accounts = watched(plan_of("early-acknowledgement", 1, nemeses))
@@ -60,6 +61,7 @@ def test_accounts_under_random_faults_are_true(nemeses):
     assert any(truth.contradictions(lines, evidence) for lines in altered)
 
 
+@pytest.mark.thorough
 def test_the_account_of_a_stale_read_is_true(stale):
     truth, evidence, (lines, *_) = stale
     assert len([*timed(lines)]) == 4

@@ -144,7 +144,7 @@ def test_a_system_that_uses_the_names_otherwise_runs(systems: Path) -> None:
         assert sum(f"'{name}' is ignored" in line for line in result.warnings) == 1
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("more", [(), ("--test-count", "2", "--workers", "1")])
 def test_the_user_sees_the_warning(
     systems: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], more: tuple[str, ...]

@@ -11,6 +11,7 @@ from splitbrain.runs.hosts.attached_service import unfit_service
 from splitbrain.runs.simulate import simulate
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("illness", "for_s", "is_unfit"),
     [

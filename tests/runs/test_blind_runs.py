@@ -53,6 +53,7 @@ class Lopsided(MemorySystem):
 """
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("key", "status"), [("w", Status.VALID), ("other", Status.UNKNOWN)])
 def test_a_load_must_read_the_keys_that_it_writes(tmp_path, key, status):
     (tmp_path / "apart.py").write_text(WORKLOAD.replace("KEY", repr(key)))

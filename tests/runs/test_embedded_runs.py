@@ -74,6 +74,7 @@ def acknowledged(result: RunResult) -> int:
     return int((result.evidence.history.outcome == 0).sum())
 
 
+@pytest.mark.thorough
 def test_long_traces_are_fetched_during_the_load_and_freed_on_the_nodes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -257,6 +257,7 @@ def test_a_run_is_prepared_without_packages_that_the_machine_lacks(tmp_path: Pat
     assert packages.isdisjoint(NOT_NEEDED)
 
 
+@pytest.mark.thorough
 def test_equal_plans_are_equal_in_every_byte() -> None:
     """The machine continues from its message, so another byte would make another run."""
     for finding in catalog.findings():

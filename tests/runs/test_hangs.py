@@ -199,6 +199,7 @@ def test_a_stopped_agent_is_replaced(tmp_path, monkeypatch):
     assert healed == {"n1", "n2", "break"}
 
 
+@pytest.mark.thorough
 def test_a_nemesis_that_is_never_ready_is_given_up(tmp_path):
     fault = Fault(id="it", kind=f"{tmp_path}/hanging.py:NeverReady", start=At(0.5))
     plan = Plan(
@@ -214,6 +215,7 @@ def test_a_nemesis_that_is_never_ready_is_given_up(tmp_path):
     assert "was not healed within 1 s: it is warming up" in result.mistake
 
 
+@pytest.mark.thorough
 def test_a_fault_that_cannot_be_healed_is_named_once(tmp_path):
     faults = Schedule((Fault(id="it", kind=f"{tmp_path}/hanging.py:NeverHeals", start=At(0.5)),))
     plan = Plan(system="raft", workload="register", cluster="sim", time_limit_s=1, schedule=faults)

@@ -69,7 +69,7 @@ class Own:
 """
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("options", "expected"),
     [

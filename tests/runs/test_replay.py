@@ -77,7 +77,7 @@ def test_another_plan_may_leave_something_else(
     assert NOTE not in " ".join(capsys.readouterr().out.split())
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "change", [{"version": "0.0.1"}, {"interrupted": True}, {"trace_hash": None}]
 )
@@ -106,6 +106,7 @@ def elsewhere(run: Path) -> Path:
     return Path(shutil.copytree(run, run.parent / "sent", symlinks=True))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", [["run", "--replay"], ["shrink"]], ids=lambda words: words[0])
 def test_code_that_somebody_elses_run_names_is_not_imported_unasked(
     fickle: Stage, capsys: pytest.CaptureFixture[str], command: list[str]
@@ -164,6 +165,7 @@ def test_a_run_of_built_in_names_needs_no_trust(tmp_path: Path) -> None:
     stage.run("--replay", str(elsewhere(stage.first)))
 
 
+@pytest.mark.thorough
 def test_a_replay_says_when_it_may_get_other_faults(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

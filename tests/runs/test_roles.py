@@ -146,6 +146,7 @@ def test_built_in_roles_need_no_daemons_and_clients_find_them_by_role() -> None:
         prepared("WithoutDaemons")
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     ("given", "nodes", "warns"),
     [

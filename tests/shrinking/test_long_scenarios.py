@@ -1,5 +1,7 @@
 """Failures in surveys and in bursts of faults can be shrunk and repeated like any other."""
 
+import pytest
+
 from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import AwaitFault, Heal, Inject, Played, ProbeOutage, Scenario, Sleep
@@ -24,6 +26,7 @@ def run_of(steps):
     )
 
 
+@pytest.mark.thorough
 def test_an_excerpt_of_a_survey_probes_only_its_own_faults():
     steps = []
     for node in ("n1", "n2"):
@@ -35,6 +38,7 @@ def test_an_excerpt_of_a_survey_probes_only_its_own_faults():
     assert Played.of(again.evidence.facts).service_without.keys() == {"n2"}
 
 
+@pytest.mark.thorough
 def test_a_burst_counts_although_one_fault_missed_and_is_shrunk_from_a_few():
     steps = []
     for name in "abcdef":

@@ -238,6 +238,7 @@ def test_the_first_run_is_the_likeliest_situation_with_what_it_waited_for():
     assert first.time_limit_s < HUNTED.time_limit_s / 5
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("width", [1, 4])
 @pytest.mark.parametrize(
     "needed", [{"power-21"}, {"pause-3"}, {"pause-18", "partition-20"}, {"pause-0", "pause-19"}]
@@ -386,6 +387,7 @@ def test_runs_that_tested_too_little_do_not_count(run, why):
     assert why in attempt_of(LOST, run).why_not_counted
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("measured", [Tally(4, 4), Tally(1, 1), Tally(4, 8), Tally(1, 8)])
 def test_required_runs_are_the_fewest_that_make_a_miss_unlikely(measured):
     from scipy.stats import betabinom  # slow to import

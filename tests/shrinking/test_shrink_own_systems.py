@@ -80,6 +80,7 @@ class Mends(NullMonitor):
         Path("mended").touch()
 
 
+@pytest.mark.thorough
 def test_minimal_case_that_does_not_fail_again_names_its_cause(stage, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     path = stage((READS, MENDED))

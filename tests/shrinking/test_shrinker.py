@@ -183,6 +183,7 @@ def test_unset_threshold_is_lowered_from_its_default(defaults):
     assert len(least.operations) == 2
 
 
+@pytest.mark.thorough
 def test_threshold_below_its_default_is_not_raised():
     tried = []
 

@@ -44,6 +44,7 @@ def test_the_lines_of_c_are_where_binutils_have_them(tmp_path, flags):
     assert f"counter.c:{line_of('the race')}" in ours
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     "flags",
     [("-gdwarf-3", "-O0"), ("-gdwarf-5", "-ffunction-sections"), ("-g", "-gno-as-loc-support")],
@@ -107,6 +108,7 @@ def test_of_two_copies_of_an_inline_function_only_the_linked_one_has_places(tmp_
     assert [Path(function.file).name for function in functions] == ["kept.cc"]
 
 
+@pytest.mark.thorough
 def test_a_closure_in_a_function_of_the_library_is_named_after_its_author(tmp_path):
     lines = ["#include <thread>", "volatile int sink;", "int main() {", "std::thread([] {"]
     (tmp_path / "own.cc").write_text("\n".join([*lines, "sink = 1;", "}).join();", "}"]))
@@ -131,6 +133,7 @@ def test_without_lines_functions_are_the_places_and_the_program_says_what_it_lac
     assert (stripped.functions, "is stripped" in stripped.lack) == ((), True)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     "folder", ["gcc/libgcc", "gcc/libstdc++-v3/src", "glibc-2.17/csu", "llvm/compiler-rt/lib"]
 )

@@ -37,6 +37,7 @@ def traced(result: RunResult, event: str) -> list[Any]:
     return sorted((r for r in records if r["event"] == event), key=lambda r: r["boot_ns"])
 
 
+@pytest.mark.thorough
 def test_brokers_send_nothing_to_members_that_are_dead() -> None:
     result = run("pubsub", "topics", nemeses=("partition", "kill"))
     accused = {

@@ -25,7 +25,7 @@ PLAN = Plan(
 BUGS = [bug.name for bug in catalog.bugs() if bug.system == "membership"]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("nemeses", ["partition", "kill", "pause", "packets", "partition,kill"])
 def test_correct_members_are_valid_under_faults(nemeses: str) -> None:
     result = simulate(replace(PLAN, nemeses=tuple(nemeses.split(",")), seed=1))

@@ -318,7 +318,7 @@ def blundering(flaw: str, folder: Path) -> Plan:
     )
 
 
-@pytest.mark.thorough(after=5)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("flaw", "reported"),
     [
@@ -351,6 +351,7 @@ def test_a_node_that_crashes_by_itself_makes_the_run_invalid(
     assert result.trace_hash == simulate(blundering(flaw, tmp_path)).trace_hash
 
 
+@pytest.mark.thorough
 def test_results_do_not_depend_on_the_stack_depth(tmp_path: Path) -> None:
     plan = blundering("deep", tmp_path)
 

@@ -36,7 +36,7 @@ def clean(**changes: Any) -> RunResult:
     return result
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("promise", ["regular", "strong"])
 def test_overlapping_quorums_are_regular(promise: str) -> None:
     clean(parameters={"promise": promise})
@@ -94,6 +94,7 @@ def test_sessions_that_move_keep_their_order(level: str) -> None:
     clean(workload="sessions", parameters={"level": level})
 
 
+@pytest.mark.thorough
 def test_causes_are_seen_before_their_effects() -> None:
     clean(workload="causal-chains")
 

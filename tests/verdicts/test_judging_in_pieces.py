@@ -74,7 +74,7 @@ def make_pieces_small(monkeypatch):
 # The history.
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["register", "set", "list-append"])
 def test_a_mapped_history_has_the_same_operations(tmp_path, make_pieces_small, workload):
     plan = replace(SIMULATED, workload=workload, time_limit_s=1.0, rate_hz=100.0)
@@ -241,7 +241,7 @@ def test_long_dumps_stay_encoded_and_are_judged_alike(tmp_path, monkeypatch):
         assert pickle.loads(pickle.dumps(evidence.dumps)) == plain.evidence.dumps
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("dump", [b"[" * 2000 + b"]" * 2000, b'{"cells": [["\xff"]]}', b'{"a": [1'])
 def test_malformed_long_dumps_are_refused(tmp_path, monkeypatch, dump):
     monkeypatch.setattr(dump_file, "SHORT_BYTES", 10)
@@ -276,6 +276,7 @@ def test_store_sends_many_cells_in_parts(monkeypatch, level):
         assert in_order(result.evidence.dumps[node]) == in_order(dump)
 
 
+@pytest.mark.thorough
 def test_dump_that_lacks_a_part_is_missing(monkeypatch):
     ask_all = StoreSystem.ask_all
 

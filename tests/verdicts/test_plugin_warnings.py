@@ -33,6 +33,7 @@ def test_an_operation_that_mostly_raises(raising, working, is_expected, warns):
     assert warnings_of(evidence) == (f"{warning} (a.py, line 3); see tracebacks.txt",) * warns
 
 
+@pytest.mark.thorough
 def test_a_stored_run_points_to_its_tracebacks(splitbrain, monkeypatch):
     def ask(*_):
         raise OSError("broken")
@@ -43,6 +44,7 @@ def test_a_stored_run_points_to_its_tracebacks(splitbrain, monkeypatch):
     assert f"{path.name}/tracebacks.txt" in Checked(show_path(path), width=300).explanation
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("proof", "warns"), [({}, True), ({"dropped": 3}, False)])
 def test_a_nemesis_that_proves_nothing(splitbrain, proof, warns):
     class Own(Nemesis):

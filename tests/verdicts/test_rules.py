@@ -61,6 +61,7 @@ def test_anomalies_are_excused_only_by_rules_that_withdraw():
     assert {rule.value.action for rule in rules} == {Action.WITHDRAW}
 
 
+@pytest.mark.thorough
 def test_no_anomaly_vanishes_and_no_result_is_unknown_without_a_rule():
     rng = random.Random(1)
     late, lost = {"no-recovery", "unanswered-ask", "missing-replica"}, {"lost-write"}
@@ -168,6 +169,7 @@ def test_retries_of_a_users_client_are_named_if_they_fit(system, anomaly, fault_
     assert any("retries" in line for line in result.warnings) == is_hinted
 
 
+@pytest.mark.thorough
 def test_the_comparison_of_stored_runs_notices_a_difference(tmp_path):
     plan = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=2)
     result = execute(plan, store=tmp_path, monitor=NullMonitor())

@@ -49,6 +49,7 @@ def address(row: dict) -> str:
     return f"/runs/{row['family']}/{row['name']}"
 
 
+@pytest.mark.thorough
 def test_the_table_has_every_run_the_newest_first(client):
     rows = runs(client)
     assert {row["seed"] for row in rows} == {"1", "2"}

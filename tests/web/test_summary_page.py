@@ -24,6 +24,7 @@ def hunt_of(*failures: HuntedFailure, **given) -> HuntSummary:
     return HuntSummary(counts={Status.INVALID: 1}, failures=failures, ended="over", runs=1, **given)
 
 
+@pytest.mark.thorough
 def test_the_page_draws_a_finding_and_keeps_its_evidence_when_the_run_is_gone(tmp_path):
     bug = catalog.bug("stale-read")
     plan = replace(catalog.plan_of_bug(bug, seed=1, cluster="sim"), bug=None)

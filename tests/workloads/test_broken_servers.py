@@ -52,7 +52,7 @@ def test_every_workload_has_a_broken_server():
     assert {*SIMULATED, "commands"} == {*WORKLOADS, *MAELSTROM_WORKLOADS}
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", SIMULATED)
 def test_on_one_node(workload: str):
     require_told_apart(workload, 1)

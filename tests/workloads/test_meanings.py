@@ -148,6 +148,7 @@ def test_a_run_stores_its_declarations():
     assert Meanings.of(facts).written_keys("transfer", "a", ["b", 1]) == ("a", "b")
 
 
+@pytest.mark.thorough
 def test_a_renamed_run_has_the_same_verdicts():
     plan = Plan(system="raft", workload="register", cluster="sim", nemeses=("kill",))
     evidence = simulate(replace(plan, time_limit_s=4, rate_hz=40)).evidence

@@ -38,7 +38,7 @@ class Locks:
         return Ok(self.granted // 5 if self.fault == "repeats" else self.granted)
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "name"),
     [(None, None), ("shares", "mutual-exclusion-violation"), ("repeats", "nonmonotonic-token")],

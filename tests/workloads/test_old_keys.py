@@ -50,6 +50,7 @@ def rests(done: Sequence[Any]) -> list[tuple[int, Operation]]:
     return [(late - early, done[late]) for own in uses.values() for early, late in pairwise(own)]
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("name", SHORT_LIVES)
 def test_only_the_present_edition_returns_to_old_keys(name: str):
     assert max(rest for rest, _ in rests(operations(name))) > 150

@@ -37,6 +37,7 @@ def failed(tmp_path_factory):
     return execute(replace(plan, workload=FOUR_KEYS), store=store, monitor=NullMonitor())
 
 
+@pytest.mark.thorough
 def test_a_bug_is_found_and_replayed_exactly(failed):
     assert failed.verdicts["linearizable"].status is Status.INVALID
     assert simulate(load_replay(failed.path).plan).trace_hash == failed.trace_hash
@@ -66,6 +67,7 @@ def test_clients_go_on_in_overtime():
     assert last_ns - result.evidence.phase_start_ns("main") > 1.5e9
 
 
+@pytest.mark.thorough
 def test_clients_may_be_in_other_processes(tmp_path):
     """Each process has a dictionary of its own, which the checker must notice."""
     plan = Plan(
@@ -80,6 +82,7 @@ def test_clients_may_be_in_other_processes(tmp_path):
         assert result.verdicts["linearizable"].status is status
 
 
+@pytest.mark.thorough
 def test_a_hunt_prefers_the_own_default_workload(tmp_path):
     plans = plans_of(PlanOptions(cluster="sim", system=f"{TOKENS}:Shop", seed=0, time_limit_s=3))
     planner, own = Planner(plans, tmp_path), f"{TOKENS}:Unnamed"

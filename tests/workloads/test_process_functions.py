@@ -38,6 +38,7 @@ async def retries(client):
         pass
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("rate_hz", [50.0, 1e6])
 @pytest.mark.parametrize("seed", range(3))
 def test_each_client_does_what_a_plain_loop_would(seed, rate_hz):

@@ -66,7 +66,7 @@ def _fields(load: Load) -> dict[str, Any]:
     return {name: getattr(load, name) for name in load.__slots__}
 
 
-@pytest.mark.thorough(after=3)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("drains", [True, False])
 @pytest.mark.parametrize(
     ("fault", "holds", "name"),

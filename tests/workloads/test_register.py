@@ -76,6 +76,7 @@ def by_key(done: Simulated) -> dict[Any, list[Operation]]:
     return table
 
 
+@pytest.mark.thorough
 def test_it_uses_its_vocabulary_with_the_right_arguments():
     done = usual_run()
     assert Register().vocabulary is REGISTER
@@ -104,6 +105,7 @@ def test_without_a_rate_it_leaves_the_system_air_to_breathe():
     assert 3700 < len(done.operations) < 4300
 
 
+@pytest.mark.thorough
 def test_every_value_is_written_once_to_its_key():
     for operations in by_key(run(LOAD, lost=20)).values():
         written = [
@@ -141,6 +143,7 @@ def test_a_key_is_retired_after_two_unknown_outcomes():
     assert len(keys) > 60
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("concurrency", [1, 2, 5, 7, 23])
 def test_any_concurrency_works(concurrency: int):
     done = run(replace(LOAD, concurrency=concurrency, time_limit_s=1.0), lost=15)

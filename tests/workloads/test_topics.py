@@ -107,6 +107,7 @@ def test_the_history_in_the_documentation_is_judged(
     assert "lost-message" in capsys.readouterr().out
 
 
+@pytest.mark.thorough
 def test_operations_are_ok_in_a_calm_world() -> None:
     plan = Plan(system="pubsub", workload="topics", cluster="sim", time_limit_s=5.0, seed=2)
     result = simulate_run(plan)

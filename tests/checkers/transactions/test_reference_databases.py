@@ -50,7 +50,7 @@ def test_a_database_is_valid_at_its_level(checker, level):
         assert verdict.status is Status.VALID, (seed, verdict.reasons)
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("checker", "level"), CASES)
 def test_a_weaker_database_has_cycles_and_all_their_edges_are_true(checker, level):
     history = history_of(DATABASES[checker][level], 0, timeouts=0.03)
@@ -58,6 +58,7 @@ def test_a_weaker_database_has_cycles_and_all_their_edges_are_true(checker, leve
     assert bool(found) is (level != "strict-serializable")
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("checker", TABLES)
 def test_cycles_of_broken_databases_have_true_edges(checker):
     histories = (random_history(random.Random(seed), 12) for seed in range(scaled(60)))
@@ -67,6 +68,7 @@ def test_cycles_of_broken_databases_have_true_edges(checker):
 SKEW = txn(("r", 1, []), ("append", 2, 1)), txn(("r", 2, []), ("append", 1, 1))
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("kind", ["ww", "wr", "process", "realtime"])
 def test_a_false_edge_is_noticed(kind):
     history = together(*SKEW)
@@ -99,6 +101,7 @@ def test_repeated_values_are_valid_if_the_order_of_the_history_explains_them():
     assert not judge(one_by_one(first, *flips, txn(("r", "x", 1))), "rw-register").valid
 
 
+@pytest.mark.thorough
 def test_repeated_values_agree_with_the_brute_force():
     for seed in range(scaled(150)):
         history = as_registers(random_history(random.Random(seed), 5))
@@ -107,6 +110,7 @@ def test_repeated_values_agree_with_the_brute_force():
         assert not (verdict.anomalies if serializable(history) else verdict.valid), seed
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize("level", levels.REGISTERS)
 def test_repeated_values_accuse_no_database(level):
     for seed in range(scaled(4)):

@@ -87,6 +87,7 @@ EXAMPLES = {
 """For each anomaly, the weakest level that it rules out and an example."""
 
 
+@pytest.mark.thorough(after=4)
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_anomaly_rules_out_its_levels(name):
     level, history = EXAMPLES[name]

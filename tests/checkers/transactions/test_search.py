@@ -107,12 +107,14 @@ def test_causality_is_the_same_without_clocks(seed, monkeypatch):
     assert RwRegister().check(evidence).stats["ruled_out"] == expected
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("level", search.ORDERS)
 def test_long_history_with_timeouts_takes_linear_work(level, monkeypatch):
     monkeypatch.setattr(search, "WORK", 0)
     assert RwRegister(level).check(from_history(contended(random.Random(1), 2000, 10))).valid
 
 
+@pytest.mark.thorough
 def test_long_invalid_history_names_the_levels_that_hold():
     verdict = RwRegister().check(from_history(contended(random.Random(1), 2000, 10, stale=0.02)))
     assert verdict.status is Status.INVALID

@@ -25,6 +25,7 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Outcome
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize("seed", range(scaled(200)))
 def test_verdicts_are_those_of_a_search_and_for_any_parts(seed, monkeypatch):
     rng = random.Random(seed)
@@ -45,6 +46,7 @@ def test_verdicts_are_those_of_a_search_and_for_any_parts(seed, monkeypatch):
     assert verdicts() == expected
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("seed", range(10))
 def test_moments_are_found_if_there_is_no_cycle(seed):
     """Compare with the transitive closure, on few transactions and two auxiliary nodes."""

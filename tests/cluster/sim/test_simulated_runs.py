@@ -68,7 +68,7 @@ SIMULATED = [
 ]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", SIMULATED)
 def test_every_system_replays_by_its_seed(name: str) -> None:
     workload = catalog.system(name, {}, seed=1).default_workload
@@ -81,6 +81,7 @@ def test_every_system_replays_by_its_seed(name: str) -> None:
     assert first.trace_hash == simulate(plan).trace_hash
 
 
+@pytest.mark.thorough
 def test_correct_raft_is_valid_under_every_kind_of_fault() -> None:
     results = [simulate(replace(PLAN, seed=seed, time_limit_s=8.0)) for seed in (1, 2, 3)]
     for result in results:
@@ -212,6 +213,7 @@ def test_workers_see_each_others_events_at_once(tmp_path: Path) -> None:
     assert len(history) > 500  # a write takes a few milliseconds
 
 
+@pytest.mark.thorough
 def test_healing_a_disk_does_not_affect_a_paused_node() -> None:
     paused = Fault(id="p", kind="pause", start=At(1.0), duration_s=3.0, target=["n1"])
     slow = {"shape": "slow", "slow_ms": 5}

@@ -264,6 +264,7 @@ def test_failed_program_reports_its_last_output(tmp_path: Path) -> None:
     assert "the reason" in log.read_text()
 
 
+@pytest.mark.thorough
 @pytest.mark.linux
 def test_hanging_program_is_ended_with_its_children(tmp_path: Path) -> None:
     code = "import subprocess; subprocess.run(['sleep', '1000.25'])"

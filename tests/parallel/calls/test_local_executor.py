@@ -45,6 +45,7 @@ def ended(workers: Executor, count: int) -> list[Job[Any]]:
     return found
 
 
+@pytest.mark.thorough
 def test_each_result_comes_with_what_was_given() -> None:
     with open_executor(workers=2) as workers:
         found = {

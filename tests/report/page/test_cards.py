@@ -104,6 +104,7 @@ def skewed():
     return simulate(catalog.plan_of_bug(catalog.bug("write-skew"), seed=1))
 
 
+@pytest.mark.thorough
 def test_anomalies_that_are_alike_share_a_card(skewed):
     text = page(skewed)
     found = found_anomalies(skewed.verdicts)

@@ -161,6 +161,7 @@ def address(tmp_path_factory) -> str:
     return path.as_uri()
 
 
+@pytest.mark.thorough
 def test_the_top_of_the_page_says_how_many_writes_were_lost(address):
     text = Path(address.removeprefix("file://")).read_text()
     found = re.search(r">([\d,]+) of ([\d,]+) acknowledged writes were lost<", text)

@@ -166,6 +166,7 @@ IN_MEMORY = ["run", "--system", f"{MEMORY}:MemorySystem", "--cluster", f"{MEMORY
 IN_MEMORY += ["--commands", "tests", "--nemesis", "none", "--time-limit", "1"]
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.linux
 @pytest.mark.parametrize(
     ("line", "then", "results"),

@@ -368,6 +368,7 @@ def test_a_node_with_a_damaged_log_exits_with_a_one_line_error(tmp_path: Path) -
     assert "is damaged at byte" in result.stderr
 
 
+@pytest.mark.thorough
 def test_admin_requests_need_the_configured_token(tmp_path: Path) -> None:
     alone = Cluster(tmp_path, admin_token="s3cret")
     alone.ports = {"n1": alone.ports["n1"]}
@@ -397,6 +398,7 @@ def test_an_address_in_use_is_a_one_line_error(tmp_path: Path) -> None:
     assert "cannot listen on 127.0.0.1 port" in result.stderr
 
 
+@pytest.mark.thorough
 def test_a_trace_on_a_full_disk_is_a_one_line_error(tmp_path: Path) -> None:
     config = tmp_path / "n1.json"
     config.write_text(json.dumps(Cluster(tmp_path).config("n1") | {"trace": "/dev/full"}))

@@ -77,7 +77,7 @@ MUTANTS: list[tuple[type[Any], str, Callable[..., Any]]] = [
 ]
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("owner", "method", "mutant"), MUTANTS, ids=[m[2].__name__ for m in MUTANTS]
 )

@@ -160,6 +160,7 @@ def survive(seed: int, size: int, seconds: float, **options: Any) -> VirtualClus
     return cluster
 
 
+@pytest.mark.thorough
 @example(  # a snapshot arrives, and a configuration behind it stays
     seed=4,
     size=4,
@@ -207,6 +208,7 @@ def test_long_random_runs_break_no_property(size: int) -> None:
         survive(seed, size, 15.0, snapshot_entries=(0, 3, 30)[seed % 3], snapshot_chunk=300)
 
 
+@pytest.mark.thorough
 def test_random_runs_commit_entries() -> None:
     cluster = survive(4, 5, 10.0, snapshot_entries=20, snapshot_chunk=50)
     assert sum(call.ok for call in cluster.calls) > 100

@@ -58,6 +58,7 @@ def test_young_tombstones_are_not_visited_with_each_request(monkeypatch):
     assert 0 < len(placements) < 50
 
 
+@pytest.mark.thorough
 def test_confirmed_tombstones_are_not_visited_by_comparisons(monkeypatch):
     comparisons = calls_of(monkeypatch, AntiEntropy, "on_root")
     cluster = filled()

@@ -147,6 +147,7 @@ def test_a_replica_and_its_stand_in_count_once() -> None:
         assert len({*answer["acks"], *answer["hints"].values()}) >= 3, answer
 
 
+@pytest.mark.thorough
 def test_a_duplicated_request_is_executed_once() -> None:
     cluster = calm(double=1.0)
     before = cluster.status("n1")["applied"]
@@ -156,6 +157,7 @@ def test_a_duplicated_request_is_executed_once() -> None:
     assert cluster.status("n1")["applied"] == before + len(cluster.nodes)
 
 
+@pytest.mark.thorough
 def test_a_write_that_waits_for_a_replica_is_reported_as_open() -> None:
     cluster = calm()
     cluster.call("n1", "write", argument=0)
@@ -181,6 +183,7 @@ def test_stale_reads_are_allowed_or_not() -> None:
         assert answer.get("stale", False) is allowed
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("availability", "works"),
     [(Availability.ANY, True), (Availability.MAJORITY, False), (Availability.QUORUM, False)],
@@ -202,6 +205,7 @@ def test_wall_clocks_lose_a_later_write_and_quorum_stamps_do_not() -> None:
         assert found == ("early" if timestamps is Timestamps.WALL else "late")
 
 
+@pytest.mark.thorough
 def test_restarts_lose_nothing() -> None:
     cluster = calm(conflict=Conflict.LWW)
     for level in LEVELS:

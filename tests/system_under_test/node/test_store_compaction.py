@@ -50,6 +50,7 @@ def counted(stored: Any) -> int:
     return kept + bool(stored.number)
 
 
+@pytest.mark.thorough
 def test_a_log_is_at_most_a_few_times_longer_than_needed() -> None:
     cluster = busy(60, ("strong", "sequential", "eventual"))  # at causal all writes count
     for name, node in cluster.nodes.items():

@@ -12,6 +12,7 @@ def statuses(cluster: StoreCluster, node: str) -> set[str]:
     return {name for name, status in seen.items() if status == "offline"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("membership", [False, True])
 def test_a_crashed_node_is_offline_until_it_is_back(membership: bool) -> None:
     cluster = StoreCluster(membership=membership)
@@ -28,6 +29,7 @@ def test_a_crashed_node_is_offline_until_it_is_back(membership: bool) -> None:
     assert claims.count(2) == membership  # nobody but n4 joined twice
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("membership", [False, True])
 def test_one_bad_link_marks_no_node_offline_with_membership(membership: bool) -> None:
     cluster = StoreCluster(membership=membership)

@@ -92,6 +92,7 @@ def test_siblings_with_strict_quorums(seed: int) -> None:
     laws.check_siblings(cluster)
 
 
+@pytest.mark.thorough
 def test_siblings_with_sloppy_quorums() -> None:
     cluster = rough(1, levels=("eventual",), sloppy=True)
     laws.check_converged(cluster)
