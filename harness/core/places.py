@@ -104,7 +104,7 @@ def place_text(place: str) -> str:
 
 
 class Pause(msgspec.Struct, frozen=True, array_like=True):
-    """One pause of one thread. Times are on the journal's clock, to about a millisecond."""
+    """One pause of one thread, on the journal's clock, but late by the node's time to answer."""
 
     node: str
     place: str

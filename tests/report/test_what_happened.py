@@ -436,6 +436,12 @@ def test_a_stale_read_has_a_short_sentence():
     assert sentence(Account.of(Evidence()), concurrent) == "x"
 
 
+def test_paused_threads_name_a_place_even_if_no_pause_can_be_matched_to_the_anomaly():
+    proof = {"paused": {"n1": {"at": "table.c:23 in put"}}}
+    pauses = replace(fault("f", "thread-pause", ("n1",), (1, 1, 9)), proof=proof)
+    assert hit_text(pauses, (), ()) == "n1 had threads paused, first at table.c:23, in put"
+
+
 def test_a_fault_of_the_user_keeps_its_name():
     own = replace(fault("f", "drop-link", ("n1",), (1, 1, 9)), recorded={"cuts-messages": ["n1"]})
     assert Account(Evidence(), [own]).fault_text(own) == "the fault drop-link on n1 at 0.001 s"

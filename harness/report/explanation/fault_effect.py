@@ -8,6 +8,7 @@ from splitbrain.core.effects import BUILT_IN_FAULTS, EFFECTS, Effect, gravest
 from splitbrain.core.fault import unproved
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.findings import NeededFault
+from splitbrain.core.places import place_text
 from splitbrain.core.value import Value
 
 NAMES_SHOWN = 4
@@ -66,7 +67,8 @@ def hit_text(
         who = f"{len(alike)} nodes" + "".join(f", among them the leader {node}," for node in led)
     else:
         who = _joined([node_label(node, leaders, roles or {}) for node in alike])
-    return f"{who} {effect}{_crash_point(fault)}{_other_cuts(fault, alike)}{doubt}"
+    place = _crash_point(fault) or _first_pause(fault, nodes[0])
+    return f"{who} {effect}{place}{_other_cuts(fault, alike)}{doubt}"
 
 
 def spared(fault: FaultLife) -> frozenset[str]:
@@ -119,6 +121,13 @@ def _crash_point(fault: FaultLife) -> str:
         where = f" on {node}" if len(fault.nodes) > 1 else ""
         return f": {held.get('call')} of {held['file']}{where}"
     return ""
+
+
+def _first_pause(fault: FaultLife, node: str) -> str:
+    """Return where a node's first thread paused, as ", first before send"; else nothing."""
+    place = _field(_field(_field(fault.proof, "paused"), node), "at")
+    where = f" on {node}" if len(fault.nodes) > 1 else ""
+    return f", first{where} {place_text(place)}" if isinstance(place, str) else ""
 
 
 def effect_on(fault: FaultLife, node: str) -> str:
