@@ -32,7 +32,7 @@ from splitbrain.service.model import NS, Outage, QuietPeriod, Service
 
 NO_FAILOVER = "no-failover"
 _OTHER_MEMBERS = "the members had been changed, so these nodes may not have been a quorum"
-_DECLARE = (
+DECLARE_TOLERATES = (
     'if the system is replicated to survive that, declare `tolerates = "minority"` to have it '
     "checked; if not, `tolerates = 0`"
 )
@@ -120,12 +120,12 @@ class _Judge:
         """Return why an outage is no proof against the system."""
         service = self._service
         if not absence.is_promised:
-            return _OTHER_MEMBERS if absence.have_members_changed else _DECLARE
+            return _OTHER_MEMBERS if absence.have_members_changed else DECLARE_TOLERATES
         if not outage.outlasts_bound:
             return f"the fault was too short to test the recovery bound of {service.bound_s:g} s"
         from_ns = max(outage.from_ns, absence.counts_from_ns(service.bound_ns))
         late = outage.rows[service.started[outage.rows] >= from_ns + service.bound_ns]
-        if len(late) < ATTEMPTS or not self._had_recovered(absence):
+        if len(late) < ATTEMPTS:
             return "the other nodes may still have been recovering from an earlier fault"
         if not all(self._are_clients_of([it], late).any() for it in self._to_ask(absence)):
             return "not every other node was asked after the recovery bound: raise --concurrency"
@@ -133,12 +133,6 @@ class _Judge:
         if any(exits) or self._excuses.excuse(outage) or not self._excuses.expected_nodes:
             return "another node may have exited or left"
         return None
-
-    def _had_recovered(self, absence: Absence) -> bool:
-        """Return whether the system had worked between the rest's last fault and this one."""
-        service = self._service
-        between = (service.started >= (absence.healed_ns or 0)) & (service.ended <= absence.from_ns)
-        return bool(self._progress[between].any())
 
     def _to_ask(self, absence: Absence) -> Collection[str]:
         """Return those of the rest that take clients, even if there were too few for all."""

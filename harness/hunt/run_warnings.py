@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
+from splitbrain.checkers.every_run.failover import DECLARE_TOLERATES
 from splitbrain.checkers.every_run.log_messages import normalised
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
@@ -18,13 +19,16 @@ _RULES = (
     *(Rule.UNCONFIRMED_WRITES, Rule.UNREACHED_NODE, Rule.UNWATCHED_PARTITION),
 )
 """The gravest first. Other warnings say that one run tested little, which the next makes up for."""
+_UNCHECKED_OUTAGE = "undeclared-tolerates"
 _OF_OWN_CODE = {
+    _UNCHECKED_OUTAGE: DECLARE_TOLERATES,
     "raising-client": MOSTLY_RAISED,
     "unproved-nemesis": PROVED_NOTHING,
     "false-for-refusal": RETURNED_FALSE,
 }
-"""The warnings about the user's code, which have no rule, each with a phrase that it contains."""
-_NAMES = (*map(str, _RULES), *_OF_OWN_CODE, RARE_ERROR)
+"""The warnings about the user's code that have no rule of their own, each with a phrase in it."""
+_NAMES = dict.fromkeys((_UNCHECKED_OUTAGE, *map(str, _RULES), *_OF_OWN_CODE, RARE_ERROR))
+"""In the order of the report, which may have room for only the first."""
 MOST_TEXTS = 50
 """Of one rule. Lines that quote random text are all different."""
 

@@ -49,7 +49,7 @@ class WarningGroup(msgspec.Struct, frozen=True, kw_only=True):
     """The runs of a hunt that have one warning."""
 
     rule: str
-    """The name of its rule, `raising-client`, `unproved-nemesis` or `RARE_ERROR`."""
+    """The name of its rule, `RARE_ERROR`, or a name from `hunt/run_warnings.py`."""
     text: str
     run: str | None = None
     """The directory of the first of them."""

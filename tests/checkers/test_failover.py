@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from itertools import combinations, permutations
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -15,6 +16,7 @@ from splitbrain.core.errors import ContractError
 from splitbrain.core.quorum import QUORUM, Quorum, limits_of
 from splitbrain.core.roles import Role
 from splitbrain.core.rules import Rule
+from splitbrain.hunt.run_warnings import RunWarnings
 from splitbrain.verdicts import overload
 
 BOUND, BEGIN, END = 5, 20, 29
@@ -112,6 +114,20 @@ def test_what_is_no_accusation(case, warning):
 )
 def test_faults_long_ago_or_of_the_same_node_are_no_excuse(earlier):
     assert judged([earlier, KILL]).anomalies
+
+
+@pytest.mark.parametrize("again", [True, False])
+def test_a_node_that_returns_as_the_leader_fails_must_help_after_two_bounds(again):
+    faults = [fault("pause", 5, 15, ["n2"]), fault("kill", 14, END)]
+    verdict = judged(faults, lambda at, *_: "fail" if 14 <= at < END else "ok", again=again)
+    assert [it.name for it in verdict.anomalies] == ["no-failover"] * again
+
+
+def test_a_hunt_shows_the_outage_of_a_system_that_declares_nothing():
+    verdict, warnings = judged(tolerates=None), RunWarnings()
+    warnings.take(SimpleNamespace(warnings=verdict.warnings, verdicts={}), 1, None)
+    (group,) = warnings.groups()
+    assert group.text.startswith("no operation succeeded at n2, n3")
 
 
 @pytest.mark.parametrize(("node", "is_judged"), [("n1", True), ("n2", False)])
