@@ -19,7 +19,7 @@ DATA = "/data/files"
 
 # Performs the file operation of each line on open files, and replies with a line.
 _DAEMON = """
-import errno, json, os, socket, time
+import errno, json, mmap, os, socket, time
 log = os.open("/data/files/log", os.O_RDWR | os.O_CREAT | os.O_APPEND)
 server = socket.create_server(("0.0.0.0", 7000))
 def append(): os.write(log, b"x" * (4096 - os.write(log, b"x" * 4096)))
@@ -35,6 +35,12 @@ def folder(): os.mkdir("/data/files/d"); os.rmdir("/data/files/d")
 def read(): open("/data/files/fixed", "rb").read()
 def free(): assert os.statvfs("/data/files").f_bavail, "none"
 def cut(): os.truncate("/data/files/log", 10)
+def map_and_write():
+    global mapped
+    with open("/data/files/mapped", "w+b") as f: f.truncate(8192); mapped = mmap.mmap(f.fileno(), 0)
+    mapped[-4:] = b"kept"
+def flush_map(): mapped.flush()
+def unmap(): mapped.close()
 for name in ("fixed", "a"): open(f"/data/files/{name}", "wb").write(b"f" * 100)
 while True:
     peer, _ = server.accept(); found = {}
@@ -104,6 +110,17 @@ def test_full_disk_rejects_new_data_but_can_be_read(writing, do):
     writing.disks.heal("full")
     writing.disks.heal("full")
     assert outcomes(do("append", "create")) == {"append": "ok", "create": "ok"}
+
+
+@pytest.mark.parametrize("fault", [{"read_only": True}, {"error": 1.0}], ids=str)
+def test_a_failed_write_back_does_not_undo_what_was_written_through_mmap(writing, do, fault):
+    assert outcomes(do("map_and_write")) == {"map_and_write": "ok"}
+    writing.disks.fail("mapped", {"n1": DiskFault(**fault)})
+    flushed = do("flush_map", "unmap")["flush_map"]
+    writing.disks.heal("mapped")
+    assert writing.host("n1").run(["tail", "-c", "4", f"{DATA}/mapped"]).stdout == b"kept"
+    assert flushed != "ok"
+    writing.host("n1").run(["rm", f"{DATA}/mapped"])
 
 
 _PREPARE = """

@@ -119,6 +119,8 @@ class DataDisk:
             answer = wire.answer(request.unique, getattr(self, name)(request))
         except OSError as error:
             answer = wire.answer(request.unique, error=error.errno or errno.EIO)
+        if self._faults and request.opcode == wire.WRITE:
+            _keep_mapped_pages(request)
         try:
             os.write(self._device, answer)
         except OSError:
@@ -438,6 +440,18 @@ class DataDisk:
             path = self._paths.pop(node, None)
             if path is not None and self._nodes.get(path) == node:
                 del self._nodes[path]
+
+
+def _keep_mapped_pages(request: wire.Request) -> None:
+    """Store pages that were changed through mmap, even if the kernel is told that this failed.
+
+    The program may have written them long before the fault. Linux would keep them in its page
+    cache, but FUSE empties that cache when the file is opened again.
+    """
+    handle, offset, size, flags, *_ = wire.READ_IN.unpack_from(request.body)
+    if flags & wire.WRITE_CACHE:
+        with contextlib.suppress(OSError):  # the disk under it is really full
+            os.pwrite(handle, memoryview(request.body)[wire.READ_IN.size :][:size], offset)
 
 
 def _allocate(handle: int, mode: int, offset: int, length: int) -> None:
