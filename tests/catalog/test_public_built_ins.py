@@ -47,10 +47,10 @@ def test_only_public_names_are_imported(module):
 @pytest.mark.parametrize("options", [{}, {"cp": True}])
 def test_a_copy_of_the_database_passes_the_checks_of_a_users_system(tmp_path: Path, options):
     file = tmp_path / "my_grid.py"
-    future = "from __future__ import annotations"
-    lines = inspect.getsource(system).splitlines(keepends=True)
-    rest = [line for line in lines if future not in line and client.__name__ not in line]
-    file.write_text(inspect.getsource(client) + "".join(rest))
+    statements = ast.parse(inspect.getsource(system)).body
+    left_out = ("__future__", client.__name__)
+    rest = [ast.unparse(it) for it in statements if getattr(it, "module", None) not in left_out]
+    file.write_text("\n".join([inspect.getsource(client), *rest]))
     copy = catalog.system(f"{file}:Hazelcast", options, seed=0)
     built_in = catalog.system("hazelcast", options, seed=0)
 

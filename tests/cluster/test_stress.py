@@ -44,6 +44,9 @@ def test_late_start_of_the_load_is_awaited(monkeypatch):
 def test_worker_that_ends_at_once_is_an_error(monkeypatch):
     monkeypatch.setattr(stress, "_hold", lambda _size_mb: None)
     monkeypatch.setattr(stress, "_compute", lambda: time.sleep(60))
-    asked = {**ASKED, "memory_mb": 1_000}  # so that only the end of the worker is noticed
+    # Only the worker's end may end the wait. Forks of pytest alone can hold gigabytes.
+    monkeypatch.setattr(stress, "_available_mb", lambda: 10**9)
+    monkeypatch.setattr(stress, "_FELT_LIMIT_S", 30)
+    asked = {**ASKED, "memory_mb": 10**6}
     with pytest.raises(RefusedError, match="some of the load's 3 workers ended at once"):
         stress.stress(asked)
