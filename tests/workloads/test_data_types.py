@@ -101,7 +101,7 @@ def judged(name: str, answer: Answer, *, one_wrong_in: int = 0) -> Verdict:
     final = workload.final(LOAD, [*used])
     assert final is not None
     assert simulate(final, workers=6, answer=store).operations
-    checker, _ = workload.checkers(LOAD)
+    checker = workload.checkers(LOAD)[0]
     return checker.check(from_history(History.of(main.operations)))
 
 
