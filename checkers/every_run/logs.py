@@ -396,7 +396,9 @@ class Logs(Checker):
         causes = [errors for errors in injected if any(_found(errors, trace.errors))]
         if not causes or any(_found(self._defect, trace.errors)):
             return 0
-        if self._disk_errors in causes and not trace.has_failed_handler:
+        # A handler that tries again, and meets the same failing disk, has no mistake.
+        ends_with_disk_error = any(_found(self._disk_errors, trace.errors[-1:]))
+        if self._disk_errors in causes and (ends_with_disk_error or not trace.has_failed_handler):
             return trace.length
         return trace.length if PATTERNS[pattern] in SURVIVABLE and not has_ended else 0
 

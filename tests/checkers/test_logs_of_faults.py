@@ -69,6 +69,12 @@ def test_a_daemon_has_to_survive_a_lost_connection():
     assert status("panic: dial tcp: connection refused\n", "partition") is Status.INVALID
 
 
+def test_a_handler_that_meets_the_disk_error_again_is_not_broken():
+    retrying = TRACES["context"].format(ERRORS["disk"]).rstrip().rpartition("\n")[0]
+    text = f"{retrying}\nOSError: {ERRORS['disk']}\n"
+    assert status(text, "disk", notes=((1, DIED),)) is Status.VALID
+
+
 def test_a_daemon_may_end_for_its_disk_but_not_for_a_broken_handler():
     for name, expected in (("cause", Status.VALID), ("context", Status.INVALID)):
         assert status(TRACES[name].format(ERRORS["disk"]), "disk", notes=((1, DIED),)) is expected
