@@ -65,7 +65,10 @@ class RunLoad:
         return weights
 
     def allows(self, kind: FaultKind) -> bool:
-        """A hunt begins with chains, and the user's own nemeses are not to wait for a later run."""
+        """Return whether a run with this load may use a kind of fault.
+
+        Chains also allow the user's own nemeses, so that a hunt tries them in its first run.
+        """
         is_listed = self.effects is None or kind.effect in self.effects
         return is_listed or (self.chains and not kind.is_built_in)
 
