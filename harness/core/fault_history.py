@@ -76,13 +76,18 @@ class FaultLife:
         return frozenset(node for effect in effects for node in found.get(effect, ()))
 
     @property
+    def member_wish(self) -> str | None:
+        """Which membership change it is, if it says so: "remove", "add" or "transfer"."""
+        match self.resolved:
+            case {"detail": {"wish": str(wish)}} if Effect.CHANGES_MEMBERS in self.effects:
+                return wish
+            case _:
+                return None
+
+    @property
     def changed_members(self) -> frozenset[str]:
         """The nodes that it may have removed or added. A transfer of leadership does neither."""
-        match self.resolved:
-            case {"detail": {"wish": "transfer"}}:
-                return frozenset()
-            case _:
-                return self.hit(Effect.CHANGES_MEMBERS)
+        return frozenset() if self.member_wish == "transfer" else self.hit(Effect.CHANGES_MEMBERS)
 
     @property
     def variant(self) -> str:

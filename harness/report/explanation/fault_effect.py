@@ -51,7 +51,7 @@ def hit_text(
     those that fared like a leader, or else like one of the nodes that are `involved`.
     """
     hit = [node for node in fault.nodes if node not in spared(fault)]
-    if member_wish(fault) == "transfer":  # only its first node is asked
+    if fault.member_wish == "transfer":  # only its first node is asked
         hit = hit[:1]
     doubt = " (unproved)" if fault.unproved is not None and not spared(fault) else ""
     if not hit:
@@ -93,7 +93,7 @@ def healing_text(fault: FaultLife) -> str:
         return f"the series of kills of {_listed({*fault.nodes})} ended"
     if Effect.ENDS_PROCESS in fault.effects and fault.nodes and (daemon := daemon_of(fault)):
         return f"{daemon} on {_listed({*fault.nodes})} was allowed to start again"
-    if member_wish(fault) == "remove" and fault.nodes:
+    if fault.member_wish == "remove" and fault.nodes:
         return f"the removal of {_listed({*fault.nodes})} ended"
     article, _, rest = (name := fault_name(fault)).partition(" ")
     return f"the {rest if article in ('a', 'an', 'the') else name} ended"
@@ -147,16 +147,10 @@ def effect_on(fault: FaultLife, node: str) -> str:
     return _MORE_EXACTLY.get(fault.kind) or text or f"was hit by {fault.kind}"
 
 
-def member_wish(fault: FaultLife) -> Value:
-    """Return "remove", "add" or "transfer" for a membership change that says which it is."""
-    is_change = Effect.CHANGES_MEMBERS in fault.effects
-    return _field(_field(fault.resolved, "detail"), "wish") if is_change else None
-
-
 def _member_change(fault: FaultLife, node: str) -> str | None:
     """Return which change a node had. It is done only if the members afterwards show it."""
     members = _names(_field(fault.proof, "after"))
-    match member_wish(fault):
+    match fault.member_wish:
         case "remove":
             is_out = members and node not in members
             return f"was {'removed' if is_out else 'being removed'} from the cluster"

@@ -24,7 +24,6 @@ from splitbrain.report.explanation.fault_effect import (
     fault_name,
     healing_text,
     hit_text,
-    member_wish,
     nodes_text,
     spared,
 )
@@ -60,7 +59,7 @@ def pause_event(fault: FaultLife, pauses: Sequence[Pause]) -> Event:
 
 
 def _ending(account: Account, fault: FaultLife) -> Iterator[Event]:
-    if fault.healed_ns is None or member_wish(fault) in ("add", "transfer"):  # never undone
+    if fault.healed_ns is None or fault.member_wish in ("add", "transfer"):  # never undone
         return
     healing = Span(fault.healing_ns or fault.healed_ns, fault.healed_ns)
     if fault.hit(Effect.ENDS_PROCESS) and daemon_of(fault) is None and fault.kind != SERIES:
