@@ -27,6 +27,7 @@ FOLDER = Path("build/test-all")
 VAGRANT = "tests/cluster/vagrant"
 EXAMPLE = f"{VAGRANT}/test_vagrant_example.py"
 BUILDS = f"{VAGRANT}/test_vagrant_builds.py"
+OVERLAPS = "tests/runs/test_overlapping_faults.py"
 HEAVY = "cassandra or galera or hazelcast or kafka or mongodb or mysql or rabbitmq"
 
 
@@ -38,7 +39,8 @@ SESSIONS = {
     "with-hosts": on_hosts("not slow", "tests system_under_test/suites"),
     "without-hosts": ("pytest", "TESTS=-m 'not slow and $(NO_HOSTS)' tests"),
     "replay": ("test-replay",),
-    "slow-with-hosts": on_hosts("slow", "tests --ignore $(DATABASES)"),
+    "slow-with-hosts": on_hosts("slow", f"tests --ignore $(DATABASES) --ignore {OVERLAPS}"),
+    "overlaps": on_hosts("slow", OVERLAPS),
     "slow-without-hosts": ("pytest", "TESTS=-m 'slow and $(NO_HOSTS)' tests"),
     "heavy-databases": on_hosts("slow", f"-k '{HEAVY}' $(DATABASES)"),
     "light-databases": on_hosts("slow", f"-k 'not ({HEAVY})' $(DATABASES)"),
@@ -58,8 +60,8 @@ ROWS = (
     ("site",),
     # with-hosts looks for leftovers on this machine, so no other hosts run beside it.
     ("with-hosts", "without-hosts", "replay"),
-    # Runs on hosts mostly wait. It takes these four to keep two cores busy.
-    ("slow-with-hosts", "slow-without-hosts", "heavy-databases", "light-databases"),
+    # Runs on hosts mostly wait. It takes all these to keep two cores busy.
+    ("slow-with-hosts", "overlaps", "slow-without-hosts", "heavy-databases", "light-databases"),
     ("containers", "wheel"),
     ("kubernetes", "box-builds"),
     # The example has three machines of its own, which must not run beside the other three.
