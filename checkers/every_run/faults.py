@@ -74,7 +74,8 @@ class Faults(DataclassChecker):
             judges=False,
         )
         verdict = Rule.BYPASSED_FAULT.apply(verdict, *bypassed)
-        verdict = Rule.UNCERTAIN_HEALING.apply(verdict, *_unhealed(lives), *expired)
+        # A lost lease comes first, since it may be why the faults could not be healed.
+        verdict = Rule.UNCERTAIN_HEALING.apply(verdict, *expired, *_unhealed(lives))
         return Rule.MISSED_FAULTS.apply(verdict, *lacking)
 
     def _never(self, lives: Sequence[FaultLife]) -> Sequence[str]:

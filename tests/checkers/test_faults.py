@@ -133,6 +133,13 @@ def test_fault_that_is_starting_or_healing_is_not_healed(states):
     assert any(reason.startswith("k-1 was not healed") for reason in verdict.reasons)
 
 
+def test_expired_lease_is_named_before_the_faults_that_could_then_not_be_healed():
+    unhealed = life("k-1", "kill", "planned", "injecting", "active", "healing", error="dead")
+    cause, consequence = check(unhealed, life("lease-n1", "lease", "expired")).reasons
+    assert "the lease ran out" in cause
+    assert "was not healed" in consequence
+
+
 def test_expired_lease_makes_the_run_unknown():
     verdict = check(life("k-1", "kill", *FINE), life("lease-n1", "lease", "expired"))
     assert verdict.status is Status.UNKNOWN

@@ -375,6 +375,12 @@ def test_many_reasons_are_counted(samples):
     assert "reason 98" in shown(samples, result, verbose=True)
 
 
+def test_many_reasons_of_one_checker_do_not_hide_another_checker(samples):
+    many = unknown(*(f"reason {number}" for number in range(99)))
+    result = replace(samples.found_unknown(), verdicts={"x": many, "y": unknown("the cause")})
+    assert "y: the cause" in shown(samples, result)
+
+
 def test_expired_lease_is_not_a_missed_fault(samples):
     event = FaultEvent(fault="lease-n1", kind="lease", state="expired", time_ns=samples.at(4))
     found = samples.found_valid()

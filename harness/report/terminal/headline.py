@@ -107,13 +107,18 @@ def unknown_reasons(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
 
 
 def checker_reasons(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
-    """Return the reasons of the unknown verdicts, each with its checker's name."""
-    return [
-        f"{glyphs.text(name, 40)}: {glyphs.text(reason, REASON_LIMIT)}"
-        for name, verdict in result.verdicts.items()
-        if verdict.status is Status.UNKNOWN and verdict.judges
-        for reason in verdict.reasons
-    ]
+    """Return the reasons of the unknown verdicts, each with its checker's name.
+
+    Reports show only the beginning of this list, so it begins with one reason of each checker.
+    """
+    firsts, others = [], []
+    for name, verdict in result.verdicts.items():
+        if verdict.status is Status.UNKNOWN and verdict.judges:
+            label = glyphs.text(name, 40)
+            texts = [f"{label}: {glyphs.text(reason, REASON_LIMIT)}" for reason in verdict.reasons]
+            firsts += texts[:1]
+            others += texts[1:]
+    return [*firsts, *others]
 
 
 def names_text(plan: Plan, glyphs: Glyphs) -> str:

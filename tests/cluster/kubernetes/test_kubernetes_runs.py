@@ -259,7 +259,8 @@ def test_nothing_is_left_after_the_fault_pods_are_killed(etcd):
     etcd.signal_fault_pods("KILL")
     assert wait_until(lambda: "paused" if "paused" in etcd.left() else None, LIMIT_S, 1.0) is None
     assert etcd.skew_s("etcd-0") == 0
-    assert "lease ran out" in " ".join(end(run, signal.SIGINT).split())
+    report = end(run, signal.SIGINT)
+    assert "lease ran out" in " ".join(report.split()), report
     etcd.await_nothing_left()
 
 
