@@ -254,6 +254,7 @@ def dual(five):
         script = (
             "echo 0 > /proc/sys/net/ipv6/conf/eth0/disable_ipv6;"
             f"ip -6 addr add {addresses[node]}/64 dev eth0 nodad;"
+            "rm -f /run/listening6;"  # that of the previous test would end the wait too early
             'setsid /usr/bin/python3 -c "$1" >/run/listening6 2>&1 </dev/null & echo $! >/run/six;'
             "while ! grep -q listening /run/listening6; do sleep 0.01; done"
         )
