@@ -27,6 +27,8 @@ from splitbrain.store.needs_file import read_needs
 from splitbrain.store.run_directory import create_run, load_run
 
 FAULTS, OPERATIONS = 3, 8
+MORE_OPERATIONS = {"no-failover": 12}
+"""With fewer successes and failures, the chance of such an outage is above `kinds.UNLIKELY`."""
 
 
 def failing(name, store, seed=0):
@@ -43,7 +45,7 @@ def require_small(bug, result, store):
     names = [item.name for item in found.result.verdicts[bug.checker].anomalies]
     assert bug.anomaly in names
     assert len(found.result.schedule) <= max(FAULTS, len(bug.schedule))
-    assert len(found.result.evidence.history) <= OPERATIONS
+    assert len(found.result.evidence.history) <= MORE_OPERATIONS.get(bug.anomaly, OPERATIONS)
     repeated = simulate(load_run(found.result.path).plan)
     assert repeated.trace_hash == found.result.trace_hash is not None
     return found
