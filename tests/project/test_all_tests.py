@@ -75,6 +75,9 @@ def test_it_resumes_and_keeps_the_results_of_commits_apart(run, capsys):
     assert run() == (0, [4, 0, 0, 0])
     assert Path("calls").read_text().split().count("lint") == 1
     (earlier,) = all_tests.FOLDER.iterdir()
+    failures = (earlier / "failures.log").read_text()
+    assert re.findall("FAILED .*::(.*)", failures) == ["test_fails", "test_leaks"]
+    assert "assert not IS_BROKEN" in failures
     subprocess.run(COMMIT.split(), check=True)
     assert run("--minutes", "0") == (1, [0, 0, 0, 4])
     (later,) = set(all_tests.FOLDER.iterdir()) - {earlier}

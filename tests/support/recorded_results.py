@@ -86,7 +86,11 @@ class ResultRecorder:
         items.sort(key=lambda item: min(times[item.path]))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Write a failure down at once: pytest prints it only when the whole part has ended."""
         self._reports.append(report)
+        if report.failed:
+            with (self._results.folder / "failures.log").open("a") as output:
+                output.write(f"FAILED {report.nodeid}\n{report.longreprtext}\n\n")
 
     def pytest_runtest_logfinish(self, nodeid: str) -> None:
         """Record the worst outcome of the set-up, the test itself and the teardown."""
