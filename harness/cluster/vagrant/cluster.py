@@ -98,10 +98,10 @@ class Vagrant(VirtualCluster[_Running]):
         self._show("the installation of the agent")
         on_nodes(self._topology.nodes, self._install_agent)
         progress.info("machines prepared: %.1f s", time.monotonic() - began_s)
-        self._provide()
         logins = [item.login(self._fleet.key_file) for item in roster.entrances.values()]
         log = self._fleet.settings.folder / "lease.log"
         running.renew_leases([(login, None) for login in logins], log)
+        self._provide()
 
     def _provide_packages(self, hosts: Mapping[str, SshHost]) -> None:
         install_on(hosts, self._packages, download=True)

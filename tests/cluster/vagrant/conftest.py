@@ -67,6 +67,7 @@ def three(fleet: Fleet) -> Iterator[Vagrant]:
         try:
             cluster.up()
             yield cluster
+            assert cluster.expired() == {}, "a machine has healed the test's faults by itself"
         finally:
             cluster.down()
 
