@@ -20,6 +20,7 @@ from typing import Any
 from splitbrain.cluster.agent.between_runs import SENT_FILES, fingerprint
 from splitbrain.cluster.agent_client import NodeRefusedError, ask
 from splitbrain.cluster.copied_files import copy_to_hosts
+from splitbrain.cluster.lease import await_renewal
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import PUT_TIMEOUT_S, SshHost
 from splitbrain.cluster.ssh_cluster import OWN_FOLDERS, WITHDRAW_LIMIT_S, R, SshCluster
@@ -29,6 +30,7 @@ from splitbrain.core.value import Value
 
 logger = logging.getLogger(__name__)
 
+_FIRST_RENEWAL_LIMIT_S = 120.0
 _SMALL_BYTES = 16 * 1024
 """A file of this size is sent with each run; a larger one only if the host does not have it."""
 
@@ -130,6 +132,20 @@ class LastingCluster(SshCluster[R]):
         self._renew_facets()
         on_nodes(self._reached(), self._begin_run)
         self._provide()
+
+    def _prepare(self, node: str) -> None:
+        """Prepare a node, and wait until its lease is being renewed.
+
+        The process that renews it has to log in first, also after a reboot. On a slow host that
+        can take longer than a lease, and the watchdog would heal the next fault at once.
+        """
+        super()._prepare(node)
+        limit_s = _FIRST_RENEWAL_LIMIT_S * max(1.0, self._topology.pace)
+        if not await_renewal(self.host(node), limit_s):
+            raise SetupError(
+                f"{node}: its lease was not renewed within {limit_s:g} s, so faults would not last",
+                advice="check that the host is not overloaded, and allows a second SSH connection",
+            )
 
     def _begin_run(self, node: str) -> None:
         if isinstance(host := self.host(node), LastingHost):

@@ -24,6 +24,7 @@ from splitbrain.cluster.ssh.login import Login, SshConnections
 from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.core.errors import RemoteError, SetupError
 from splitbrain.util.linux import dying_with_parent
+from splitbrain.util.polling import tries
 
 LEASE_S = 15
 RENEW_EVERY_S = 1.0
@@ -51,6 +52,13 @@ def start_renewing(hosts: Sequence[tuple[Login, Sudo | None]], log: Path) -> Pop
         process.stdin.write(msgspec.json.encode(hosts) + b"\n")
         process.stdin.flush()
     return process
+
+
+def await_renewal(host: SshHost, limit_s: float) -> bool:
+    """Wait until a node's lease is renewed; return whether that happened within the limit."""
+    argv = ("cat", str(LEASE))
+    before = host.run(argv).stdout
+    return any(host.run(argv).stdout != before for _ in tries(limit_s))
 
 
 def renew(host: SshHost, lease_s: int, every_s: float, ended: threading.Event) -> None:

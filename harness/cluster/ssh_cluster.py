@@ -320,12 +320,9 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         self._begin_run(node)
 
     def _begin_run(self, node: str) -> None:
-        """Start a node's watchdog, and take the lease.
-
-        This first lease must last until the process that renews it has logged in to the node.
-        """
+        """Start a node's watchdog, and take the lease."""
         request: dict[str, Value] = {
-            "lease_s": LEASE_S * self._topology.pace if self.needs_lease else _ENDLESS_LEASE_S,
+            "lease_s": LEASE_S if self.needs_lease else _ENDLESS_LEASE_S,
             "outlives_run": self.outlives_run,
             "loses_power": self.cannot_cut_power() is None,
             "pace": self._topology.pace,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 import subprocess
 import time
 
@@ -10,6 +11,8 @@ import pytest
 from paused_counter import require_pauses_at_its_race
 
 from splitbrain.cli.main import run_command
+from splitbrain.cluster import lasting_cluster, lease, ssh_cluster
+from splitbrain.cluster.agent.paths import LEASE
 from splitbrain.cluster.agent_client import ask
 from splitbrain.cluster.clocks import PreloadClocks
 from splitbrain.cluster.inventory.cluster import Inventory
@@ -229,6 +232,42 @@ def test_limit_selects_the_first_nodes(foreign):
     assert Inventory(path, node_count=2).topology.nodes == ("n1", "n2")
     with pytest.raises(UsageError, match=r"4 nodes are requested, and .*limit.toml has 3"):
         Inventory(path, node_count=4)
+
+
+@pytest.fixture
+def stopped_renewers(monkeypatch):
+    """The processes that renew leases, each stopped before it can log in."""
+    processes = []
+
+    def start(hosts, log):
+        processes.append(lease.start_renewing(hosts, log))
+        processes[-1].send_signal(signal.SIGSTOP)
+        return processes[-1]
+
+    monkeypatch.setattr(ssh_cluster, "start_renewing", start)
+    return processes
+
+
+def test_hosts_are_up_only_once_their_leases_are_renewed(bring_up, stopped_renewers, monkeypatch):
+    def log_in_late(host, limit_s):
+        stopped_renewers[0].send_signal(signal.SIGCONT)
+        return lease.await_renewal(host, limit_s)
+
+    monkeypatch.setattr(lasting_cluster, "await_renewal", log_in_late)
+    monkeypatch.setattr(ssh_cluster, "LEASE_S", 0)  # the first lease is over by then
+    cluster = bring_up("late")
+    for node in cluster.topology.nodes:
+        deadline_s, now_s, _ = (
+            cluster.host(node).run(["cat", str(LEASE), "/proc/uptime"]).stdout.split()
+        )
+        assert 0 < float(deadline_s) - float(now_s) <= lease.LEASE_S
+
+
+@pytest.mark.usefixtures("stopped_renewers")
+def test_a_lease_that_is_never_renewed_fails_the_set_up(bring_up, monkeypatch):
+    monkeypatch.setattr(lasting_cluster, "_FIRST_RENEWAL_LIMIT_S", 0.1)
+    with pytest.raises(SetupError, match="its lease was not renewed"):
+        bring_up("never")
 
 
 def test_host_is_rebooted_only_if_allowed(bring_up, foreign, clock_daemon, wait_until):

@@ -96,11 +96,12 @@ class Vagrant(VirtualCluster[_Running]):
             self._running = running = self._begin(roster, stack.pop_all())
         began_s = time.monotonic()
         self._show("the installation of the agent")
-        on_nodes(self._topology.nodes, self._install_agent)
-        progress.info("machines prepared: %.1f s", time.monotonic() - began_s)
+        on_nodes(self._topology.nodes, self._remove_earlier_run)
         logins = [item.login(self._fleet.key_file) for item in roster.entrances.values()]
         log = self._fleet.settings.folder / "lease.log"
         running.renew_leases([(login, None) for login in logins], log)
+        on_nodes(self._topology.nodes, self._install_agent)
+        progress.info("machines prepared: %.1f s", time.monotonic() - began_s)
         self._provide()
 
     def _provide_packages(self, hosts: Mapping[str, SshHost]) -> None:
@@ -171,13 +172,15 @@ class Vagrant(VirtualCluster[_Running]):
         }
         return _Running(hosts=hosts, held=held)
 
-    def _install_agent(self, node: str) -> None:
-        """Remove what an earlier run left, install the agent, and set the clock."""
+    def _remove_earlier_run(self, node: str) -> None:
         host = self.host(node)
         if host.run(("ls", "-d", *OWN_FOLDERS[1:]), check=False).stdout.strip():
             logger.info("%s: removing what an earlier run left", node)
             clean(host)
-        put_agent(host, {})
+
+    def _install_agent(self, node: str) -> None:
+        """Install the agent, and set the clock."""
+        put_agent(self.host(node), {})
         self._prepare(node)
         self._sync(node)
 

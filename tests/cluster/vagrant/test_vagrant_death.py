@@ -59,9 +59,7 @@ def test_machines_whose_controller_is_killed_heal_themselves(
             stack.callback(host.close)
         rules = ("nft", "list", "table", "inet", "splitbrain")
         assert hosts["n1"].run(rules, check=False).exit_status == 0
-        patiently(
-            lambda: hosts["n1"].run(rules, check=False).exit_status != 0, "the cut is gone", 150
-        )
+        patiently(lambda: hosts["n1"].run(rules, check=False).exit_status != 0, "the cut is gone")
 
         def apart_s() -> int:
             shown = [int(hosts[node].run(("date", "+%s")).stdout) for node in ("n2", "n3")]
