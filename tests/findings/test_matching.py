@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 import re
 from dataclasses import replace
 from pathlib import Path
@@ -120,6 +121,11 @@ def test_hunts_and_experiments_agree_on_what_is_the_same(left, right, expected):
 def test_failures_with_several_symptoms(left, right, expected):
     assert is_same(incident(left), incident(right)) == expected
     assert is_same(incident(right), incident(left)) == expected
+
+
+def test_a_crash_that_another_process_reports_is_the_same():
+    crash = incident("f / clock")
+    assert is_same(crash, pickle.loads(pickle.dumps(crash)))
 
 
 @pytest.mark.parametrize("exact", ["lagging-node", "interrupted-request"])

@@ -32,7 +32,9 @@ SOURCES = (
 
 TESTS = (
     "tests/checkers/test_availability_and_messages.py",
+    "tests/checkers/test_blind_spots.py",
     "tests/checkers/test_client_errors.py",
+    "tests/checkers/test_raising_clients.py",
     "tests/checkers/test_unavailable_keys.py",
     "tests/controller/test_service_watch.py",
     "tests/checkers/test_compose.py",
@@ -61,6 +63,7 @@ TESTS = (
     "tests/controller/test_waiting_for_*.py",
     "tests/recovery/test_*.py",
     "tests/workloads/test_contention.py",
+    "tests/workloads/test_final_reads.py",
     "tests/catalog/test_base_classes.py",
     "tests/catalog/test_broken_plugins.py",
     "tests/generators/test_coroutines.py",
