@@ -22,6 +22,7 @@ from splitbrain.system_under_test.databases.postgres.client import PORT, Connect
 from splitbrain.system_under_test.databases.postgres.system import (
     ACCESS,
     CRASHES,
+    END_OF_WAL,
     SETTINGS,
     Postgres,
     make_schema,
@@ -68,7 +69,7 @@ class Patroni(Postgres):
     failover_s = 20.0
     consistency_levels = {"queue": "unordered-queue"}
     # Patroni logs the exceptions that it handles, such as an etcd that does not answer.
-    log_lines = LogLines(alarming=CRASHES, ordinary=("^Traceback ",))
+    log_lines = LogLines(alarming=CRASHES, ordinary=("^Traceback ", END_OF_WAL))
     goals = {"standby promoted": "received promote request"}
 
     def __post_init__(self) -> None:

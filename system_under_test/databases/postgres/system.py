@@ -82,6 +82,8 @@ SETTINGS: Mapping[str, str | int] = {
 
 CRASHES = (r"\bPANIC:  ", r"server process \(PID \d+\) was terminated by signal (?:4|6|7|8|11)\b")
 """Log lines that report a crash; signal 9 is excluded, since faults and the kernel send it."""
+END_OF_WAL = r"\bLOG:  invalid magic number 0000 in (?:log|WAL) segment"
+"""Recovery has reached a page that was never written. That sounds like damage, but is normal."""
 
 
 @dataclass(kw_only=True, eq=False)
@@ -114,7 +116,7 @@ class Postgres(Database):
     tolerates = 0  # even Patroni promotes only a standby that is recent enough
     consistency_levels = {"queue": "unordered-queue"}
     admin_commands = admin.COMMANDS
-    log_lines = LogLines(alarming=CRASHES)
+    log_lines = LogLines(alarming=CRASHES, ordinary=(END_OF_WAL,))
     goals = {"recovered after a crash": "database system was not properly shut down"}
 
     def __post_init__(self) -> None:

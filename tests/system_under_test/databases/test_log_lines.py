@@ -125,9 +125,27 @@ def test_a_failed_boot_is_judged_by_its_logged_copy_if_the_two_are_mixed(reason,
     assert is_quiet("rabbitmq", "\n".join((*message[:5], *logged, *message[5:]))) is is_ordinary
 
 
+@pytest.mark.parametrize("system", ["postgres", "patroni"])
+@pytest.mark.parametrize(
+    ("line", "is_damage"),
+    [
+        ("LOG:  invalid magic number 0000 in log segment 00000001000000000000000C", False),
+        ("LOG:  invalid magic number 0000 in WAL segment 00000001000000000000000C", False),
+        ("LOG:  invalid magic number 7F3A in log segment 00000001000000000000000C", True),
+        ("ERROR:  invalid magic number 0000 in log segment 00000001000000000000000C", True),
+    ],
+)
+def test_an_unwritten_page_at_the_end_of_the_wal_is_no_damage(system, line, is_damage):
+    assert any("damaged" in text for text in verdict_of(system, line).warnings) == is_damage
+
+
 def is_quiet(system, line):
     """Return whether the checker of logs accepts a line of a system."""
+    return verdict_of(system, line).valid
+
+
+def verdict_of(system, line):
     lines = catalog.system(system, {}, seed=0).log_lines
     checker = Logs(alarming=lines.alarming, ordinary=lines.ordinary)
     log = Log(node="n1", daemon=system, text=f"INFO begins\n{line}\n")
-    return checker.check(Evidence(logs=(log,))).valid
+    return checker.check(Evidence(logs=(log,)))
