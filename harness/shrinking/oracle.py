@@ -45,7 +45,8 @@ def target_of(result: RunResult, checker: str | None, anomaly: str | None = None
         raise UsageError(f"{result.path} was not judged by {checker!r}; its checkers: {judged_by}")
     subject = "its checkers" if checker is None else f"the checker {checker!r}"
     status = f"{result.path} is {result.status.value}"
-    raise UsageError(f"{status}: {subject} found no anomaly, so there is nothing to shrink")
+    message = f"{status}: {subject} found no anomaly, so there is nothing to shrink or to keep"
+    raise UsageError(message, advice="name an invalid run, or a finding of a hunt")
 
 
 @dataclass(slots=True)

@@ -1,13 +1,16 @@
-"""The pytest case on the first screen of the README fails as shown."""
+"""The README's pytest cases, and its commands for a failure, work as shown."""
 
 from __future__ import annotations
 
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from splitbrain.cli.main import run_command
 
 
 def shape(line: str) -> str:
@@ -35,3 +38,12 @@ def test_the_case_fails_as_shown_and_passes_without_the_bug(repository: Path, tm
     assert "1 failed, 2 passed" in done.stdout, done.stdout
     assert "FAILED test_readme_case.py" in done.stdout
     assert shape(sample.partition("…")[0]) in shape(done.stdout), done.stdout
+
+
+@pytest.mark.thorough
+def test_each_command_for_a_failure_gets_its_input(repository: Path, tmp_path: Path, monkeypatch):
+    readme = (repository / "README.md").read_text("utf-8")
+    steps = "run --cluster sim|shrink|new test|export|check"
+    lines = re.findall(rf"^splitbrain ((?:{steps}) .*)", readme, re.MULTILINE)
+    monkeypatch.chdir(tmp_path)
+    assert [run_command(shlex.split(line, comments=True)) for line in lines] == [1, 1, 0, 0, 1]
