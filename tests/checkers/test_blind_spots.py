@@ -213,6 +213,11 @@ def test_rare_errors_are_listed_without_frequent_and_expected_ones():
     assert [*verdict.stats["rare_errors"].items()] == [("what?", 1), ("slot 1 is gone", 2)]
 
 
+def test_an_error_of_one_operation_in_a_hundred_is_rare():
+    verdict = judged([*[op("read")] * 489, *[failed("odd")] * 5, *[failed("busy")] * 6])
+    assert verdict.stats["rare_errors"] == {"odd": 5}
+
+
 @pytest.mark.parametrize(
     ("credited", "reached", "warns"),
     [("n1 n2", "n1", True), ("n1 n2", "n1 n2", False), ("n1", "n1", False), ("n1 n2", "", False)],

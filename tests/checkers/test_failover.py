@@ -116,6 +116,12 @@ def test_faults_long_ago_or_of_the_same_node_are_no_excuse(earlier):
     assert judged([earlier, KILL]).anomalies
 
 
+def test_the_time_in_which_a_fault_is_being_healed_does_not_count():
+    active, healed = KILL
+    healing = msgspec.structs.replace(healed, state="healing", time_ns=ns(BEGIN + 1))
+    assert not judged([[active, healing, healed]]).anomalies
+
+
 @pytest.mark.parametrize("again", [True, False])
 def test_a_node_that_returns_as_the_leader_fails_must_help_after_two_bounds(again):
     faults = [fault("pause", 5, 15, ["n2"]), fault("kill", 14, END)]

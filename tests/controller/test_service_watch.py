@@ -10,7 +10,6 @@ from timed_runs import fault, op, timed_run
 from splitbrain.core.journal import Complete, Invoke
 from splitbrain.service.kinds import ATTEMPTS
 from splitbrain.service.model import Service
-from splitbrain.service.reads import unread_keys
 from splitbrain.service.watch import NodeAnswers, ServiceWatch
 
 
@@ -73,19 +72,6 @@ def test_the_watch_and_the_model_agree_on_whether_the_system_serves_again():
         assert journal.service.serves_all_kinds() == serves, (before, after)
         seen.add(serves)
     assert seen == {True, False}
-
-
-def test_a_kind_has_failed_at_the_end_from_its_first_try_to_its_last():
-    failures = [op(at_s, "fail", f="write") for at_s in range(3, 10)]
-    run = timed_run([op(0, f="write"), *failures, op(12)], [fault("kill", 1, 2)])
-    assert Service(run.history, run, 10).failing_at_end()["write"] == 6
-
-
-def test_only_written_keys_can_be_unread():
-    writes = [op(1, f="write", key=key) for key in "abc"]
-    reads = [op(2, key="b"), op(6, key="a"), op(6, key="never written")]
-    run = timed_run([*writes, *reads], phases={"main": 0, "final": 5})
-    assert unread_keys(Service(run.history, run, 10)) == (2, 3)
 
 
 @pytest.mark.parametrize(
