@@ -116,7 +116,7 @@ def period_of(anomaly: Anomaly) -> tuple[float, float]:
     from_ns = min(operation.start_ns for operation in operations)
     if anomaly.name in OUTAGES:
         return from_ns, from_ns
-    if is_loss(anomaly) and len(operations) == 1 and operations[0].argument is not None:
+    if is_loss(anomaly) and len(operations) == 1 and is_write(operations[0]):
         return from_ns, inf  # the proof is only the write
     ends_ns = [item.end_ns if item.took_effect else None for item in operations]
     return from_ns, max(end or item.start_ns for end, item in zip(ends_ns, operations, strict=True))
@@ -128,13 +128,18 @@ def _decisive(anomaly: Anomaly) -> Sequence[Operation]:
     The rest shows what was there before, or that the value stayed away until the end of the run.
     """
     operations = anomaly.operations
-    writes = [item for item in operations if item.argument is not None and item.took_effect]
+    writes = [item for item in operations if is_write(item) and item.took_effect]
     if anomaly.name != "lost-write" or not writes:
         return operations
     write = writes[-1]
     later = (item for item in operations if item.start_ns >= (write.end_ns or inf))
-    read = next((item for item in later if item.argument is None), None)
+    read = next((item for item in later if not is_write(item)), None)
     return operations if read is None else (write, read)
+
+
+def is_write(operation: Operation) -> bool:
+    """Return whether an operation of a proof counts as a write; all others count as reads."""
+    return operation.argument is not None or operation.f == "delete"
 
 
 def is_loss(anomaly: Anomaly) -> bool:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from math import inf
 
-from splitbrain.analysis.suspects import Suspect, is_loss, nodes_of, suspects_of
+from splitbrain.analysis.suspects import Suspect, is_loss, is_write, nodes_of, suspects_of
 from splitbrain.core.effects import EFFECTS, LASTING, MILD, STOPPING, Effect
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.findings import OUTAGES, Trigger
@@ -117,7 +117,7 @@ def _has_isolated_read(anomaly: Anomaly, fault: FaultLife) -> bool:
 
 def _kind_of_outage(anomaly: Anomaly, faults: Sequence[FaultLife]) -> Trigger:
     operations = anomaly.operations
-    writes = [item for item in operations if item.argument is not None]
+    writes = [item for item in operations if is_write(item)]
     if not writes:
         return Trigger.OUTAGE
     if any(item.outcome is Outcome.FAIL for item in writes):
@@ -136,7 +136,7 @@ def _last_reads(anomaly: Anomaly) -> Sequence[Operation]:
 
     A stale read may be followed by one more, which shows that the value was not lost.
     """
-    reads = [item for item in anomaly.operations if item.argument is None]
+    reads = [item for item in anomaly.operations if not is_write(item)]
     return reads[-2:] if anomaly.name == "stale-read" else reads[-1:]
 
 

@@ -63,6 +63,16 @@ def test_only_the_reads_that_may_be_wrong_count():
         assert triggers(partition, *proof[:2], name=name) == ["isolated-read"]
 
 
+@pytest.mark.parametrize("name", ["lost-write", "stale-read"])
+@pytest.mark.parametrize("at_s", [2, 12])
+@pytest.mark.parametrize("kind", ["power", "kill", "partition"])
+def test_a_missed_delete_has_the_triggers_of_a_missed_write(kind, at_s, name):
+    def of(missed):
+        return triggers([fault(kind, 10, 20)], write(1), missed, op(25), name=name)
+
+    assert of(op(at_s, f="delete", node="n2")) == of(write(at_s)) != [Trigger.ANY.value]
+
+
 def test_a_wrong_clock_may_be_why_an_isolated_node_answered():
     faults = [fault("partition", 10, 20), fault("clock", 11, 20)]
     assert triggers(faults, write(12), op(15)) == ["clock", "isolated-read"]
