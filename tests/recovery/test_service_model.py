@@ -55,7 +55,7 @@ def test_each_failure_of_a_key_makes_chance_less_likely():
 @pytest.mark.parametrize(("first", "is_unserved"), [("acquire", True), ("write", False)])
 def test_an_unused_lock_must_be_granted_unless_it_has_to_be_created(first, is_unserved):
     second = "release" if first == "acquire" else "acquire"
-    load = [op(at_s, f=f, key=key) for at_s, f in enumerate((first, second)) for key in (7, 8)]
+    load = [op(key + n, f=f, key=key) for key in (0, 2) for n, f in enumerate((first, second))]
     refusal = op(FINAL, f="acquire", key=9, applied=False)
     assert service_of(*load, refusal).unserved[-1] == is_unserved
 
