@@ -11,6 +11,7 @@ from typing import Protocol, TypeAlias, TypeVar
 from splitbrain.controller.background import in_background
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.effects import Effect
+from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.system import DaemonSpec
 
 T = TypeVar("T")
@@ -25,6 +26,7 @@ class CleanEnd:
     effects: frozenset[Effect]
     value_bytes: int = 0
     """What its large values took."""
+    faults: Sequence[FaultLife] = ()
 
 
 class RunHosts(Protocol):

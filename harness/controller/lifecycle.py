@@ -784,7 +784,8 @@ class Lifecycle:
         if self._cut_short() is not None or not self._is_sound or self._scheduler is None:
             return None
         value_bytes = 0 if self._interpreter is None else self._interpreter.value_bytes()
-        return CleanEnd(self._specs, self._scheduler.effects(), value_bytes)
+        faults = fault_lives([*enumerate(self._scheduler.events)])
+        return CleanEnd(self._specs, self._scheduler.effects(), value_bytes, faults)
 
     def _outcome(
         self, extra: Evidence, failure: HarnessError | None, *, interrupted: bool

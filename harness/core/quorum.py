@@ -31,6 +31,8 @@ class Quorum(msgspec.Struct, frozen=True):
     covers_partial_partitions: bool = False
     holds_after_faults: bool = True
     """Whether the limits also hold if one of the remaining nodes has had a fault before."""
+    hit_in_earlier_runs: tuple[str, ...] = ()
+    """The nodes that had a fault in an earlier run, whose daemons and data this run has kept."""
 
     @classmethod
     def of(cls, facts: Mapping[str, Value]) -> Quorum:

@@ -6,7 +6,8 @@ healthy. A system promises to fail over only if nothing else is wrong.
 The method: the run is cut at each step of a fault. A piece is an `Absence` if all faults in it have
 taken hold, and only hold nodes down or cut links. Even slow links rule it out. Nodes whose disks
 were harmed earlier count as lost too. After a change of members the quorum may be another one,
-so nothing is promised any more. After a fault with unknown effects nothing counts at all.
+so nothing is promised any more. After a fault with unknown effects nothing counts at all. Faults
+of earlier runs on the same daemons count as if they were healed just before this run's first one.
 
 The pacer and the checker both ask this module, so a run waits for what it is judged by.
 """
@@ -61,7 +62,8 @@ def absences(lives: Sequence[FaultLife], quorum: Quorum) -> Iterator[Absence]:
     steps = {at for it in ahead for at in (it.begun_ns, it.proved_ns, it.healing_ns, it.healed_ns)}
     current: list[FaultLife] = []
     harmed: set[str] = set()
-    healed_ns: dict[str, int] = {}
+    first_ns = min((at for at in steps if at is not None), default=0)
+    healed_ns = dict.fromkeys(quorum.hit_in_earlier_runs, first_ns)
     have_members_changed = False
     for from_ns, until_ns in pairwise([*sorted(at for at in steps if at is not None), _OPEN]):
         while ahead and ahead[-1].begun_ns == from_ns:
@@ -72,9 +74,7 @@ def absences(lives: Sequence[FaultLife], quorum: Quorum) -> Iterator[Absence]:
             current.remove(life)
             harmed |= life.hit(*_HARMING)
             have_members_changed |= bool(life.changed_members)
-            # An operator's request names one node, but the leader and all voters take part.
-            hit = quorum.nodes if Effect.CHANGES_MEMBERS in life.effects else life.hit(*Effect)
-            healed_ns |= dict.fromkeys(hit, from_ns)
+            healed_ns |= dict.fromkeys(find_disturbed_nodes(life, quorum), from_ns)
         if not current or not all(_takes_out(life, from_ns) for life in current):
             continue
         for connected, isolated in _sides(current, quorum):
@@ -93,6 +93,14 @@ def absences(lives: Sequence[FaultLife], quorum: Quorum) -> Iterator[Absence]:
                     healed_ns=max((healed_ns[it] for it in rest & {*healed_ns}), default=None),
                 )
                 break
+
+
+def find_disturbed_nodes(fault: FaultLife, quorum: Quorum) -> frozenset[str]:
+    """Return the nodes that have to recover from a fault."""
+    if Effect.CHANGES_MEMBERS in fault.effects:
+        # An operator's request names one node, but the leader and all voters take part.
+        return quorum.nodes
+    return fault.hit(*Effect)
 
 
 def _takes_out(life: FaultLife, at_ns: int) -> bool:

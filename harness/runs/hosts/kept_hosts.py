@@ -8,6 +8,9 @@ its operations have keys, which are then new ones, and if the run before ended w
 healed, the system settled, and none of them could have left damage. Every other run starts its own
 daemons without data. Hosts that cannot be made ready for that are taken down and set up anew.
 
+A node may still suffer from a healed fault, as a paused Redis Sentinel does for 30 s. So a run on
+kept daemons is told which nodes had faults, and judges failovers as if they were its own.
+
 A user's workload shares no daemons unless it sets `tolerates_old_data`: an application may remember
 more than keys, such as the tokens of requests.
 """
@@ -21,20 +24,25 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, cast
 
+from msgspec import json, structs
+
 from splitbrain.controller.experiment import Experiment
 from splitbrain.controller.hosts import CleanEnd, RunHosts, Specs
 from splitbrain.core.cluster import Cluster, daemons_of
 from splitbrain.core.effects import TRANSIENT
 from splitbrain.core.errors import HarnessError, InterruptedRunError
 from splitbrain.core.evidence import OLD_DATA, Evidence
+from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.observed import observed_in
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implemented
+from splitbrain.core.quorum import QUORUM, Quorum
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
-from splitbrain.core.value import canonical
+from splitbrain.core.value import Value, canonical
 from splitbrain.runs.preparation.prepare import Prepared
+from splitbrain.service.absences import find_disturbed_nodes
 from splitbrain.workloads.derived import Names, NewKeys
 
 if TYPE_CHECKING:  # it loads SSH, which simulated runs do not need
@@ -67,6 +75,8 @@ class KeptHosts(RunHosts):
     """The number of runs that its daemons have served."""
     _value_bytes: int = 0
     """What those runs have written in large values."""
+    _faults: list[FaultLife] = field(default_factory=list)
+    """The faults of those runs."""
     _data_dirs: dict[str, Mapping[str, tuple[str, ...]]] = field(default_factory=dict)
     """For each system, where runs have traced the data of its daemons."""
 
@@ -94,18 +104,28 @@ class KeptHosts(RunHosts):
         self._setup = setup
         if self._system is not None and self._has_daemons:
             workload = NewKeys(experiment.workload, Names(self._runs * KEYS_BETWEEN_RUNS))
-            facts = (
-                {**experiment.facts, OLD_DATA: True}
-                if experiment.has_users_workload
-                else experiment.facts
-            )
+            facts = self._add_inherited_facts(experiment)
             experiment = replace(experiment, system=self._system, workload=workload, facts=facts)
         else:
             self._system, self._runs, self._value_bytes = experiment.system, 0, 0
+            self._faults = []
         # Traces and dumps are complete only once the daemons have stopped.
         has_evidence = implemented(self._system.trace_path) or implemented(self._system.dump)
         cluster.keeps_daemons = shares_daemons and not has_evidence
         return replace(experiment, cluster=cluster, plan=self._with_data_dirs(experiment.plan))
+
+    def _add_inherited_facts(self, experiment: Experiment) -> Mapping[str, Value]:
+        """Return an experiment's facts, with what earlier runs have left in the kept daemons."""
+        facts = dict(experiment.facts)
+        if experiment.has_users_workload:
+            facts[OLD_DATA] = True
+
+        if QUORUM in facts:
+            quorum = Quorum.of(facts)
+            nodes = {node for fault in self._faults for node in find_disturbed_nodes(fault, quorum)}
+            quorum = structs.replace(quorum, hit_in_earlier_runs=tuple(sorted(nodes)))
+            facts[QUORUM] = json.decode(json.encode(quorum))
+        return facts
 
     def _cluster_for(self, wanted: SshCluster[Any]) -> SshCluster[Any]:
         """Return the kept cluster if it can stand in for the wanted one; else keep that one."""
@@ -152,7 +172,9 @@ class KeptHosts(RunHosts):
     def take_down(self, clean: CleanEnd | None) -> None:
         cluster = self._placed_on()
         self._runs += 1
-        self._value_bytes += clean.value_bytes if clean else 0
+        if clean is not None:
+            self._value_bytes += clean.value_bytes
+            self._faults += clean.faults
         self._has_daemons = clean is not None and cluster.keeps_daemons and _is_harmless(clean)
         try:
             if not self._has_daemons:

@@ -37,6 +37,9 @@ _CRASH = r"=== \w+ BUG REPORT START|\bcrashed by signal: \d|\bGuru Meditation: "
 """How Redis and Valkey start their report of a crash, an assertion or a panic, in `debug.c`."""
 _ANSWER_LIMIT_S = 0.5
 _CONNECT_LIMIT_S = 20.0
+_RECOVERY_S = 25.0
+_TILT_S = 30.0
+"""For how long a Sentinel does nothing after it was paused, or its clock has jumped."""
 
 
 @dataclass(kw_only=True, eq=False)
@@ -63,7 +66,8 @@ class Redis(Database):
     """A string may have 512 MB (`proto-max-bulk-len` in redis.conf)."""
     documentation = "https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/"
     clients = DATA_TYPES
-    recovery_bound_s = 25.0
+    recovery_bound_s = _TILT_S + _RECOVERY_S
+    failover_s = _RECOVERY_S / 6
     tolerates_after_faults = False  # Sentinel skips a replica that was disconnected for long
     consistency_levels = {"queue": "fifo-queue", "mutex": "lease"}
     lock_lease_s = LEASE_S
@@ -139,7 +143,8 @@ class Redis(Database):
     ) -> int | str:
         """A majority of sentinels promotes a replica, which then needs `min_replicas` others."""
         has_spare = len(topology.nodes) >= max(3, self.min_replicas + 2)
-        return 1 if has_spare and 20 * self.down_ms <= 1000 * self.recovery_bound_s else 0
+        is_in_time = 20 * self.down_ms <= 1000 * min(self.recovery_bound_s, _RECOVERY_S)
+        return 1 if has_spare and is_in_time else 0
 
     def daemons(self, node: str, topology: Topology) -> Sequence[DaemonSpec]:
         daemons = (("redis", PORT, ()), ("sentinel", SENTINEL_PORT, ("--sentinel",)))

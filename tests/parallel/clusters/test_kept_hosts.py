@@ -8,12 +8,15 @@ from pathlib import Path
 
 import pytest
 from one_node import require_packages
+from timed_runs import fault
 
 from splitbrain import catalog
 from splitbrain.controller.hosts import CleanEnd
 from splitbrain.core.evidence import OLD_DATA, Evidence
 from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.observed import OBSERVED
+from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import call_of
@@ -113,3 +116,16 @@ def test_daemons_start_without_data_before_large_values_add_up():
             reused.append(isinstance(workload, NewKeys))
             hosts.take_down(CleanEnd({}, frozenset(), value_bytes=30_000_000))
     assert reused == [False, True, True, False, True]
+
+
+@pytest.mark.embedded
+def test_a_run_knows_the_nodes_that_had_faults_since_its_daemons_started():
+    plan = replace(PLAN, node_count=3)
+    inherited = []
+    with contextlib.closing(KeptHosts()) as hosts:
+        for node, shares in [("n1", True), ("n2", True), ("n1", True), ("n1", False)] * 2:
+            experiment = hosts.placed(prepare(plan).experiment, shares_daemons=shares)
+            inherited.append(Quorum.of(experiment.facts).hit_in_earlier_runs)
+            faults = fault_lives([*enumerate(fault("pause", 1, 2, [node]))])
+            hosts.take_down(CleanEnd({}, frozenset(), faults=faults))
+    assert inherited == [(), ("n1",), ("n1", "n2"), ()] * 2
