@@ -31,6 +31,10 @@ from splitbrain.service.kinds import ATTEMPTS, UNLIKELY
 from splitbrain.service.model import NS, Outage, QuietPeriod, Service
 
 NO_FAILOVER = "no-failover"
+FAILOVER_OUTAGE = "failover_outage_s"
+"""The figure for the longest outage during a fault that was no proof against the system."""
+WHILE_ONLY = "while only"
+"""The words by which hunts know the warning of such an outage."""
 _OTHER_MEMBERS = "the members had been changed, so these nodes may not have been a quorum"
 DECLARE_TOLERATES = (
     'if the system is replicated to survive that, declare `tolerates = "minority"` to have it '
@@ -60,7 +64,8 @@ def judge_failovers(service: Service) -> Iterator[Verdict]:
             if outage.served_ns is None or outage.outlasts_bound:
                 warnings.append((outage.length_s, f"{_headline(absence, outage)}; {doubt}"))
     if warnings:
-        yield Rule.OUTAGE_AT_END.apply(figures(), max(warnings, key=lambda it: it[0])[1])
+        length_s, text = max(warnings, key=lambda it: it[0])
+        yield Rule.OUTAGE_AT_END.apply(figures(**{FAILOVER_OUTAGE: round(length_s, 3)}), text)
 
 
 class _Judge:
@@ -175,7 +180,7 @@ class _Judge:
 def _headline(absence: Absence, outage: Outage) -> str:
     return (
         f"no {outage.kind or 'operation'} succeeded at {', '.join(sorted(absence.rest))} for "
-        f"{outage.length_s:.1f} s while only {', '.join(sorted(absence.away))} "
+        f"{outage.length_s:.1f} s {WHILE_ONLY} {', '.join(sorted(absence.away))} "
         f"{'was' if len(absence.away) == 1 else 'were'} away ({', '.join(absence.faults)})"
     )
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
+from splitbrain.checkers.every_run.failover import FAILOVER_OUTAGE
 from splitbrain.core.findings import OUTAGES
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Status
@@ -67,6 +68,22 @@ class OpenOutages:
 
 
 _NO_TIME = "no time was left to repeat its run"
+
+
+def has_uncounted_outage(result: TrialResult) -> bool:
+    """Return whether the system stopped serving for long in a run, and was not accused of that."""
+    if any(failure.anomaly in OUTAGES for failure in result.failures):
+        return False
+    if result.undecided_outage is not None:
+        return True
+    if result.run is None or "recovery" not in result.run.verdicts:
+        return False
+
+    recovery = result.run.verdicts["recovery"]
+    if FAILOVER_OUTAGE in recovery.stats:
+        return True
+    never_recovered = "recovery_s" in recovery.stats and recovery.stats["recovery_s"] is None
+    return never_recovered and result.has_served and not (recovery.valid or result.interrupted)
 
 
 def lack_of_verdicts(counts: Mapping[Status, int]) -> str | None:

@@ -33,7 +33,7 @@ from splitbrain.findings.earlier import EarlierFinding
 from splitbrain.findings.failures import NOT_RUN, UnknownReason, by_reason, without_numbers
 from splitbrain.findings.grouping import Finding, Findings, Occurrence
 from splitbrain.findings.incidents import Incident, incidents_of
-from splitbrain.hunt.doubts import OpenOutages, lack_of_verdicts
+from splitbrain.hunt.doubts import OpenOutages, has_uncounted_outage, lack_of_verdicts
 from splitbrain.hunt.experiments import Experiments
 from splitbrain.hunt.rechecks import recheck_earlier
 from splitbrain.hunt.run_warnings import RunWarnings
@@ -119,6 +119,8 @@ class Hunt(Search):
     """The number of runs that continued from a branch."""
     cut_short: int = 0
     """The number of further runs, which the end of the hunt stopped before they had a verdict."""
+    stopped_serving: int = 0
+    """The number of runs with a long outage that is no finding."""
     unfit_service: UnfitService | None = None
     """Set once an attached service has not recovered; no run is made after that."""
     _open_outages: OpenOutages = field(default_factory=OpenOutages)
@@ -311,6 +313,8 @@ class Hunt(Search):
         if not (is_cut or self.chooser.counts(result)):
             return ()
         self._is_repetition_due = self._open_outages.take(result)
+        if has_uncounted_outage(result):
+            self.stopped_serving += 1
         if is_cut:
             self.cut_short += 1
             return ()
@@ -441,6 +445,7 @@ class Hunt(Search):
             runs=self.runs,
             branched=self.branched,
             cut_short=self.cut_short,
+            stopped_serving=self.stopped_serving,
             counts={status: self.counts[status] for status in Status},
             version=self.version,
             operations=self.operations,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.checkers.every_run.failover import DECLARE_TOLERATES
+from splitbrain.checkers.every_run.failover import DECLARE_TOLERATES, FAILOVER_OUTAGE, WHILE_ONLY
 from splitbrain.checkers.every_run.log_messages import normalised
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
@@ -20,6 +20,7 @@ _RULES = (
 )
 """The gravest first. Other warnings say that one run tested little, which the next makes up for."""
 _UNCHECKED_OUTAGE = "undeclared-tolerates"
+_UNPROVED_FAILOVER = "unproved-failover"
 _OF_OWN_CODE = {
     _UNCHECKED_OUTAGE: DECLARE_TOLERATES,
     "raising-client": MOSTLY_RAISED,
@@ -27,7 +28,9 @@ _OF_OWN_CODE = {
     "false-for-refusal": RETURNED_FALSE,
 }
 """The warnings about the user's code that have no rule of their own, each with a phrase in it."""
-_NAMES = dict.fromkeys((_UNCHECKED_OUTAGE, *map(str, _RULES), *_OF_OWN_CODE, RARE_ERROR))
+_NAMES = dict.fromkeys(
+    (_UNCHECKED_OUTAGE, _UNPROVED_FAILOVER, *map(str, _RULES), *_OF_OWN_CODE, RARE_ERROR)
+)
 """In the order of the report, which may have room for only the first."""
 MOST_TEXTS = 50
 """Of one rule. Lines that quote random text are all different."""
@@ -67,5 +70,9 @@ def _warnings(run: RunResult) -> Iterator[tuple[str, str]]:
         yield from ((name, text) for text in run.warnings if phrase in text)
     for verdict in run.verdicts.values():
         yield from ((it.rule, it.text) for it in verdict.rules if it.rule in _NAMES)
+        if FAILOVER_OUTAGE in verdict.stats:
+            for text in verdict.warnings:
+                if WHILE_ONLY in text and DECLARE_TOLERATES not in text:
+                    yield _UNPROVED_FAILOVER, text
         if isinstance(errors := verdict.stats.get("rare_errors"), dict):
             yield from ((RARE_ERROR, text) for text in errors)

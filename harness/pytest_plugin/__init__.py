@@ -223,8 +223,11 @@ class Hunted:
 
     @property
     def _verdict(self) -> str:
-        names = [finding.name or finding.anomaly for finding in self.findings]
-        return f"found {', '.join(names)}" if names else f"no findings; {self.summary.ended}"
+        from splitbrain.report.findings import add_caveats  # noqa: PLC0415 - keeps pytest quick
+
+        if names := [finding.name or finding.anomaly for finding in self.findings]:
+            return add_caveats(f"found {', '.join(names)}", self.summary)
+        return f"{add_caveats('no findings', self.summary)}; {self.summary.ended}"
 
     def __repr__(self) -> str:
         return f"<Hunted {self._verdict}>"

@@ -31,6 +31,9 @@ LINE_LIMIT = 1000
 NAMES_SHOWN = 3
 FEW_FAULTS, FEW_RUNS, FEW_SITUATIONS = 10, 3, 0.1
 """Below these numbers, or this share of the situations, a hunt has hardly tested anything."""
+REPEATED_OUTAGES = 2
+MANY_UNKNOWN = 0.25
+"""From this share of unknown runs on, the verdict line of a hunt names them."""
 _TIMED = re.compile(r" *(-?\d[\w., ]*?(?:s|min))  (.*)", re.DOTALL)
 
 
@@ -153,11 +156,34 @@ def hardly_tested(summary: HuntSummary) -> bool:
 
 def findings_text(summary: HuntSummary) -> str:
     """Return what follows the verdict of a hunt, such as "2 new findings, 1 accepted"."""
-    text = _findings_count(summary)
-    if not hardly_tested(summary):
+    return add_caveats(_findings_count(summary), summary)
+
+
+def add_caveats(text: str, summary: HuntSummary) -> str:
+    """Return a text about a hunt's findings, followed by the hunt's caveats."""
+    caveats = "; ".join(list_caveats(summary))
+    if not caveats:
         return text
-    faults = count_text(sum(summary.faults.values()), "fault")
-    return f"{text}, but hardly anything was tested: {count_text(summary.judged, 'run')}, {faults}"
+    if summary.status is Status.VALID:
+        return f"{text}, but {caveats}"
+    return f"{text}; {caveats}"
+
+
+def list_caveats(summary: HuntSummary) -> Sequence[str]:
+    """Return what somebody who reads only the verdict line of a hunt must not miss."""
+    caveats = []
+    if summary.stopped_serving >= REPEATED_OUTAGES:
+        caveats.append(f"the system stopped serving in {summary.stopped_serving:,} runs")
+
+    unknown = summary.counts.get(Status.UNKNOWN, 0)
+    if unknown and unknown >= MANY_UNKNOWN * summary.runs:
+        verb = "was" if unknown == 1 else "were"
+        caveats.append(f"{unknown:,} of {count_text(summary.runs, 'run')} {verb} unknown")
+
+    if hardly_tested(summary):
+        faults = count_text(sum(summary.faults.values()), "fault")
+        caveats.append(f"hardly anything was tested: {count_text(summary.judged, 'run')}, {faults}")
+    return caveats
 
 
 def _findings_count(summary: HuntSummary) -> str:

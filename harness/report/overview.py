@@ -57,7 +57,7 @@ class Overview:
     status: Status
     headline: str
     is_weak: bool = False
-    """Whether it is valid, but hardly tested anything."""
+    """Whether it is valid, but its headline has a caveat."""
     error: str = ""
     """What ended the runs. It is never cut, since it ends with the solution."""
     reasons: Sequence[str] = ()
@@ -88,7 +88,7 @@ def hunt_overview(summary: HuntSummary, store: Path | None, glyphs: Glyphs) -> O
     return Overview(
         status=summary.status,
         headline=findings.findings_text(summary),
-        is_weak=findings.hardly_tested(summary),
+        is_weak=summary.status is Status.VALID and bool(findings.list_caveats(summary)),
         error=summary.ended_text if is_error else "",
         reasons=reasons,
         items=[_finding_item(finding, summary.runs) for finding in summary.by_urgency],

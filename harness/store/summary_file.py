@@ -155,6 +155,7 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     runs: int = 0
     branched: int = 0
     cut_short: int = 0
+    stopped_serving: int = 0
     version: str | None = None
     operations: int = 0
     faults: Mapping[str, int] = {}

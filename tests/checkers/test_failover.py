@@ -16,7 +16,9 @@ from splitbrain.core.errors import ContractError
 from splitbrain.core.quorum import QUORUM, Quorum, limits_of
 from splitbrain.core.roles import Role
 from splitbrain.core.rules import Rule
+from splitbrain.hunt.doubts import has_uncounted_outage
 from splitbrain.hunt.run_warnings import RunWarnings
+from splitbrain.hunt.trial import TrialResult
 from splitbrain.verdicts import overload
 
 BOUND, BEGIN, END = 5, 20, 29
@@ -50,12 +52,15 @@ def run_of(
     *,
     partial=False,
     again=True,
+    hit_earlier=(),
     **fields,
 ):
     """Each node is asked for each kind once a second, unless the outcome is None."""
     asked = [(at + 0.5, f, node) for at in range(END + 3) for f in KINDS for node in NODES]
     operations = [op(at, it, f=f, node=n) for at, f, n in asked if (it := outcome(at, f, n))]
-    quorum = msgspec.to_builtins(Quorum(limits_of(tolerates, NODES, {}), partial, again))
+    quorum = msgspec.to_builtins(
+        Quorum(limits_of(tolerates, NODES, {}), partial, again, hit_earlier)
+    )
     return timed_run(
         operations, faults, facts={"recovery_bound_s": BOUND, QUORUM: quorum}, **fields
     )
@@ -129,9 +134,13 @@ def test_a_node_that_returns_as_the_leader_fails_must_help_after_two_bounds(agai
     assert [it.name for it in verdict.anomalies] == ["no-failover"] * again
 
 
-def test_a_hunt_shows_the_outage_of_a_system_that_declares_nothing():
-    verdict, warnings = judged(tolerates=None), RunWarnings()
-    warnings.take(SimpleNamespace(warnings=verdict.warnings, verdicts={}), 1, None)
+@pytest.mark.parametrize("case", [{"tolerates": None}, {"faults": [fault("kill", BEGIN, 25)]}])
+def test_a_hunt_shows_and_counts_an_outage_that_is_no_accusation(case):
+    verdict, warnings = judged(**case), RunWarnings()
+    run = SimpleNamespace(warnings=verdict.warnings, verdicts={"recovery": verdict})
+    assert has_uncounted_outage(TrialResult(plan=None, status=verdict.status, run=run))
+
+    warnings.take(run, 1, None)
     (group,) = warnings.groups()
     assert group.text.startswith("no operation succeeded at n2, n3")
 
@@ -139,6 +148,15 @@ def test_a_hunt_shows_the_outage_of_a_system_that_declares_nothing():
 @pytest.mark.parametrize(("node", "is_judged"), [("n1", True), ("n2", False)])
 def test_a_system_may_not_count_on_a_node_that_had_a_fault(node, is_judged):
     assert bool(judged([fault("kill", 1, 2, [node]), KILL], again=False).anomalies) == is_judged
+
+
+@pytest.mark.parametrize("again", [True, False])
+def test_faults_of_earlier_runs_on_the_same_daemons_count_too(again):
+    assert judged(again=again, hit_earlier=("n1",)).anomalies
+    assert not judged(again=again, hit_earlier=("n2",)).anomalies
+
+    long_after = judged([fault("kill", 1, 2), KILL], again=again, hit_earlier=("n2",))
+    assert bool(long_after.anomalies) == again
 
 
 @pytest.mark.parametrize(("at_s", "status"), [(BEGIN + 2, "unknown"), (END + 1, "invalid")])

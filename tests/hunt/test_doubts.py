@@ -29,6 +29,7 @@ from splitbrain.parallel.clusters.call import Call
 from splitbrain.parallel.clusters.machine import Report
 from splitbrain.pytest_plugin import Hunted
 from splitbrain.report.exports.hunt_ci_files import write_ci_files
+from splitbrain.report.findings import findings_text
 from splitbrain.runs.deadline import stopping_runs_when
 from splitbrain.runs.late_stop import LateStop
 from splitbrain.runs.simulate import simulate
@@ -107,6 +108,17 @@ def test_an_undecided_outage_is_repeated_alone_until_it_is_settled(hunt, script,
     assert found.exit_code == exit_code
     assert [seeds for seeds in rounds if 2 in seeds][1:] == [[2]] * (len(script) - 1)
     assert bool(found.doubts) == (exit_code == UNKNOWN)
+
+
+@pytest.mark.parametrize(
+    ("script", "is_said"), [(["late", "valid"], False), (["late", "late", "valid"], True)]
+)
+def test_outages_that_were_settled_are_named_if_they_came_repeatedly(hunt, script, is_said):
+    summary = hunt(script, limit_s=12.0)[0].summary()
+    assert summary.exit_code == VALID
+    line = "no findings, but the system stopped serving in 2 runs"
+    assert findings_text(summary).startswith(line) == is_said
+    assert Hunted(summary).explanation.startswith(line) == is_said
 
 
 @pytest.mark.parametrize("end", [None, "Ctrl-C", "own limit", "caller's limit"])

@@ -187,3 +187,9 @@ def test_the_full_report_explains_each_finding_once(samples):
     show_many_runs(console, INVALID, FILE)
     for part in (STALE.explanation, LOST.explanation, "ticket 12", "no time", "70 kill"):
         assert samples.written(console).count(part) == 1
+
+
+@pytest.mark.parametrize(("runs", "caveat"), [(9, ""), (8, ", but 2 of 8 runs were unknown")])
+def test_the_verdict_line_says_if_a_quarter_of_the_runs_were_unknown(shown, runs, caveat):
+    summary = replace(VALID, runs=runs, counts={Status.VALID: runs - 2, Status.UNKNOWN: 2})
+    assert shown(summary).splitlines()[1].endswith(f"no findings{caveat}")
