@@ -26,8 +26,8 @@ from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 from splitbrain.service.absences import Absence, absences
-from splitbrain.service.excuses import CHANCE, Excuses
-from splitbrain.service.kinds import ATTEMPTS, UNLIKELY
+from splitbrain.service.exemptions import Circumstances, find_exemption
+from splitbrain.service.kinds import ATTEMPTS, CHANCE, UNLIKELY
 from splitbrain.service.model import NS, Outage, QuietPeriod, Service
 
 NO_FAILOVER = "no-failover"
@@ -72,7 +72,8 @@ class _Judge:
     """Looks at the operations during the absences of one run."""
 
     def __init__(self, service: Service) -> None:
-        self._service, self._excuses = service, Excuses(service)
+        self._service = service
+        self._run = Circumstances(service)
         usual_s = failover_s(service.evidence.facts, service.bound_s)
         suspicious_s = max(2 * usual_s, Rule.OPEN_OUTAGE["share"] * service.bound_s)
         self._notable_ns = min(suspicious_s * NS, service.bound_ns)
@@ -135,7 +136,7 @@ class _Judge:
         if not all(self._are_clients_of([it], late).any() for it in self._to_ask(absence)):
             return "not every other node was asked after the recovery bound: raise --concurrency"
         exits = recorded_rules(service.evidence.notes, Rule.ENDED_DAEMON, Rule.RESTARTED_DAEMON)
-        if any(exits) or self._excuses.excuse(outage) or not self._excuses.expected_nodes:
+        if any(exits) or find_exemption(self._run, outage) or not self._run.nodes.expected:
             return "another node may have exited or left"
         return None
 

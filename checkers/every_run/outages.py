@@ -16,10 +16,11 @@ from splitbrain.core.evidence import UNREAD_KEYS
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
-from splitbrain.service.checklist import Item, is_significant
-from splitbrain.service.excuses import failed_disks, restart_hint
+from splitbrain.service import legacy
+from splitbrain.service.checklist import Item
 from splitbrain.service.keys import keys_of
 from splitbrain.service.model import NS, Outage, Service
+from splitbrain.service.node_events import failed_disks, restart_hint
 from splitbrain.service.probes import untried_writes
 
 NO_RECOVERY, UNAVAILABLE_KEY = "no-recovery", "unavailable-key"
@@ -53,11 +54,11 @@ def judge_time(service: Service) -> Iterator[Verdict]:
     """Yield how long each kind took to recover, and what the final phase had no time for."""
     for kind in service.kinds if service.had_faults else ():
         for outage in service.outages(kind=kind):
-            is_first = outage.from_ns == service.healed_ns and is_significant(outage)
+            is_first = outage.from_ns == service.healed_ns and outage.is_significant
             if is_first and outage.served_ns is not None:
                 yield figures(recovery_s=round((outage.served_ns - outage.from_ns) / NS, 3))
     if (
-        service.has_retries
+        not legacy.retries_only_reads(service.evidence)
         and service.ok[service.is_final].any()
         and (kinds := untried_writes(service))
     ):
@@ -88,7 +89,7 @@ def _place(outage: Outage) -> tuple[object, ...]:
 def _is_worth_naming(item: Item) -> bool:
     """Leave out the few failures with which any load may end."""
     is_minor = item.rule is Rule.OUTAGE_AT_END and item.outage.keys is None
-    return not is_minor or is_significant(item.outage)
+    return not is_minor or item.outage.is_significant
 
 
 def _not_accused(service: Service, items: Sequence[Item]) -> Verdict:

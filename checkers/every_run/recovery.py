@@ -38,9 +38,9 @@ from splitbrain.core.system import has_default_recovery_bound, recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict, figures, invalid, valid, worst
 from splitbrain.service.checklist import Checklist
-from splitbrain.service.excuses import failed_disks, restart_hint
 from splitbrain.service.kinds import ATTEMPTS
 from splitbrain.service.model import NS, Service, client_errors
+from splitbrain.service.node_events import failed_disks, restart_hint
 from splitbrain.service.operation_errors import most_frequent_error
 
 SHOWN = 3

@@ -97,6 +97,7 @@ from splitbrain.plugins.calls import (
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 from splitbrain.plugins.tracebacks import located_error
 from splitbrain.plugins.watchdog import with_heartbeat
+from splitbrain.service import legacy
 from splitbrain.service.blocking import needed_groups
 from splitbrain.service.watch import ServiceWatch
 from splitbrain.store.journal_file import Journal
@@ -567,8 +568,10 @@ class Lifecycle:
             concurrency=load.concurrency,
             succeeded=lambda: self._counts()["ok"],
         )
-        awaits = self._plan.awaits_recovery and is_judged
-        pacer.follow(player, awaits_kinds=awaits, awaits_stalled_kind=not self._plan.retries)
+        awaits = is_judged and not legacy.skips_recovery(self._plan)
+        pacer.follow(
+            player, awaits_kinds=awaits, awaits_stalled_kind=legacy.prolongs_load(self._plan)
+        )
         return pacer
 
     def _scenario_player(self, pacer: Pacer, played: Played) -> ScenarioPlayer:

@@ -12,14 +12,8 @@ this module, so a run waits for exactly what it is judged by.
 Outages between two faults cannot be retried. They are items only if the load itself has proved
 them.
 
-- A kind of operation is excused if a daemon is down, or the operation may be refused and ran out
-  without a fault, as a sold-out item does. It is unproved if it is undeclared or was only refused,
-  the client raised a programming error, or there was no fault.
-- A node is excused if it was removed or damaged, or other nodes now serve what they refused before.
-  It is unproved if it had a disk error, or came back late by itself.
-- A key is excused if a fault damaged or erased files, a daemon is down, or the client was seen to
-  return `Fail` where there is no data. It is unproved if it only times out, may have been deleted,
-  follows a disk error, or the client cannot parse the reply.
+`exemptions` has the reasons for which an item is excused, and `doubts` those for which it is
+unproved.
 """
 
 from __future__ import annotations
@@ -33,10 +27,12 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans
 from splitbrain.core.rules import Rule
-from splitbrain.service.excuses import CHANCE, Excuses
+from splitbrain.service import legacy
+from splitbrain.service.doubts import find_doubt
+from splitbrain.service.exemptions import Circumstances, find_exemption
 from splitbrain.service.failover import others_serve
 from splitbrain.service.keys import key_outages
-from splitbrain.service.kinds import ATTEMPTS, LEAST_FAILURES, UNLIKELY
+from splitbrain.service.kinds import ATTEMPTS, UNLIKELY
 from splitbrain.service.model import Outage, Service
 
 SCATTERED_SHARE = 0.05
@@ -63,12 +59,13 @@ class Checklist:
     """The items of a run that have not passed, by the evidence so far."""
 
     def __init__(self, service: Service) -> None:
-        self.service, self.excuses = service, Excuses(service)
+        self.service = service
+        self.circumstances = Circumstances(service)
 
     @cached_property
     def items(self) -> Sequence[Item]:
         outages = (*self._of_load(), *self._still_failing(), *self._current_keys())
-        return [self._judged(outage) for outage in outages]
+        return [self._judge(outage) for outage in outages]
 
     @cached_property
     def failing_keys(self) -> Sequence[Outage]:
@@ -80,18 +77,17 @@ class Checklist:
         """Whether a node serves nothing, and may still come back."""
         return any(item.is_pending and item.outage.kind is None for item in self.items)
 
-    def _judged(self, outage: Outage) -> Item:
-        if excuse := self.excuses.excuse(outage):
-            return Item(outage, *excuse)
+    def _judge(self, outage: Outage) -> Item:
         service = self.service
-        # Without retries, a few failures may be all that a rare operation got.
-        is_clear = outage.chance <= UNLIKELY and service.unserved[outage.rows].any()
-        if outage.outlasts_bound and (service.has_retries or is_clear or outage.keys is not None):
-            doubt = self.excuses.doubt(outage)
+        if exemption := find_exemption(self.circumstances, outage):
+            return Item(outage, exemption.rule, exemption.explain(outage))
+
+        if outage.outlasts_bound and not legacy.has_too_few_failures(service, outage):
+            doubt = find_doubt(self.circumstances, outage)
             return Item(outage, Rule.UNPROVED_OUTAGE, doubt) if doubt else Item(outage)
-        was_retried = service.has_retries and service.is_final[outage.rows[-1]]
-        is_long = is_clear and outage.node is None and outage.length_s > service.bound_s
-        if was_retried or ((service.has_retries or is_long) and is_significant(outage)):
+
+        was_retried = service.is_final[outage.rows[-1]]
+        if (was_retried or outage.is_significant) and not legacy.only_warns(service, outage):
             why = "the run could not go on trying for the recovery bound"
             return Item(outage, Rule.UNPROVED_OUTAGE, why, is_pending=True)
         return Item(outage, Rule.OUTAGE_AT_END, "it was not retried", is_pending=True)
@@ -110,7 +106,7 @@ class Checklist:
                 if outage.is_open or not outage.outlasts_bound:
                     continue
                 if node is None:
-                    counts = bool(outage.period.after) and is_significant(outage)
+                    counts = bool(outage.period.after) and outage.is_significant
                 else:
                     counts = outage.chance <= UNLIKELY and others_serve(service, node, outage)
                 if counts:
@@ -142,11 +138,22 @@ class Checklist:
             return None
         chance = service.chance(len(rows), worked, own & ~worked, worked_ns)
         outage = service.open_outage(kind, node, rows, chance=chance, worked_ns=worked_ns)
-        usual = 1 / 2 if kind is None else service.usual_failures(kind, node)
-        if service.has_retries and outage.is_relapse and not service.answered[rows].any():
-            chance = min(chance, usual ** len(rows))  # a retry is cheap, and decides it
-        is_usual = outage.is_relapse or (usual > 1 / 2 and (node or not service.has_retries))
-        return None if is_usual and chance > UNLIKELY else outage
+        return None if self._is_usual(outage) else outage
+
+    def _is_usual(self, outage: Outage) -> bool:
+        """Return whether the healthy system also had such series of failures."""
+        service = self.service
+        share = 1 / 2 if outage.kind is None else service.usual_failures(outage.kind, outage.node)
+        mostly_fails = share > 1 / 2
+        if legacy.takes_for_usual(service, outage, mostly_fails=mostly_fails):
+            return True
+
+        chance = outage.chance
+        if outage.is_relapse and not service.answered[outage.rows].any():
+            chance = min(chance, share ** len(outage.rows))  # a retry is cheap, and decides it
+        if chance <= UNLIKELY:
+            return False
+        return outage.is_relapse or (mostly_fails and outage.node is not None)
 
     @cached_property
     def _of_unreadable_keys(self) -> Booleans:
@@ -181,8 +188,3 @@ class Checklist:
             )
             if is_current or service.is_of_final_reads(outage):
                 yield outage
-
-
-def is_significant(outage: Outage) -> bool:
-    """Return whether the load alone has seen too many failures in a row for chance."""
-    return len(outage.rows) >= LEAST_FAILURES and outage.chance <= CHANCE

@@ -17,6 +17,8 @@ LEAST_FAILURES = 10
 """Fewer failures in a row during the load say nothing about a kind of operation."""
 UNLIKELY = 1e-3
 """A series of failures that is more likely than this is usual for its kind."""
+CHANCE = Rule.UNPROVED_OUTAGE["chance"]
+"""A series of failures during the load proves an outage only if it is less likely than this."""
 
 
 def takes_lock(function: Function) -> bool:

@@ -32,8 +32,10 @@ from splitbrain.core.operation import Function
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.plugins.tracebacks import is_programming_error
+from splitbrain.service import legacy
 from splitbrain.service.kinds import (
     ATTEMPTS,
+    CHANCE,
     LEAST_FAILURES,
     is_awaited,
     outage_outcomes,
@@ -86,6 +88,11 @@ class Outage:
     def is_open(self) -> bool:
         """Whether it follows the last fault, and has not ended."""
         return self.served_ns is None and self.period.until_ns == NEVER
+
+    @property
+    def is_significant(self) -> bool:
+        """Whether the load alone has seen too many failures in a row for chance."""
+        return len(self.rows) >= LEAST_FAILURES and self.chance <= CHANCE
 
 
 class Service:
@@ -323,7 +330,8 @@ class Service:
                 failed |= rows & (self.history.outcome == _CODES[outcome])
             if self.has_sure_retries(kind):
                 failed |= rows & ~self.ok & (self.started >= self.retry_ns)
-            if takes_lock(function) and self.has_retries and self._is_first_on_its_keys(rows):
+            must_grant = takes_lock(function) and not legacy.accepts_refusals(self)
+            if must_grant and self._is_first_on_its_keys(rows):
                 # The workload must have chosen the key for that. The load may ask for anything.
                 is_chosen = (self.started < self.retry_ns) | self.has_sure_retries(kind)
                 unused = rows & self.is_final & is_chosen & self.on_unused_keys

@@ -11,6 +11,7 @@ from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.generator import Invocation
 from splitbrain.core.value import canonical
 from splitbrain.service.checklist import Checklist
+from splitbrain.service.exemptions import find_exemption
 from splitbrain.service.model import Service
 
 SAMPLED_KEYS = 64
@@ -45,7 +46,7 @@ def of_nodes(checklist: Checklist) -> Iterator[Probe]:
     for kind, own in _retried_kinds(service):
         tried = own & is_healed & (service.is_final | service.history.took_effect)
         has_worked = (own & is_healed & service.worked).any()
-        nodes = checklist.excuses.expected_nodes if has_worked else service.nodes
+        nodes = checklist.circumstances.nodes.expected if has_worked else service.nodes
         due = [
             it
             for it in nodes
@@ -60,7 +61,7 @@ def of_nodes(checklist: Checklist) -> Iterator[Probe]:
 def of_failing_keys(checklist: Checklist) -> Iterator[Probe]:
     """Yield a probe for each key that has failed in the final phase without an excuse."""
     for outage in checklist.failing_keys:
-        if not outage.outlasts_bound and checklist.excuses.excuse(outage) is None:
+        if not outage.outlasts_bound and find_exemption(checklist.circumstances, outage) is None:
             example = checklist.service.invocation(int(outage.rows[-1]))
             keys = frozenset(map(canonical, outage.keys or ()))
             yield Probe(str(outage.kind), [example], outage.node, keys)

@@ -28,6 +28,7 @@ from splitbrain.formats.imported import Imported
 from splitbrain.formats.read import read_history
 from splitbrain.formats.recognize import history_in
 from splitbrain.plugins.references import passing
+from splitbrain.service import legacy
 from splitbrain.store.expected_files import disk_bytes
 from splitbrain.store.reading import named, read_json_file, readable
 from splitbrain.store.result_file import (
@@ -266,10 +267,12 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
 
 def _former_verdicts(stored: StoredRun, before: StoredResult | None) -> Mapping[str, Verdict]:
     """Return the verdicts that a run without retries keeps: their rules have changed since."""
-    if before is None or stored.plan is None or stored.plan.retries:
+    if before is None or stored.plan is None:
         return {}
     return {
-        name: verdict for name, verdict in before.verdicts.items() if name in ("recovery", "stats")
+        name: verdict
+        for name, verdict in before.verdicts.items()
+        if legacy.keeps_stored_verdict(stored.plan, name)
     }
 
 

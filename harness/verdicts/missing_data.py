@@ -15,12 +15,13 @@ from splitbrain.checkers.shared.adapter import adapted
 from splitbrain.checkers.shared.compose import judge_one, unlimited
 from splitbrain.checkers.shared.final_view import sees_retries
 from splitbrain.controller.experiment import MissingData
-from splitbrain.core.evidence import RETRIES, Evidence
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.plugin import implemented
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Checker, Severity, Verdict, severity_of
 from splitbrain.plugins.calls import is_users, supervised, supervision
+from splitbrain.service import legacy
 from splitbrain.verdicts.client_fit import is_standard
 
 
@@ -64,7 +65,8 @@ def of_final_reads(checker: Checker, verdict: Verdict, evidence: Evidence) -> Se
 
 def _is_asked(checker: Checker, evidence: Evidence) -> bool:
     if is_users(checker):
-        return RETRIES in evidence.facts and checker.relies_on_final_reads is not False
+        may_rely = checker.relies_on_final_reads is not False
+        return may_rely and not legacy.skips_users_checkers(evidence)
     return bool(checker.relies_on_final_reads)
 
 

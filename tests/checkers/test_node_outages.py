@@ -17,8 +17,7 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import valid
 from splitbrain.service import probes
 from splitbrain.service.checklist import Checklist
-from splitbrain.service.excuses import CHANCE
-from splitbrain.service.kinds import UNLIKELY
+from splitbrain.service.kinds import CHANCE, UNLIKELY
 from splitbrain.service.model import Service, chance_of_series
 
 BOUND, END = 10, 90

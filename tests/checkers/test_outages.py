@@ -16,7 +16,7 @@ from splitbrain.core.history import History
 from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
-from splitbrain.service.excuses import CHANCE
+from splitbrain.service.kinds import CHANCE
 from splitbrain.verdicts.overload import unless_overloaded
 
 TICK = 100_000_000

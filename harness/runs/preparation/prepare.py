@@ -86,6 +86,7 @@ from splitbrain.runs.preparation.vocabulary import (
     require_final_read,
     vocabulary_of,
 )
+from splitbrain.service import legacy
 from splitbrain.values import sizes
 from splitbrain.verdicts.checked_level import with_level
 from splitbrain.workloads.derived import Names, NewKeys, Replayed
@@ -261,9 +262,9 @@ def _plan_facts(
         facts[sizes.FACT] = json.decode(json.encode(values))
     if plan.rate_hz and plan.operations is None:
         facts["rate_hz"] = plan.rate_hz
-    if plan.retries and plan.awaits_recovery and plan.operations is None:
+    if not legacy.skips_retries(plan):
         facts[RETRIES] = {"timeout_s": float(plan.operation_timeout_s)}
-    if plan.retries:
+    if not legacy.ignores_tolerates(plan):
         facts[QUORUM] = json.decode(json.encode(_quorum(plan, system, cluster)))
     if workload.final_read != Workload.final_read:
         facts[OWN_READ] = workload.final_read

@@ -1,0 +1,121 @@
+"""Says why an outage that has outlasted the recovery bound is still no proof against the system.
+
+A doubt makes the run unknown, so its text says what would let the next run decide.
+"""
+
+from __future__ import annotations
+
+import re
+
+import numpy as np
+
+from splitbrain.core.effects import Effect
+from splitbrain.core.fault_history import nodes_hit
+from splitbrain.core.history import FAIL_CODE
+from splitbrain.core.value import canonical
+from splitbrain.service.exemptions import Circumstances
+from splitbrain.service.kinds import CHANCE, UNLIKELY
+from splitbrain.service.model import NS, Outage, Service
+from splitbrain.service.node_events import failed_disks, restart_hint
+
+_BEFORE_OR_AFTER_REQUEST = re.compile(
+    r"^(?:no connection|cannot open|ValueError|JSONDecodeError|UnicodeDecodeError)\b"
+)
+"""How the harness records that a client could not connect, or could not parse a reply."""
+_CLIENT_RAISED = "the client raised that error, and may be at fault"
+_DECLARE = (
+    "that may be a proper answer: if so, return `Ok(applied=False)`; if not, declare the "
+    'operation, as in `Function(name="{kind}", writes=True)`'
+)
+
+
+def find_doubt(run: Circumstances, outage: Outage) -> str | None:
+    """Return why an outage proves nothing, or None if the system is to blame."""
+    service = run.service
+    if doubt := _doubt_failures(service, outage):
+        return doubt
+    if outage.keys is not None:
+        return _doubt_key(run, outage)
+    if _may_be_chance(service, outage):
+        return "too few were tried to be sure: raise --rate"
+    if outage.node is None:
+        return _doubt_kind(run, outage)
+    return _doubt_node(service, outage, outage.node)
+
+
+def _doubt_failures(service: Service, outage: Outage) -> str | None:
+    """Return why the failures do not show that the system did not serve."""
+    rows = outage.rows
+    proves = service.unserved[rows]
+    if service.is_of_final_reads(outage):  # whatever they are called, they must be answered
+        is_error = (service.history.outcome[rows] != FAIL_CODE) | service.reports_problem
+        proves = proves | (is_error & service.completed[rows])
+    if service.outlasts_bound(rows[proves], outage.from_ns):
+        return None
+
+    if not service.completed[rows].all():
+        return _CLIENT_RAISED
+    if outage.kind is not None and not service.meanings[outage.kind].is_declared:
+        return _DECLARE.format(kind=outage.kind)
+    return "the system may have refused these rightly, or answered after the timeout"
+
+
+def _may_be_chance(service: Service, outage: Outage) -> bool:
+    # A hunt looks at millions of series in its loads, but at few retries.
+    if service.started[outage.rows[-1]] < service.retry_ns:
+        return outage.chance > CHANCE
+    return outage.chance > UNLIKELY and not service.has_sure_retries(outage.kind)
+
+
+def _doubt_kind(run: Circumstances, outage: Outage) -> str | None:
+    service = run.service
+    # Successes may name nodes that clients never ask.
+    nodes = service.history.node.items
+    if not np.isin(np.unique(nodes[~service.ok]), nodes[outage.rows]).all():
+        return "not every node was asked, and perhaps only a primary serves that"
+    if not service.had_faults:
+        return "there was no fault, so the system may be full or set up wrongly"
+    if run.nodes.ended:
+        return "a daemon has exited"
+
+    load_rows = outage.rows[~service.is_final[outage.rows]]
+    if run.nodes.damaged and not service.outlasts_bound(load_rows, outage.from_ns):
+        return "a fault had damaged or erased files"
+    return None
+
+
+def _doubt_node(service: Service, outage: Outage, node: str) -> str | None:
+    if outage.served_ns is not None:
+        meanwhile = range(outage.period.until_ns, outage.served_ns)
+        cures = (fault for fault in service.faults if (fault.begun_ns or 0) in meanwhile)
+        if node not in nodes_hit(cures, Effect.ENDS_PROCESS):
+            return (
+                f"it served again after {(outage.served_ns - outage.from_ns) / NS:.1f} s: if "
+                "that is acceptable, raise recovery_bound_s"
+            )
+    return restart_hint({node} & nodes_hit(service.faults, Effect.DENIES_WRITES))
+
+
+def _doubt_key(run: Circumstances, outage: Outage) -> str | None:
+    service = run.service
+    rows = outage.rows
+    key = outage.keys[0] if outage.keys else None
+
+    # A large key may always time out. A system's own report can settle that.
+    if not (isinstance(key, str) and canonical(key) in (service.unsettled or "")):
+        rows = rows[service.ended[rows] - service.started[rows] <= service.prompt_ns]
+        if len(rows) and service.has_error(_BEFORE_OR_AFTER_REQUEST)[rows].all():
+            return _CLIENT_RAISED
+
+    nodes = [outage.node] if outage.node else service.serving_nodes(str(outage.kind))
+    have_all_failed = all(service.nodes[node][rows].any() for node in nodes)
+    if not (have_all_failed and service.outlasts_bound(rows, outage.from_ns)):
+        return "not every node answered at once with an error: raise --operation-timeout"
+
+    if service.reports_problem:
+        return None
+    if run.refusals.find_removals(outage):
+        return "the key may have been deleted: return `Ok(None)` for such a key"
+    if not (service.had_faults or service.is_of_final_reads(outage)):
+        return "there was no fault, so the key may be full"
+    return restart_hint(failed_disks(service))

@@ -1,0 +1,184 @@
+"""The table of the reasons for which an item of the checklist need not pass.
+
+The problem: a correct system does not serve everything again. A former primary refuses writes, a
+removed node refuses everything, and a shop sells out. But each such exemption can also hide a
+system that has not recovered.
+
+The method: every exemption is a row of `EXEMPTIONS`, with the outages that it can cover, the
+evidence that it needs, and the rule under which it is reported. The first row that fits applies.
+What an error says is never evidence: a broken node can call itself a replica, and a store can call
+lost data "not found".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import Flag, auto
+
+from splitbrain.core.rules import Rule
+from splitbrain.service import legacy
+from splitbrain.service.failover import has_handed_over
+from splitbrain.service.model import NEVER, Outage, Service
+from splitbrain.service.node_events import NodeEvents
+from splitbrain.service.refusals import Refusals
+
+
+class Scope(Flag):
+    """What is out of service."""
+
+    KIND = auto()
+    """A kind of operation, at all nodes."""
+    NODE = auto()
+    """One kind or all kinds, at one node."""
+    KEY = auto()
+    """A key, at all nodes."""
+    KEY_AT_NODE = auto()
+
+
+class Circumstances:
+    """What one run offers as evidence for exemptions and doubts."""
+
+    def __init__(self, service: Service) -> None:
+        self.service = service
+        self.nodes = NodeEvents(service)
+        self.refusals = Refusals(service)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Exemption:
+    """A row of the table."""
+
+    scope: Scope
+    evidence: Callable[[Circumstances, Outage], bool]
+    rule: Rule
+    reason: str
+    """The text for the report. It may name the outage's {node} and {kind}."""
+
+    def explain(self, outage: Outage) -> str:
+        return self.reason.format(node=outage.node, kind=outage.kind)
+
+
+def find_exemption(run: Circumstances, outage: Outage) -> Exemption | None:
+    """Return the first row that covers an outage, and for which the run has the evidence."""
+    if outage.keys is None:
+        scope = Scope.KIND if outage.node is None else Scope.NODE
+    else:
+        scope = Scope.KEY if outage.node is None else Scope.KEY_AT_NODE
+
+    for exemption in EXEMPTIONS:
+        if scope in exemption.scope and exemption.evidence(run, outage):
+            return exemption
+    return None
+
+
+# Evidence about nodes and daemons.
+
+
+def _is_node_out(run: Circumstances, outage: Outage) -> bool:
+    return outage.node not in run.nodes.expected
+
+
+def _has_handed_over(run: Circumstances, outage: Outage) -> bool:
+    return has_handed_over(run.service, str(outage.node), outage)
+
+
+def _may_follow_exit(run: Circumstances, outage: Outage) -> bool:
+    """Return whether some daemon exited. After the last fault, the run starts it again."""
+    return outage.period.until_ns != NEVER and bool(run.nodes.exited)
+
+
+def _is_daemon_down(run: Circumstances, _outage: Outage) -> bool:
+    return bool(run.nodes.down)
+
+
+def _is_replica_missing(run: Circumstances, _outage: Outage) -> bool:
+    return bool(run.nodes.damaged or run.nodes.ended or run.nodes.down)
+
+
+# Evidence about refusals.
+
+
+def _is_marked_refusal(run: Circumstances, outage: Outage) -> bool:
+    """Return whether the client says "sold out" for an operation that declares nothing."""
+    if _is_declared(run, outage):
+        return False
+    return run.refusals.is_refused(outage) and run.refusals.is_marked(outage)
+
+
+def _is_refused_without_fault(run: Circumstances, outage: Outage) -> bool:
+    return run.refusals.is_refused(outage) and not run.refusals.follows_fault(outage)
+
+
+def _is_legacy_refusal(run: Circumstances, outage: Outage) -> bool:
+    return legacy.accepts_refusals(run.service) and run.refusals.is_refused(outage)
+
+
+def _seems_absent(run: Circumstances, outage: Outage) -> bool:
+    if run.service.reports_problem:
+        return False
+    return run.refusals.seems_removed(outage) or run.refusals.seems_empty(outage)
+
+
+def _is_declared(run: Circumstances, outage: Outage) -> bool:
+    return outage.kind is None or run.service.meanings[outage.kind].is_declared
+
+
+_PROPER_REFUSALS = "these were taken for proper refusals"
+
+EXEMPTIONS = (
+    Exemption(
+        scope=Scope.NODE | Scope.KEY_AT_NODE,
+        evidence=_is_node_out,
+        rule=Rule.EXPLAINED_OUTAGE,
+        reason="{node} was removed or damaged, or its daemon is down",
+    ),
+    Exemption(
+        scope=Scope.NODE,
+        evidence=_has_handed_over,
+        rule=Rule.EXPLAINED_OUTAGE,
+        reason="other nodes have taken over",
+    ),
+    Exemption(
+        scope=Scope.KIND | Scope.NODE,
+        evidence=_may_follow_exit,
+        rule=Rule.EXPLAINED_OUTAGE,
+        reason="a daemon had exited, and only a later fault started it",
+    ),
+    Exemption(
+        scope=Scope.KIND,
+        evidence=_is_daemon_down,
+        rule=Rule.EXPLAINED_OUTAGE,
+        reason="a daemon is down, which is reported by itself",
+    ),
+    Exemption(
+        scope=Scope.KIND | Scope.NODE,
+        evidence=_is_marked_refusal,
+        rule=Rule.OUTAGE_AT_END,
+        reason=_PROPER_REFUSALS,
+    ),
+    Exemption(
+        scope=Scope.KIND | Scope.NODE,
+        evidence=_is_legacy_refusal,
+        rule=Rule.OUTAGE_AT_END,
+        reason=_PROPER_REFUSALS,
+    ),
+    Exemption(
+        scope=Scope.KIND | Scope.NODE,
+        evidence=_is_refused_without_fault,
+        rule=Rule.OUTAGE_AT_END,
+        reason=_PROPER_REFUSALS,
+    ),
+    Exemption(
+        scope=Scope.KEY | Scope.KEY_AT_NODE,
+        evidence=_is_replica_missing,
+        rule=Rule.EXCUSED_KEYS,
+        reason="a fault had damaged or erased files, or a daemon is down",
+    ),
+    Exemption(
+        scope=Scope.KEY | Scope.KEY_AT_NODE,
+        evidence=_seems_absent,
+        rule=Rule.EXCUSED_KEYS,
+        reason="that seems to be how the client says that nothing is there",
+    ),
+)

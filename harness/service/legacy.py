@@ -1,0 +1,102 @@
+"""Everything about recovery that exists only to replay older plans.
+
+A stored plan must replay as it ran, so it says which mechanisms its release had:
+
+- Without `Plan.awaits_recovery`, the run reads all keys and ends.
+- Without `Plan.retries` (up to 0.7.0), the final phase only reads. The load goes on instead while a
+  kind of operation fails, and the run is judged by what the load happened to try.
+
+A plan with fixed operations, as shrinking makes them, cannot choose its retries either, and is
+judged in the same way.
+
+No other module looks at these switches. Each function here names one difference, and is false for
+a new plan, so a reader of today's rules can skip every branch that asks this module.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from splitbrain.core.evidence import RETRIES
+from splitbrain.service.kinds import UNLIKELY
+
+if TYPE_CHECKING:
+    from splitbrain.core.evidence import Evidence
+    from splitbrain.core.run import Plan
+    from splitbrain.service.model import Outage, Service
+
+
+# How an older plan runs.
+
+
+def skips_recovery(plan: Plan) -> bool:
+    """Return whether the run waits neither for missing data nor for a kind of operation."""
+    return not plan.awaits_recovery
+
+
+def skips_retries(plan: Plan) -> bool:
+    """Return whether the final phase chooses no retries. Such a run lacks the fact `RETRIES`."""
+    return not plan.retries or not plan.awaits_recovery or plan.operations is not None
+
+
+def prolongs_load(plan: Plan) -> bool:
+    """Return whether the load goes on while a kind of operation fails."""
+    return not plan.retries
+
+
+def ignores_tolerates(plan: Plan) -> bool:
+    """Return whether the run tests no failover, whatever the system declares."""
+    return not plan.retries
+
+
+def retries_only_reads(evidence: Evidence) -> bool:
+    """Return whether the final phase tries nothing again but the reads at failing nodes."""
+    return _lacks_retries(evidence)
+
+
+def skips_users_checkers(evidence: Evidence) -> bool:
+    """Return whether only built-in checkers can have the final reads repeated."""
+    return _lacks_retries(evidence)
+
+
+# How its run is judged.
+
+
+def keeps_stored_verdict(plan: Plan, checker: str) -> bool:
+    """Return whether `check` keeps a stored verdict, because today's rules need retries."""
+    return not plan.retries and checker in ("recovery", "stats")
+
+
+def accepts_refusals(service: Service) -> bool:
+    """Return whether any refusal passes for a proper answer, even that of an unused lock."""
+    return _lacks_retries(service.evidence)
+
+
+def has_too_few_failures(service: Service, outage: Outage) -> bool:
+    """Return whether a few failures may be all that the load tried of a rare operation."""
+    if not _lacks_retries(service.evidence):
+        return False
+    return outage.keys is None and not _is_clear(service, outage)
+
+
+def only_warns(service: Service, outage: Outage) -> bool:
+    """Return whether an undecided outage leaves the run valid, as all but the plainest do."""
+    if not _lacks_retries(service.evidence):
+        return False
+    is_long = outage.node is None and outage.length_s > service.bound_s
+    return not (is_long and outage.is_significant and _is_clear(service, outage))
+
+
+def takes_for_usual(service: Service, outage: Outage, *, mostly_fails: bool) -> bool:
+    """Return whether the last failures of the load are put down to chance, without a retry."""
+    if not _lacks_retries(service.evidence):
+        return False
+    return (outage.is_relapse or mostly_fails) and outage.chance > UNLIKELY
+
+
+def _is_clear(service: Service, outage: Outage) -> bool:
+    return outage.chance <= UNLIKELY and bool(service.unserved[outage.rows].any())
+
+
+def _lacks_retries(evidence: Evidence) -> bool:
+    return RETRIES not in evidence.facts

@@ -1,0 +1,86 @@
+"""What a run has recorded about its nodes that may keep them from serving."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import cached_property
+
+from splitbrain.core.effects import Effect
+from splitbrain.core.fault_history import nodes_hit
+from splitbrain.core.rules import Rule, recorded_rules
+from splitbrain.service.model import NEVER, Service
+
+_EXIT_MARKS = ("ended by itself", "ends by itself")
+"""What the harness writes to the log of a daemon that exits."""
+
+
+class NodeEvents:
+    """The nodes of one run, by what has happened to them."""
+
+    def __init__(self, service: Service) -> None:
+        self._service = service
+
+    @cached_property
+    def expected(self) -> Collection[str]:
+        """The nodes with clients that must serve after healing."""
+        exempt = {*self.ended, *self.down, *self.damaged, *self.removed, *self.left}
+        return [node for node in self._service.nodes if node not in exempt]
+
+    @cached_property
+    def damaged(self) -> Collection[str]:
+        """The nodes whose files a fault has damaged or erased."""
+        return nodes_hit(self._service.faults, Effect.DAMAGES_FILES, Effect.LOSES_ALL_DATA)
+
+    @cached_property
+    def removed(self) -> Collection[str]:
+        """The nodes whose membership a fault has changed."""
+        return {node for fault in self._service.faults for node in fault.changed_members}
+
+    @cached_property
+    def left(self) -> Collection[str]:
+        """The nodes that the workload itself may have taken out of the cluster."""
+        service = self._service
+        if "leave" in service.kinds and service.meanings["leave"].may_be_refused:
+            return service.nodes.keys()
+        return ()
+
+    @cached_property
+    def down(self) -> set[str | None]:
+        """The nodes with a daemon that stays down, although the run tried to start it."""
+        return self._find_nodes(Rule.DOWN_DAEMON)
+
+    @cached_property
+    def ended(self) -> set[str | None]:
+        """The nodes with a daemon that had exited at the end, and is not judged for it."""
+        return self._find_nodes(Rule.ENDED_DAEMON)
+
+    @cached_property
+    def exited(self) -> set[str]:
+        """The nodes whose logs show that a daemon exited by itself at some time."""
+        nodes = set()
+        for log in self._service.evidence.logs or ():
+            if any(mark in piece for piece in log.pieces() for mark in _EXIT_MARKS):
+                nodes.add(log.node)
+        return nodes
+
+    def _find_nodes(self, rule: Rule) -> set[str | None]:
+        return {record.node for record in recorded_rules(self._service.evidence.notes, rule)}
+
+
+def failed_disks(service: Service, at_ns: int = NEVER) -> Collection[str]:
+    """Return the nodes that had a disk error before a time, and that no fault restarted since."""
+    healed = [life for life in service.faults if (life.healed_ns or NEVER) <= at_ns]
+    nodes: set[str] = set()
+    for life in sorted(healed, key=lambda life: life.healed_ns or 0):
+        nodes = (nodes - life.hit(Effect.ENDS_PROCESS)) | life.hit(Effect.DENIES_WRITES)
+    return nodes
+
+
+def restart_hint(nodes: Collection[str]) -> str | None:
+    """Return advice about `to_restart` for nodes that had a disk error, if there are any."""
+    if not nodes:
+        return None
+    return (
+        f"{', '.join(sorted(nodes))} had a disk error: if the system needs a restart after that "
+        "by design, return its daemon from `to_restart`"
+    )

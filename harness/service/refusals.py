@@ -1,0 +1,132 @@
+"""Tells failures that may be proper answers, such as "sold out" or "no such key", from errors.
+
+A client may return `Fail` for both, and the text of an error proves nothing. So this module looks
+at what the operation declares, at when the failures began, and at how the client has answered
+elsewhere in the run. `exemptions` decides what follows from that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import cache
+
+import numpy as np
+
+from splitbrain.core.columns import Integers
+from splitbrain.core.history import FAIL_CODE
+from splitbrain.service.kinds import ATTEMPTS, CHANCE
+from splitbrain.service.model import Outage, Service
+
+
+class Refusals:
+    """The refusals in one run."""
+
+    def __init__(self, service: Service) -> None:
+        self._service = service
+        # Thousands of keys may ask the same question.
+        self._fails_for_removed_keys = cache(self._is_never_read_after)
+        self._fails_once_empty = cache(self._fails_after_success)
+
+    def is_refused(self, outage: Outage) -> bool:
+        """Return whether each node's last reply is one that a healthy system may give."""
+        service = self._service
+        if outage.kind is not None and not service.meanings[outage.kind].may_be_refused:
+            return False
+
+        # A node that was still starting has failed for other reasons at first.
+        rows = _keep_last(outage.rows, service.history.node.items)
+        is_reply = service.ok[rows] | (service.history.outcome[rows] == FAIL_CODE)
+        return bool((is_reply & service.completed[rows] & ~service.unserved[rows]).all())
+
+    def is_marked(self, outage: Outage) -> bool:
+        """Return whether the last replies are `Ok(applied=False)`, on keys that were used."""
+        service = self._service
+        rows = outage.rows[-ATTEMPTS:]
+        return bool((service.ok[rows] & ~service.on_unused_keys[rows]).all())
+
+    def follows_fault(self, outage: Outage) -> bool:
+        """Return whether the operation had worked until a fault came. Selling out needs none."""
+        service = self._service
+        attempts = service.rows(outage.kind, outage.node)
+        successes = attempts & service.worked
+        worked_ns = int(service.ended[successes].max(initial=0))
+        if outage.is_relapse:
+            return service.had_faults and worked_ns <= service.rejoined_ns + service.prompt_ns
+
+        period = next(period for period in service.periods if period.until_ns > worked_ns)
+        if worked_ns < period.from_ns:
+            return True
+
+        refused = attempts & (service.started > worked_ns) & (service.ended < period.until_ns)
+        chance = service.chance(int(refused.sum()), successes, attempts & ~successes, worked_ns)
+        return chance > CHANCE
+
+    def seems_removed(self, outage: Outage) -> bool:
+        """Return whether a key may be removed, and the client seems to fail for such keys."""
+        kind = str(outage.kind)
+        return any(
+            self._fails_when_healthy(kind) or self._fails_for_removed_keys(kind, removal)
+            for removal in self.find_removals(outage)
+        )
+
+    def seems_empty(self, outage: Outage) -> bool:
+        """Return whether a key is refused, and the client seems to fail where nothing is left."""
+        kind = str(outage.kind)
+        if not self.is_refused(outage):
+            return False
+        return self._fails_when_healthy(kind) or self._fails_once_empty(kind)
+
+    def find_removals(self, outage: Outage) -> Collection[str]:
+        """Return the kinds that may have removed a key whose reads end with `Fail`."""
+        service = self._service
+        is_fail = service.history.outcome == FAIL_CODE
+        if not (service.meanings[str(outage.kind)].only_reads and is_fail[outage.rows].all()):
+            return ()
+
+        on_key = np.flatnonzero((service.keys == service.keys[outage.rows[0]]) & ~is_fail)
+        first_writes = {
+            kind: int(is_kind[on_key].argmax())
+            for kind, is_kind in service.kinds.items()
+            if service.meanings[kind].writes and is_kind[on_key].any()
+        }
+        creator = min(first_writes, key=first_writes.__getitem__, default=None)
+        return [
+            kind
+            for kind in first_writes
+            if service.meanings[kind].removes
+            and (service.meanings[kind].is_declared or kind != creator)
+        ]
+
+    def _fails_when_healthy(self, kind: str) -> bool:
+        return self._service.usual_failures(kind, served=True) > 0
+
+    def _is_never_read_after(self, read: str, removal: str) -> bool:
+        """Return whether final reads succeed, but on no key whose last change was this removal."""
+        service = self._service
+        read_keys = service.keys[service.kinds[read] & service.ok & service.is_final]
+        writes = service.meanings.rows(service.history, lambda function: function.writes)
+        last_writes = _keep_last(np.flatnonzero(writes & service.history.took_effect), service.keys)
+        removed_keys = service.keys[last_writes[service.kinds[removal][last_writes]]]
+
+        has_examples = len(read_keys) > 0 and len(removed_keys) >= ATTEMPTS
+        return has_examples and not np.isin(removed_keys, read_keys).any()
+
+    def _fails_after_success(self, kind: str) -> bool:
+        """Return whether a final read failed on a key that it had read, as on an emptied queue."""
+        service = self._service
+        final_reads = service.kinds[kind] & service.is_final & (service.started < service.retry_ns)
+        read_keys = set()
+        for row in np.flatnonzero(final_reads).tolist():
+            key = int(service.keys[row])
+            if service.ok[row]:
+                read_keys.add(key)
+            elif service.history.outcome[row] == FAIL_CODE and key in read_keys:
+                return True
+        return False
+
+
+def _keep_last(rows: Integers, column: Integers) -> Integers:
+    """Return the last of these rows for each value that they have in a column."""
+    latest_first = rows[::-1]
+    _, positions = np.unique(column[latest_first], return_index=True)
+    return latest_first[positions]
