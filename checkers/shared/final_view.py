@@ -12,11 +12,12 @@ from dataclasses import replace
 import numpy as np
 
 from splitbrain.checkers.shared.findings import final_phase
-from splitbrain.core.evidence import REREAD, Evidence, Need
+from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Checker
 from splitbrain.plugins.calls import is_users
+from splitbrain.service.record import FinalRecord
 
 _OF_NODES = frozenset({Need.DUMPS, Need.TRACES, Need.LOGS})
 """These are collected after the retries, and so have their effects."""
@@ -56,8 +57,10 @@ def _last_round(evidence: Evidence, *, is_declared: bool) -> Evidence:
     If the load reads too, the checker may judge each read by itself, and a stale one must stay.
     is_declared: the checker has said that it does not.
     """
-    history, final, again_ns = evidence.history, final_phase(evidence), evidence.facts.get(REREAD)
-    if final is None or not isinstance(again_ns, int):
+    history = evidence.history
+    final = final_phase(evidence)
+    again_ns = FinalRecord.from_facts(evidence.facts).last_reads_ns
+    if final is None or again_ns is None:
         return evidence
     meanings, is_final = Meanings.of(evidence.facts), history.invoke_index > final[0]
     reads = np.zeros(len(history), np.bool_)

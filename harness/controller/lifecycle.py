@@ -99,6 +99,7 @@ from splitbrain.plugins.tracebacks import located_error
 from splitbrain.plugins.watchdog import with_heartbeat
 from splitbrain.service import legacy
 from splitbrain.service.blocking import needed_groups
+from splitbrain.service.record import FinalRecord
 from splitbrain.service.watch import ServiceWatch
 from splitbrain.store.journal_file import Journal
 from splitbrain.store.run_directory import MemoryRun, RunDirectory
@@ -429,10 +430,13 @@ class Lifecycle:
             healed_s=self._healed_s,
             evidence=lambda: replace(so_far.read(), facts=self._facts()),
             enter=self._phase,
-            record=self._record_fact,
+            record=self._record_final,
             before_writes=self._compare_replicas,
             replicas=self._replica_reader(),
         ).perform()
+
+    def _record_final(self, record: FinalRecord) -> None:
+        self._store_facts(record.to_facts())
 
     def _record_fact(self, name: str, value: Value) -> None:
         self._store_facts({name: value})
@@ -615,7 +619,7 @@ class Lifecycle:
                 reader=self._replica_reader,
                 settle_limit_s=self._settler().settle_limit_s(),
                 keep=keep,
-                record=self._record_fact,
+                record=self._record_final,
             ).perform
         return checks
 

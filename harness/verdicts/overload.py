@@ -9,10 +9,10 @@ from splitbrain.analysis.controller_pause import NS, starved_s, was_in_debugger
 from splitbrain.core.anomalies import Period, anomaly_kind
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.core.replica import COMPARED_IN_LOAD
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import Anomaly, Status, Verdict
+from splitbrain.service.record import FinalRecord
 
 RULES = (Rule.OVERLOAD, Rule.OVERLOAD_IN_RECOVERY, Rule.OVERLOAD_IN_SETTLING)
 _Spans = Mapping[Period, tuple[int, int]]
@@ -83,7 +83,8 @@ def _periods_of_run(rule: Rule, evidence: Evidence, began_ns: int, bound_ns: int
         healed_ns = max([began_ns, *(life.healed_ns or 0 for life in fault_lives(evidence.faults))])
         spans[Period.AFTER_HEALING] = (healed_ns, healed_ns + bound_ns)
     # Settling at the end says nothing about a replica that was watched during the load.
-    if isinstance(read_ns := evidence.facts.get(COMPARED_IN_LOAD), int):
+    read_ns = FinalRecord.from_facts(evidence.facts).compared_in_load_ns
+    if read_ns is not None:
         spans[Period.BEFORE_COMPARISON] = (read_ns - bound_ns, read_ns)
     return spans
 

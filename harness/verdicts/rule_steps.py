@@ -6,10 +6,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from splitbrain.core.evidence import DISTURBED, DRAINING, LEFTOVER, Evidence, MissingEvidence
+from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, MissingEvidence
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Verdict, valid
+from splitbrain.service.record import FinalRecord
 from splitbrain.verdicts import overload
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.failed_plugins import with_failed_plugins
@@ -78,12 +79,13 @@ def _overload(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
 
 def _draining(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
     evidence = checked.evidence
-    if DRAINING not in evidence.facts:
+    backlog = FinalRecord.from_facts(evidence.facts).draining
+    if backlog is None:
         return verdicts
     from splitbrain.verdicts.missing_data import of_final_reads  # noqa: PLC0415 - slow to import
 
     why = (
-        f"the system was still working off a backlog ({evidence.facts[DRAINING]}): lower --rate, "
+        f"the system was still working off a backlog ({backlog}): lower --rate, "
         "or raise recovery_bound_s"
     )
     return {

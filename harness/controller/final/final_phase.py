@@ -6,73 +6,53 @@ what looks lost may only be on its way.
 The method: all keys are read. Then one loop looks at the evidence so far, does what is still open,
 and looks again, until nothing is open or the recovery bound has passed. Open are the keys that
 could not be read, those whose data a checker misses, and the items of `service/checklist.py` that
-have not worked since healing. These items are retried only once all data is there, because a new
-write could hide a loss. What the retries write is read again.
+have not worked since healing. `service/progress.py` extends the wait while a backlog drains.
 
-The wait is extended while a backlog shrinks. Any of these counts as progress: the results of the
-final reads change in size, a checker reports fewer anomalies, or `unsettled` reports a lower
-number.
+Read `states.py` first: it chooses the steps. This module has one method for each state, which
+performs it and updates the `Situation`.
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 
 from splitbrain.controller.evidence.replica_reader import ReplicaReader
 from splitbrain.controller.experiment import MissingData
+from splitbrain.controller.final.deadline import Deadline
 from splitbrain.controller.final.prober import Prober
-from splitbrain.controller.final.settler import DOWN_PATIENCE_S, DRAINING_BOUNDS, POLL_S, Settler
+from splitbrain.controller.final.reader import ALL_KEYS, Reader, list_failed_reads
+from splitbrain.controller.final.settler import DOWN_PATIENCE_S, Settler
+from splitbrain.controller.final.states import Data, Situation, State, next_step
 from splitbrain.controller.timing import Workers
-from splitbrain.core.evidence import (
-    DRAINED,
-    DRAINING,
-    LAST_ROUND,
-    REREAD,
-    SURE_KINDS,
-    UNREAD_KEYS,
-    Evidence,
-)
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.generator import Generator
 from splitbrain.core.plugin import implemented
 from splitbrain.core.system import compares_replicas
-from splitbrain.core.value import Value, canonical
+from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
 from splitbrain.generators.replay import replay
 from splitbrain.plugins.role_systems import reports_settling
 from splitbrain.service.checklist import Checklist
-from splitbrain.service.keys import keys_of
-from splitbrain.service.kinds import ATTEMPTS
-from splitbrain.service.model import NS, Service
+from splitbrain.service.model import Service
 from splitbrain.service.probes import Probe
-from splitbrain.service.reads import last_change_ns, unread_keys
+from splitbrain.service.progress import DRAINING_BOUNDS, Progress
+from splitbrain.service.reads import unread_keys
+from splitbrain.service.record import FinalRecord
 
 FINAL_LIMIT_S = 60.0
 """The time for reading all keys once."""
 FINAL_SHARE = 1 / 30
 """A long run has more keys to read: that may take this share of the load's time."""
 UNSETTLED_FINAL_S = 15.0
-FIRST_PAUSE_S = 0.5
-"""The pause before a round. It doubles, so that the history stays short."""
+"""The time for reading all keys in a hunt, if the system has not settled."""
 QUICK_ROUNDS = 2
-"""So many rounds of retries need no pause: the first may only have found a stale connection."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Round:
-    """What is to be done next."""
-
-    keys: Sequence[Value] | None = None
-    """Those to read again; empty for all, and None for none."""
-    probes: Sequence[Probe] = ()
-    is_for_failures: bool = False
-    """Whether those keys could not be read."""
+"""The rounds of retries that need no pause: the first may only have found a stale connection."""
 
 
 @dataclass(kw_only=True)
 class FinalPhase:
-    """Create it right after the load, and call `perform` once."""
+    """The final phase of one run. Create it right after the load, and call `perform` once."""
 
     settler: Settler
     workers: Workers
@@ -82,223 +62,266 @@ class FinalPhase:
     """Returns what the journal has so far."""
     enter: Callable[..., None]
     """Begins a phase of the journal."""
-    record: Callable[[str, Value], None]
-    """Stores a fact."""
+    record: Callable[[FinalRecord], None]
+    """Stores the fields that are set."""
     before_writes: Callable[[], None]
     replicas: ReplicaReader
-    _is_retrying: bool = False
-    _is_sound: bool = True
-    _has_lost_key: bool = False
-    _read_s: float = -math.inf
-    """When the keys were last read again."""
-    _pause_s: float = FIRST_PAUSE_S
-    _late_rounds: int = 0
-    _fewest: float = math.inf
-    """The least number of anomalies that a checker has found in the final reads."""
-    _awaits_node: bool = False
-    """Whether writes are held back for a node that does not answer yet."""
-    _reads_all: bool = False
-    """Whether the workload cannot read single keys again."""
-    _written: dict[str, Value] = field(default_factory=dict)
-    """The keys that retries have written, and that were not read since."""
 
     def __post_init__(self) -> None:
-        self._experiment, self._bound_s = self.settler.experiment, self.settler.bound_s
+        experiment = self.settler.experiment
+        self._experiment = experiment
+        self._bound_s = self.settler.bound_s
         self._now_s = self.settler.now_s
-        self._prober = Prober(self._experiment, self.load, self.workers, self._run)
-        self._limit_s = max(FINAL_LIMIT_S, self.load.time_limit_s * FINAL_SHARE)
-        self._data_due_s = self._deadline_s = self.healed_s + self._bound_s
+        self._reports_settling = reports_settling(experiment.system)
+        self._round_limit_s = max(FINAL_LIMIT_S, self.load.time_limit_s * FINAL_SHARE)
+
+        self._reader = Reader(experiment, self.load, self.workers, self._run)
+        self._prober = Prober(experiment, self.load, self.workers, self._run)
+        self._deadline = Deadline(self.healed_s, self._bound_s)
+        self._progress = Progress(patience_s=self._bound_s, advanced_s=self.healed_s)
+        self._situation = Situation(
+            has_fixed_operations=experiment.plan.operations is not None,
+            tests_recovery=experiment.plan.awaits_recovery and experiment.own_clients is None,
+        )
+
+        # What a state leaves for later ones.
+        self._checklist: Checklist
+        self._missing_keys = ALL_KEYS
+        self._probes: Sequence[Probe] = ()
+        self._holds_writes_for_node = False
+        self._has_settled = False
+        self._is_retrying = False
+        self._was_read_cut_short = False
+        self._has_open_outage = False
 
     def perform(self) -> bool:
-        """Return whether the system is fit for another run."""
-        plan, settler = self._experiment.plan, self.settler
-        self.enter("settle", limit_s=settler.settle_limit_s())
-        settled = settler.settle("it did not settle")
-        settler.control.check()
-        if settled.is_draining:
-            self.record(DRAINED if settled.has_settled else DRAINING, settled.reason)
-        if not settled.has_settled and self._experiment.patience_s is not None:
-            self._limit_s = UNSETTLED_FINAL_S
-        self.enter(
-            "final", limit_s=self._limit_s, settled=settled.has_settled, reason=settled.reason
-        )
-        began_s = self._now_s()
-        self._has_final = self._read()
-        if plan.operations is not None:
-            if retries := [item for item in plan.operations if item.phase == "retry"]:
-                self._begin_retries()
-                self._run(replay(retries), self._limit_s + 2 * self._bound_s)
-        else:
-            self._loop(was_cut_short=self._now_s() - began_s >= self._limit_s)
-        return settled.has_settled and self._settle_for_dumps() and self._is_sound
+        """Go through the states; return whether the system is fit for another run."""
+        actions = {
+            State.SETTLE: self._settle,
+            State.READ: self._read,
+            State.REPLAY_RETRIES: self._replay_retries,
+            State.CHECK_SERVICE: self._check_service,
+            State.AWAIT_ANSWER: self._await_answer,
+            State.AWAIT_KEYS: self._await_keys,
+            State.READ_RETURNED_NODE: self._read_returned_node,
+            State.CHECK_DATA: self._check_data,
+            State.AWAIT_DATA: self._await_data,
+            State.PLAN_RETRIES: self._plan_retries,
+            State.RETRY: self._retry,
+            State.READ_BACK: self._read_back,
+        }
+        state = State.SETTLE
+        while state is not State.DONE:
+            actions[state]()
+            state = next_step(state, self._situation)
+        return self._finish()
 
-    def _loop(self, *, was_cut_short: bool) -> None:
-        self._restart_bound()
-        while not self._must_end() and (due := self._next_round()) is not None:
-            is_quick = self._prober.rounds < self._prober.sampled_after + QUICK_ROUNDS
-            if due.keys is not None or (due.probes and not is_quick):
-                if not self._pause():
-                    break
-                self.workers.renew_clients()  # a broken connection is no failure of the system
-            self._perform(due)
-        if self._written and not self.settler.control.stopped:
-            self._read([*self._written.values()])
-        if was_cut_short and not self._must_end() and (unread := unread_keys(self._service()))[0]:
-            self.record(UNREAD_KEYS, [*unread])
+    # The states.
+
+    def _settle(self) -> None:
+        self.enter("settle", limit_s=self.settler.settle_limit_s())
+        settled = self.settler.settle("it did not settle")
+        self.settler.control.check()
+        self._has_settled = settled.has_settled
+
+        if settled.is_draining and settled.has_settled:
+            self.record(FinalRecord(drained=settled.reason))
+        elif settled.is_draining:
+            self.record(FinalRecord(draining=settled.reason))
+
+        if not settled.has_settled and self._experiment.patience_s is not None:
+            self._round_limit_s = UNSETTLED_FINAL_S
+        self.enter(
+            "final", limit_s=self._round_limit_s, settled=settled.has_settled, reason=settled.reason
+        )
+
+    def _read(self) -> None:
+        began_s = self._now_s()
+        self._reader.read(ALL_KEYS)
+        if not self._situation.has_fixed_operations:
+            self._was_read_cut_short = self._now_s() - began_s >= self._round_limit_s
+        self._deadline = Deadline(self._now_s(), self._bound_s)
+
+    def _replay_retries(self) -> None:
+        operations = self._experiment.plan.operations or ()
+        retries = [operation for operation in operations if operation.phase == "retry"]
+        if retries:
+            self._begin_retries()
+            self._run(replay(retries), self._round_limit_s + 2 * self._bound_s)
+
+    def _check_service(self) -> None:
+        service = None if self._must_end() else self._build_service()
+        if service is None or not service.history:
+            self._situation = replace(self._situation, must_end=True)
+            return
+
+        self._situation = replace(
+            self._situation,
+            is_silent=self._reader.has_read and not service.ok[service.is_final].any(),
+            has_answered=service.has_answered,
+            has_lost_key=self._reader.has_lost_key,
+            has_time_to_answer=self._has_time_to_answer(service),
+        )
+        if self._situation.tests_recovery:
+            self._note_checklist(Checklist(service))
+
+    def _await_answer(self) -> None:
+        self._announce_wait("the system to answer")
+        if self._pause():
+            self._repeat_reads(ALL_KEYS)
+
+    def _await_keys(self) -> None:
+        self._announce_wait("keys to be readable again")
+        if self._pause():
+            self._deadline.count_round(self._now_s())
+            self._repeat_reads(self._reader.choose_failed_keys(self._checklist))
+
+    def _read_returned_node(self) -> None:
+        self._holds_writes_for_node = False
+        if self._pause():
+            self._repeat_reads(ALL_KEYS)
+
+    def _check_data(self) -> None:
+        find_missing = self._experiment.missing_data
+        missing = None
+        if find_missing and self._reader.has_read and not self._reader.has_unread_writes:
+            missing = find_missing(self._checklist.service.evidence)
+
+        data = Data.COMPLETE
+        if missing is not None:
+            self._missing_keys = missing.keys
+            data = Data.LATE if self._may_arrive(missing) else Data.OVERDUE
+        self._situation = replace(self._situation, data=data)
+
+    def _await_data(self) -> None:
+        self._announce_wait("missing data to come back")
+        if self._pause():
+            self._repeat_reads(self._missing_keys)
+
+    def _plan_retries(self) -> None:
+        self._probes = self._prober.due(self._checklist)
+        if self._probes and self._checklist.service.has_retries:
+            self._holds_writes_for_node = not self._prober.has_sampled
+        self._situation = replace(self._situation, has_probes=bool(self._probes))
+
+    def _retry(self) -> None:
+        self._announce_wait("all operations to work again")
+        is_quick = self._prober.rounds < self._prober.sampled_after + QUICK_ROUNDS
+        if not is_quick and not self._pause():
+            return
+
+        self._deadline.count_round(self._now_s())
+        if not self._is_retrying:
+            self._begin_retries()
+        now_ns = self.settler.timing.now_ns
+        self.record(FinalRecord(last_retries_ns=now_ns()))
+        with self.workers.noting_writes() as written:
+            self._prober.perform(self._probes, now_ns, self._round_limit_s)
+        self.record(FinalRecord(sure_retries=tuple(sorted(self._prober.direct_kinds))))
+
+        self._reader.note_writes(written)
+        self._progress.note_advance(self._now_s())  # new writes get a whole bound to show
+        if is_quick:
+            self._deadline = Deadline(self._now_s(), self._bound_s)
+        self._situation = replace(
+            self._situation,
+            has_retry_failed=self.workers.has_failed,
+            has_unread_writes=self._reader.has_unread_writes,
+        )
+
+    def _read_back(self) -> None:
+        self._reader.read_back()
+        self._situation = replace(self._situation, has_unread_writes=False)
+
+    def _finish(self) -> bool:
+        """Complete the evidence; return whether the system is fit for another run."""
+        if self._reader.has_unread_writes and not self.settler.control.stopped:
+            self._read_back()
+
+        if self._was_read_cut_short and not self._must_end():
+            unread, written = unread_keys(self._build_service())
+            if unread:
+                self.record(FinalRecord(unread_keys=(unread, written)))
+
+        if not self._has_settled or not self._settle_for_dumps():
+            return False
+        can_read = self._situation.can_read and not self._reader.has_lost_key
+        return can_read and not self._has_open_outage
 
     # What is open.
 
-    def _service(self) -> Service:
+    def _build_service(self) -> Service:
         evidence = self.evidence()
         return Service(evidence.history, evidence, self._bound_s)
 
-    def _next_round(self) -> _Round | None:
-        service = self._service()
-        if not service.history:
-            return None
-        is_silent = self._has_final and not service.ok[service.is_final].any()
-        has_had_time = self._has_lost_key and self._reports_settling() and not service.unsettled
-        self._is_sound = not (is_silent or self._has_lost_key)
-        is_in_time = self._now_s() < self._data_due_s or -math.inf < self._read_s < self._data_due_s
-        if not self._is_sound and is_in_time and not has_had_time:
-            return self._awaiting("the system to answer", _Round(keys=()))
-        is_down = is_silent and not service.has_answered
-        is_judged = self._experiment.plan.awaits_recovery and self._experiment.own_clients is None
-        if is_down or self._has_lost_key or not is_judged:
-            return None
-        return self._round_for(Checklist(service))
+    def _has_time_to_answer(self, service: Service) -> bool:
+        if self._reader.has_lost_key and self._reports_settling and not service.unsettled:
+            return False  # by its own account, the system has nothing left to load
+        asked_s = self._reader.repeated_s if self._reader.has_repeated else self._now_s()
+        return self._progress.is_draining(asked_s)
 
-    def _round_for(self, checklist: Checklist) -> _Round | None:
-        service = checklist.service
-        reads = [item for item in checklist.items if service.is_of_final_reads(item.outage)]
-        failed = [it for it in checklist.items if it.rule is None and it.outage.is_open]
-        is_over = self._late_rounds >= ATTEMPTS
-        is_over |= any(item.rule is None for item in (failed if self._is_retrying else reads))
-        self._is_sound &= all(item.is_excused for item in checklist.items if item.outage.is_open)
-        if not is_over and (unread := [item.outage for item in reads if item.is_pending]):
-            # A workload may read other keys than it is given, so it may have skipped these.
-            are_known = all(
-                it.keys and service.started[it.rows[-1]] >= self._read_s * NS for it in unread
-            )
-            self._reads_all |= not are_known
-            due = _Round(() if self._reads_all else keys_of(unread), is_for_failures=True)
-            return self._awaiting("keys to be readable again", due)
-        if self._awaits_node and not checklist.awaits_node:  # it may have lost what it held
-            self._awaits_node = False
-            return _Round(keys=())
-        missing = None if self._written else self._missing(service)
-        if missing is not None and self._may_come_back(missing, service):
-            return self._awaiting("missing data to come back", _Round(missing.keys))
-        can_write = missing is None and all(item.is_excused for item in reads)
-        if can_write and not is_over and (probes := self._prober.due(checklist)):
-            self._awaits_node = service.has_retries and not self._prober.has_sampled
-            return self._awaiting("all operations to work again", _Round(probes=probes))
-        return _Round() if self._written else None
+    def _note_checklist(self, checklist: Checklist) -> None:
+        failed_reads = list_failed_reads(checklist)
+        open_items = [item for item in checklist.items if item.outage.is_open]
+        tried_items = open_items if self._is_retrying else failed_reads
+        has_failed = any(item.rule is None for item in tried_items)
 
-    def _awaiting(self, what: str, due: _Round) -> _Round:
-        self.settler.wait_for(f"{what}, up to {self._bound_s:g} s")
-        return due
+        self._checklist = checklist
+        self._has_open_outage = not all(item.is_excused for item in open_items)
+        self._situation = replace(
+            self._situation,
+            has_pending_reads=any(item.is_pending for item in failed_reads),
+            are_reads_complete=all(item.is_excused for item in failed_reads),
+            is_decided=has_failed or self._deadline.is_exhausted,
+            has_node_returned=self._holds_writes_for_node and not checklist.awaits_node,
+        )
 
-    def _missing(self, service: Service) -> MissingData | None:
-        find = self._experiment.missing_data
-        return None if find is None or not self._has_final else find(service.evidence)
-
-    def _may_come_back(self, missing: MissingData, service: Service) -> bool:
-        """Return whether to read missing data once more: until the bound, and while it changes."""
-        if self._reports_settling() and not (missing.needs_bound or self._is_retrying):
+    def _may_arrive(self, missing: MissingData) -> bool:
+        """Return whether to read missing data once more: until the bound, and while it drains."""
+        if self._reports_settling and not missing.needs_bound and not self._is_retrying:
             # It has had its time. Only a broken connection, which no simulator has, may hide data.
             is_simulated = self._experiment.cluster.cluster_kind.is_simulated
-            return not is_simulated and self._read_s == -math.inf
-        if service.has_retries:
-            has_shrunk = missing.anomalies < self._fewest
-            self._fewest = min(self._fewest, missing.anomalies)
-            changed_s = self._read_s if has_shrunk else last_change_ns(service) / NS
-            changed_s = max(changed_s, self._caught_up_s())
-            self._data_due_s = max(self._data_due_s, changed_s + self._bound_s)
-        is_in_time = self._read_s < self._data_due_s
-        if is_in_time and self._read_s > self._deadline_s + DRAINING_BOUNDS * self._bound_s:
-            self.record(DRAINING, "the final reads or the replicas were still changing")
+            return not is_simulated and not self._reader.has_repeated
+
+        if self._checklist.service.has_retries:
+            self._note_progress(missing)
+        read_s = self._reader.repeated_s
+        if not self._progress.is_draining(read_s):
             return False
-        return is_in_time
+        if read_s > self._deadline.at_s + DRAINING_BOUNDS * self._bound_s:
+            self.record(FinalRecord(draining="the final reads or the replicas were still changing"))
+            return False
+        return True
 
-    def _caught_up_s(self) -> float:
-        """Return when replicas were last seen catching up, if the system does not say so itself.
+    def _note_progress(self, missing: MissingData) -> None:
+        if not self._progress.note_missing(missing.anomalies, self._reader.repeated_s):
+            self._progress.note_answers(self._checklist.service)
 
-        That only adds time. Equal positions do not prove that missing data will not come back.
-        """
-        system, topology = self._experiment.system, self._experiment.cluster.topology
-        if self._reports_settling() or not compares_replicas(system, topology):
-            return -math.inf
-        return self.replicas.advanced_s()
+        # Replicas only add time. Equal positions do not prove that data will not come back.
+        topology = self._experiment.cluster.topology
+        if not self._reports_settling and compares_replicas(self._experiment.system, topology):
+            self._progress.note_advance(self.replicas.advanced_s())
 
-    def _reports_settling(self) -> bool:
-        return reports_settling(self._experiment.system)
+    # Waiting.
 
-    # Time.
-
-    def _restart_bound(self) -> None:
-        """Start the recovery bound anew, for what has just been tried for the first time."""
-        self._deadline_s = self._now_s() + self._bound_s
-        self._pause_s, self._late_rounds = FIRST_PAUSE_S, 0
+    def _announce_wait(self, what: str) -> None:
+        self.settler.wait_for(f"{what}, up to {self._bound_s:g} s")
 
     def _must_end(self) -> bool:
         return self.settler.control.stopped or self.settler.has_down_daemon()
 
     def _pause(self) -> bool:
-        """Wait for the next round; return False if the run must end instead.
-
-        Pauses shorten towards a deadline, so that a system that is just in time is seen to be.
-        """
+        """Wait for the next round, and get new clients; return False if the run must end."""
         now_s = self._now_s()
-        ahead = (at_s for at_s in (self._data_due_s, self._deadline_s) if at_s > now_s)
-        left_s = min(ahead, default=now_s) - now_s
-        until_s = now_s + (
-            left_s + POLL_S if left_s < 2 * POLL_S else min(self._pause_s, left_s / 2)
-        )
-        self._pause_s = max(FIRST_PAUSE_S, min(2 * self._pause_s, self._bound_s / 8))
+        until_s = now_s + self._deadline.take_pause_s(now_s, self._progress.stalls_at_s)
         while (left_s := until_s - self._now_s()) > 0.001:
             if self._must_end():
+                self._situation = replace(self._situation, must_end=True)
                 return False
             self.settler.timing.wait(self.settler.control, min(left_s, 1.0))
+
+        self.workers.renew_clients()  # a broken connection is no failure of the system
         return True
-
-    # Operations.
-
-    def _perform(self, due: _Round) -> None:
-        is_late = self._now_s() >= self._deadline_s
-        if due.keys is not None:
-            self._read_s = self._now_s()
-            if self._experiment.plan.retries and not self._is_retrying:
-                self.record(REREAD, self.settler.timing.now_ns())
-            self._read(due.keys)
-            self._late_rounds += is_late and due.is_for_failures
-            return
-        if due.probes:
-            self._late_rounds += is_late
-            self._retry(due.probes)
-            if self.workers.has_failed:
-                return  # more rounds are likely, and their writes are read together
-        if self._written:
-            keys, self._written = [*self._written.values()], {}
-            self._read(keys)
-
-    def _retry(self, probes: Sequence[Probe]) -> None:
-        self._begin_retries()
-        now_ns = self.settler.timing.now_ns
-        self.record(LAST_ROUND, now_ns())
-        with self.workers.noting_writes() as written:
-            self._prober.perform(probes, now_ns, self._limit_s)
-        self.record(SURE_KINDS, [*sorted(self._prober.direct_kinds)])
-        self._written |= {canonical(key): key for key in written}
-        self._data_due_s = self._now_s() + self._bound_s
-        if self._prober.rounds <= self._prober.sampled_after + QUICK_ROUNDS:
-            self._restart_bound()
-
-    def _begin_retries(self) -> None:
-        if not self._is_retrying:
-            self._is_retrying = True
-            self.before_writes()
-            self.enter("retry", limit_s=self._bound_s)
 
     def _settle_for_dumps(self) -> bool:
         """Let the retries reach all replicas, if checkers will look inside the nodes."""
@@ -306,38 +329,40 @@ class FinalPhase:
         is_inspected = implemented(system.dump) or implemented(system.trace_path)
         if not (self._is_retrying and is_inspected) or self.settler.control.stopped:
             return True
+
         settled = self.settler.settle("it did not settle after the retries")
         if not settled.has_settled:
             self.enter("settle", settled=False, reason=settled.reason)
         return settled.has_settled
 
-    def _read(self, keys: Sequence[Value] = ()) -> bool:
-        """Perform the final reads of some keys, by default all; return whether there are any."""
-        if not keys or None in keys:
-            # The default final reads are plain operations, which know no keys of transactions.
-            workload = self._experiment.workload
-            takes_keys = workload.vocabulary.keyed or implemented(workload.final) is not None
-            keys = self.workers.keys_used(in_arguments=takes_keys and self._experiment.plan.retries)
-        final = self._experiment.workload.final(self.load, keys)
-        if final is not None:
-            self._run(final, self._limit_s)
-            self._has_lost_key = self.workers.has_lost_key
-            self._is_sound &= not self._has_lost_key
-        return final is not None
+    # Operations.
 
-    def _run(self, generator: Generator, limit_s: float) -> None:
+    def _repeat_reads(self, keys: Sequence[Value]) -> None:
+        if self._experiment.plan.retries and not self._is_retrying:
+            self.record(FinalRecord(last_reads_ns=self.settler.timing.now_ns()))
+        self._reader.repeat(keys, self._now_s())
+
+    def _begin_retries(self) -> None:
+        self._is_retrying = True
+        self.before_writes()
+        self.enter("retry", limit_s=self._bound_s)
+
+    def _run(self, generator: Generator, limit_s: float | None = None) -> None:
         """Perform a generator, but give up once a key is lost, or a daemon that is needed is."""
-        settler, workers, experiment = self.settler, self.workers, self._experiment
-        succeeded, succeeded_s = -1, 0.0
+        experiment = self._experiment
         timeout_s = experiment.plan.operation_timeout_s * experiment.cluster.topology.pace
+        successes = -1
+        last_success_s = 0.0
 
         def is_futile() -> bool:
-            nonlocal succeeded, succeeded_s
-            if (so_far := workers.counts().get("ok", 0)) > succeeded:
-                succeeded, succeeded_s = so_far, self._now_s()
-            is_stuck = self._now_s() > succeeded_s + DOWN_PATIENCE_S + timeout_s
-            return workers.has_lost_key or (is_stuck and settler.has_down_daemon())
+            nonlocal successes, last_success_s
+            if self.settler.control.stopped or self.workers.has_lost_key:
+                return True
+            if (count := self.workers.counts().get("ok", 0)) > successes:
+                successes = count
+                last_success_s = self._now_s()
+            is_stuck = self._now_s() > last_success_s + DOWN_PATIENCE_S + timeout_s
+            return is_stuck and self.settler.has_down_daemon()
 
-        settler.timing.run_phase(
-            workers, generator, limit_s, lambda: settler.control.stopped or is_futile()
-        )
+        limit_s = limit_s or self._round_limit_s
+        self.settler.timing.run_phase(self.workers, generator, limit_s, is_futile)

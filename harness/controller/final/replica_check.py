@@ -21,10 +21,9 @@ from dataclasses import dataclass, field, replace
 from splitbrain.controller.evidence.replica_reader import ReplicaReader
 from splitbrain.controller.faults.pacer import ASK_EVERY_S, Pacer, Waiting
 from splitbrain.controller.timing import Workers
-from splitbrain.core.evidence import HELD_UNTIL
-from splitbrain.core.replica import COMPARED_IN_LOAD
 from splitbrain.core.value import Value
 from splitbrain.plugins.calls import allowing
+from splitbrain.service.record import FinalRecord
 
 DRAIN_S = 0.25
 """How long to wait for open operations. One may be waiting at an empty queue."""
@@ -42,8 +41,8 @@ class ReplicaCheck:
     settle_limit_s: float
     keep: Callable[[Mapping[str, Value]], None]
     """Stores readings as the dumps of the run."""
-    record: Callable[[str, Value], None]
-    """Stores a fact."""
+    record: Callable[[FinalRecord], None]
+    """Stores the fields that are set."""
     _held_until_ns: list[int] = field(default_factory=list)
 
     def perform(self, healing: Waiting[bool]) -> Waiting[None]:
@@ -55,7 +54,7 @@ class ReplicaCheck:
         self.workers.is_held = True
         has_anomaly = (yield from healing) and (yield from self._compare())
         self._held_until_ns.append(pacer.scheduler.now_ns())
-        self.record(HELD_UNTIL, [*self._held_until_ns])
+        self.record(FinalRecord(clients_held_until_ns=tuple(self._held_until_ns)))
         self.workers.is_held = False
         if has_anomaly:
             # Without a success since the pause, `recovery` could not judge the run.
@@ -74,7 +73,7 @@ class ReplicaCheck:
             reader = yield from self._read()
         if has_anomaly := reader.has_diverged or reader.has_stuck:
             self.keep(reader.last_dumps())
-            self.record(COMPARED_IN_LOAD, self.pacer.scheduler.now_ns())
+            self.record(FinalRecord(compared_in_load_ns=self.pacer.scheduler.now_ns()))
         return has_anomaly
 
     def _let_write_through(self) -> Waiting[None]:

@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from splitbrain.controller.control import Control
 from splitbrain.controller.experiment import Experiment
 from splitbrain.controller.timing import Timing
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
-from splitbrain.core.rules import Rule
 from splitbrain.core.system import System
 from splitbrain.plugins.calls import allowing
+from splitbrain.service.progress import DRAINING_BOUNDS, Progress
 from splitbrain.util.polling import pause_after
 
 POLL_S = 0.1
-DRAINING_BOUNDS = Rule.STILL_DRAINING["bounds"]
 DOWN_PATIENCE_S = 3.0
 """How long the others get to settle, or to answer a final read, once a daemon stays down."""
 
@@ -56,27 +54,43 @@ class Settler:
         """Wait until the system has settled; beyond its limit only while its backlog shrinks."""
         if implemented(self.system.unsettled) is None:
             return Settled(has_settled=True)
-        limit_s, late, down_s, from_s = self.settle_limit_s(), None, math.inf, self._running_s()
-        least, shrunk_s, is_draining = math.inf, -math.inf, False
+        return self._poll(why)
+
+    def _poll(self, why: str) -> Settled:
+        limit_s = self.settle_limit_s()
+        from_s = self._running_s()
+        down_s = math.inf
+        progress = Progress(patience_s=self.bound_s / 2)
+        outcome_once_settled = Settled(has_settled=True)
         while True:
             began_s = self._running_s()
             with allowing(limit_s):
                 reason = self.system.unsettled(self._topology)
             self.wait_for(f"the system to settle: {reason}" if reason else "")
-            if reason is None or self.control.stopped:
-                return Settled(reason is None, reason or late, is_draining and late is not None)
+            if reason is None:
+                return outcome_once_settled
+            if self.control.stopped:
+                return replace(outcome_once_settled, has_settled=False, reason=reason)
+
             if self.has_down_daemon():
                 down_s = min(down_s, began_s)
                 if began_s > down_s + DOWN_PATIENCE_S * self._topology.pace:
                     return Settled(has_settled=False, reason=reason)
-            if (backlog := _backlog(reason)) < least and self.experiment.plan.retries:
-                least, shrunk_s = backlog, began_s if least < math.inf else -math.inf
-            is_draining = began_s < shrunk_s + self.bound_s / 2
-            allowed_s = limit_s + is_draining * DRAINING_BOUNDS * self.bound_s
+
+            if self.experiment.plan.retries:
+                progress.note_report(reason, began_s)
+            is_draining = progress.is_draining(began_s)
+            allowed_s = limit_s
+            if is_draining:
+                allowed_s += DRAINING_BOUNDS * self.bound_s
             if self._running_s() > from_s + allowed_s:
                 self.warn(f"{why} within {allowed_s:g} s: {reason}")
                 return Settled(has_settled=False, reason=reason, is_draining=is_draining)
-            late = reason if began_s > from_s + self.bound_s else None
+
+            if began_s > from_s + self.bound_s:
+                outcome_once_settled = Settled(
+                    has_settled=True, reason=reason, is_draining=is_draining
+                )
             self.timing.wait(self.control, pause_after(self._running_s() - began_s, POLL_S))
 
     def _running_s(self) -> float:
@@ -88,8 +102,3 @@ class Settler:
             return bound_s
         limit_s = self.system.settle_limit_s * self._topology.pace
         return limit_s if patience_s is None else min(limit_s, max(bound_s, patience_s))
-
-
-def _backlog(reason: str) -> float:
-    """Return the sum of the numbers in a report such as "5,400 jobs are waiting"."""
-    return sum(map(float, re.findall(r"\b[0-9]+\b", reason.replace(",", ""))))

@@ -1,0 +1,88 @@
+"""Performs the rounds of final reads, and knows which keys are to be read again."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Sequence
+
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.timing import Workers
+from splitbrain.core.generator import Generator
+from splitbrain.core.plugin import implemented
+from splitbrain.core.value import Value, canonical
+from splitbrain.core.workload import Load
+from splitbrain.service.checklist import Checklist, Item
+from splitbrain.service.keys import keys_of
+from splitbrain.service.model import NS
+
+ALL_KEYS: Sequence[Value] = ()
+
+
+class Reader:
+    """Reads keys with the workload's `final`. run: performs a generator."""
+
+    def __init__(
+        self, experiment: Experiment, load: Load, workers: Workers, run: Callable[[Generator], None]
+    ) -> None:
+        self._experiment = experiment
+        self._load = load
+        self._workers = workers
+        self._run = run
+        self._can_read_single_keys = True
+        self._written: dict[str, Value] = {}
+        self.has_read = False
+        """False if the workload has no final reads."""
+        self.has_lost_key = False
+        """Whether all nodes said in the last round that a key does not exist."""
+        self.repeated_s = -math.inf
+        """When the last round began that repeated earlier reads."""
+
+    @property
+    def has_repeated(self) -> bool:
+        return self.repeated_s > -math.inf
+
+    @property
+    def has_unread_writes(self) -> bool:
+        return bool(self._written)
+
+    def read(self, keys: Sequence[Value]) -> None:
+        workload = self._experiment.workload
+        if not keys or None in keys:
+            # The default final reads are plain operations, which know no keys of transactions.
+            takes_keys = workload.vocabulary.keyed or implemented(workload.final) is not None
+            in_arguments = takes_keys and self._experiment.plan.retries
+            keys = self._workers.keys_used(in_arguments=in_arguments)
+
+        reads = workload.final(self._load, keys)
+        if reads is not None:
+            self._run(reads)
+            self.has_read = True
+            self.has_lost_key = self._workers.has_lost_key
+
+    def repeat(self, keys: Sequence[Value], now_s: float) -> None:
+        self.repeated_s = now_s
+        self.read(keys)
+
+    def note_writes(self, keys: Iterable[Value]) -> None:
+        self._written |= {canonical(key): key for key in keys}
+
+    def read_back(self) -> None:
+        """Read the keys that were written since the last call."""
+        keys = list(self._written.values())
+        self._written.clear()
+        self.read(keys)
+
+    def choose_failed_keys(self, checklist: Checklist) -> Sequence[Value]:
+        """Return the keys to ask for, in order to repeat the reads that have failed."""
+        outages = [item.outage for item in list_failed_reads(checklist) if item.is_pending]
+        for outage in outages:
+            # A workload may read other keys than it is given, and so skip those that we ask for.
+            was_skipped = checklist.service.started[outage.rows[-1]] < self.repeated_s * NS
+            if was_skipped or not outage.keys:
+                self._can_read_single_keys = False
+        return keys_of(outages) if self._can_read_single_keys else ALL_KEYS
+
+
+def list_failed_reads(checklist: Checklist) -> list[Item]:
+    """Return the items for the keys that the final reads could not read."""
+    return [item for item in checklist.items if checklist.service.is_of_final_reads(item.outage)]

@@ -1,0 +1,157 @@
+"""The states of the final phase, and the one function that chooses the next.
+
+A healthy run goes straight down, and then through the checks once more:
+
+    SETTLE
+    READ
+    CHECK_SERVICE -> AWAIT_ANSWER, AWAIT_KEYS or READ_RETURNED_NODE
+    CHECK_DATA    -> AWAIT_DATA
+    PLAN_RETRIES  -> DONE, if nothing is left to retry
+    RETRY
+    READ_BACK
+
+Each state on the right performs one round of reads. Like `READ_BACK`, it leads to `CHECK_SERVICE`.
+The checks are separate states because each is costly, and is made only if those before it pass.
+
+The invariant: `RETRY` is reached only while no key is unread and no data is known to be missing,
+because a new write could hide a loss.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, auto
+
+
+class State(Enum):
+    """What the final phase is doing."""
+
+    SETTLE = auto()
+    """Wait until `unsettled` reports no pending work."""
+    READ = auto()
+    """Read all keys for the first time."""
+    REPLAY_RETRIES = auto()
+    """Perform the retries of a plan that lists its operations, as a shrunk one does."""
+    CHECK_SERVICE = auto()
+    """Ask the checklist what has not worked since healing."""
+    AWAIT_ANSWER = auto()
+    """Read all keys again, because no read was answered, or all nodes deny that a key exists."""
+    AWAIT_KEYS = auto()
+    """Read the keys again whose reads have failed."""
+    READ_RETURNED_NODE = auto()
+    """Read all keys again, because a node is back that may have lost what it held."""
+    CHECK_DATA = auto()
+    """Ask the checkers whether they miss data in the reads."""
+    AWAIT_DATA = auto()
+    """Read the keys again whose data is missing."""
+    PLAN_RETRIES = auto()
+    """Choose the operations that can decide the open items of the checklist."""
+    RETRY = auto()
+    """Perform these operations."""
+    READ_BACK = auto()
+    """Read the keys that retries have written."""
+    DONE = auto()
+
+
+class Data(Enum):
+    """What the checkers say about the final reads so far."""
+
+    COMPLETE = auto()
+    LATE = auto()
+    """Some data is missing, and still has time to arrive."""
+    OVERDUE = auto()
+    """Some data is missing, and the run waits no longer."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Situation:
+    """All that the choice of the next state depends on."""
+
+    must_end: bool = False
+    """Whether the run was stopped, a daemon stays down, or there is no operation to judge."""
+
+    # From the plan.
+    has_fixed_operations: bool = False
+    tests_recovery: bool = True
+
+    # From CHECK_SERVICE.
+    is_silent: bool = False
+    """Whether no final read has succeeded."""
+    has_answered: bool = True
+    """Whether any operation has succeeded since healing."""
+    has_lost_key: bool = False
+    """Whether all nodes said that a key does not exist, which ends a round of reads."""
+    has_time_to_answer: bool = True
+    has_pending_reads: bool = False
+    """Whether a key could not be read, and further attempts can still decide about it."""
+    are_reads_complete: bool = True
+    """Whether each key was read, or need not be readable."""
+    is_decided: bool = False
+    """Whether an item of the checklist has failed, or enough rounds began after the bound."""
+    has_node_returned: bool = False
+
+    # From CHECK_DATA.
+    data: Data = Data.COMPLETE
+
+    # From PLAN_RETRIES.
+    has_probes: bool = False
+
+    # From RETRY and READ_BACK.
+    has_retry_failed: bool = False
+    has_unread_writes: bool = False
+
+    @property
+    def can_read(self) -> bool:
+        return not self.is_silent and not self.has_lost_key
+
+
+def next_step(state: State, situation: Situation) -> State:  # noqa: PLR0911 - a table
+    """Return the state that follows one which has just been performed."""
+    if situation.must_end or state in (State.REPLAY_RETRIES, State.DONE):
+        return State.DONE
+
+    match state:
+        case State.SETTLE:
+            return State.READ
+        case State.READ if situation.has_fixed_operations:
+            return State.REPLAY_RETRIES
+        case State.CHECK_SERVICE:
+            return _choose_after_service_check(situation)
+        case State.CHECK_DATA:
+            return _choose_after_data_check(situation)
+        case State.PLAN_RETRIES:
+            return State.RETRY if situation.has_probes else _choose_ending(situation)
+        case State.RETRY if situation.has_unread_writes and not situation.has_retry_failed:
+            # After a failure more rounds are likely, and their writes are read together.
+            return State.READ_BACK
+        case _:
+            return State.CHECK_SERVICE
+
+
+def _choose_after_service_check(situation: Situation) -> State:
+    if not situation.can_read and situation.has_time_to_answer:
+        return State.AWAIT_ANSWER
+
+    is_down = situation.is_silent and not situation.has_answered
+    if is_down or situation.has_lost_key or not situation.tests_recovery:
+        return State.DONE
+
+    if situation.has_pending_reads and not situation.is_decided:
+        return State.AWAIT_KEYS
+    if situation.has_node_returned:
+        return State.READ_RETURNED_NODE
+    return State.CHECK_DATA
+
+
+def _choose_after_data_check(situation: Situation) -> State:
+    if situation.data is Data.LATE:
+        return State.AWAIT_DATA
+
+    may_write = situation.data is Data.COMPLETE and situation.are_reads_complete
+    if may_write and not situation.is_decided:
+        return State.PLAN_RETRIES
+    return _choose_ending(situation)
+
+
+def _choose_ending(situation: Situation) -> State:
+    return State.READ_BACK if situation.has_unread_writes else State.DONE
