@@ -12,7 +12,6 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from splitbrain.checkers.every_run.refusals import error_text, examples, prompt_refusals
-from splitbrain.core.evidence import UNREAD_KEYS
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
@@ -64,11 +63,11 @@ def judge_time(service: Service) -> Iterator[Verdict]:
     ):
         text = f"no {' or '.join(kinds)} was tried after healing, so that may still be broken"
         yield Rule.OUTAGE_AT_END.apply(figures(), text)
-    match service.evidence.facts.get(UNREAD_KEYS):
-        case [int(unread), int(written)]:
-            rule = Rule.UNPROVED_OUTAGE if unread == written else Rule.OUTAGE_AT_END
-            text = f"the final reads had no time for {unread:,} of {written:,} written keys"
-            yield rule.apply(figures(), f"{text}: use fewer keys, or raise --concurrency")
+    if service.record.unread_keys is not None:
+        unread, written = service.record.unread_keys
+        rule = Rule.UNPROVED_OUTAGE if unread == written else Rule.OUTAGE_AT_END
+        text = f"the final reads had no time for {unread:,} of {written:,} written keys"
+        yield rule.apply(figures(), f"{text}: use fewer keys, or raise --concurrency")
 
 
 def _rank(service: Service, outage: Outage) -> int:

@@ -29,7 +29,7 @@ from splitbrain.checkers.protocols.raft_traces.leaderless import last_votes, lea
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.columns import Integers
-from splitbrain.core.evidence import DRAINED, OWN_CLIENTS, Evidence, Need
+from splitbrain.core.evidence import OWN_CLIENTS, Evidence, Need
 from splitbrain.core.fault_history import FaultLife, by_beginning
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultState
@@ -165,7 +165,7 @@ def _judge_system(service: Service, *, by_default: bool) -> Verdict:
     if losses := [*total_losses(service.history, sure_ns, service.meanings)]:
         return invalid(losses[:SHOWN], **stats, found={"total-loss": len(losses)})
     is_in_time = window.recovery_s is not None and window.recovery_s <= bound_s
-    if DRAINED in service.evidence.facts and service.ok[service.is_final].any():
+    if service.record.drained is not None and service.ok[service.is_final].any():
         is_in_time |= not window.did_not_recover  # it was at work, and nobody asked it earlier
     if is_in_time and not window.only_late_failures:
         return valid(**stats) if service.had_faults else figures(**stats)

@@ -10,9 +10,6 @@ import msgspec
 
 from splitbrain.core.value import Value, canonical
 
-COMPARED_IN_LOAD = "compared_in_load_ns"
-"""The fact that says when the dumps were read, if that was during the load."""
-
 
 @dataclass(frozen=True, slots=True)
 class Replica:

@@ -49,6 +49,21 @@ def ignores_tolerates(plan: Plan) -> bool:
     return not plan.retries
 
 
+def ignores_backlogs(plan: Plan) -> bool:
+    """Return whether a backlog that is still draining gets no more time."""
+    return not plan.retries
+
+
+def skips_keys_in_arguments(plan: Plan) -> bool:
+    """Return whether the final reads are not told the keys that transactions have used."""
+    return not plan.retries
+
+
+def judges_all_rounds(plan: Plan) -> bool:
+    """Return whether users' checkers also see the final reads that a later round has repeated."""
+    return not plan.retries
+
+
 def retries_only_reads(evidence: Evidence) -> bool:
     """Return whether the final phase tries nothing again but the reads at failing nodes."""
     return _lacks_retries(evidence)

@@ -23,7 +23,7 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import MILD
-from splitbrain.core.evidence import CLIENTS, HELD_UNTIL, LAST_ROUND, RETRIES, SURE_KINDS, Evidence
+from splitbrain.core.evidence import CLIENTS, Evidence
 from splitbrain.core.fault_history import by_beginning, fault_lives
 from splitbrain.core.generator import Invocation
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
@@ -41,6 +41,7 @@ from splitbrain.service.kinds import (
     outage_outcomes,
     takes_lock,
 )
+from splitbrain.service.record import FinalRecord
 
 NS = 1_000_000_000
 NEVER = int(np.iinfo(np.int64).max)
@@ -110,6 +111,7 @@ class Service:
         """The final reads and the retries."""
         self.has_ended = history.end_ns.present
         self.meanings = Meanings.of(evidence.facts)
+        self.record = FinalRecord.from_facts(evidence.facts)
         self._usual: dict[tuple[str | None, str | None, bool], float] = {}
         self._serving: dict[str, Sequence[str]] = {}
         self._matches: dict[re.Pattern[str], Booleans] = {}
@@ -135,8 +137,7 @@ class Service:
 
     def _after_holds(self, period: QuietPeriod) -> QuietPeriod:
         """Let a period begin when its clients were released: only then could they reconnect."""
-        held = self.evidence.facts.get(HELD_UNTIL)
-        ends_ns = [it for it in held if isinstance(it, int)] if isinstance(held, list) else []
+        ends_ns = self.record.clients_held_until_ns
         earlier_ns = (at_ns for at_ns in ends_ns if at_ns <= period.until_ns)
         return replace(period, from_ns=max([period.from_ns, *earlier_ns]))
 
@@ -175,21 +176,14 @@ class Service:
         """Whether the system has not settled, although some final operations succeed."""
         return bool(self.unsettled and self.ok[self.is_final].any())
 
-    @property
-    def has_retries(self) -> bool:
-        """False for plans of releases up to 0.7.0, and those with fixed operations."""
-        return RETRIES in self.evidence.facts
-
     def has_sure_retries(self, kind: str | None) -> bool:
         """Return whether a healthy system has no reason to refuse the retries of a kind."""
-        kinds = self.evidence.facts.get(SURE_KINDS)
-        return isinstance(kinds, list) and kind in kinds
+        return kind in (self.record.sure_retries or ())
 
     @property
     def last_round_ns(self) -> int:
         """When the last round of retries began."""
-        at_ns = self.evidence.facts.get(LAST_ROUND)
-        return at_ns if isinstance(at_ns, int) else self.retry_ns
+        return self.record.last_retries_ns or self.retry_ns
 
     @property
     def prompt_ns(self) -> float:

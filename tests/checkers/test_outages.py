@@ -11,7 +11,7 @@ from scaling import scaled
 
 from splitbrain.analysis.controller_pause import overload_note
 from splitbrain.checkers.every_run.recovery import Recovery
-from splitbrain.core.evidence import SURE_KINDS, Evidence, Log
+from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.history import History
 from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
@@ -78,7 +78,7 @@ def test_which_failures_are_an_outage(f, before, after, status):
     assert Recovery().check(run_of(breaking(after, before), f)).status == status
 
 
-@pytest.mark.parametrize("facts", [{}, {SURE_KINDS: ["write"]}])
+@pytest.mark.parametrize("facts", [{}, {"sure_retries": ["write"]}])
 def test_a_rare_operation_proves_nothing_without_retries(facts):
     run = run_of(lambda t: "ok" if t < 40 else None if t % 25 else "fail")
     verdict = Recovery().check(replace(run, facts={**run.facts, **facts}))

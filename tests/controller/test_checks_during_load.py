@@ -8,7 +8,6 @@ import pytest
 from sickly_store import BOUND_S, sickly_plan
 
 from splitbrain.analysis.controller_pause import NS, overload_note
-from splitbrain.core.replica import COMPARED_IN_LOAD
 from splitbrain.core.scenario import (
     AwaitFault,
     AwaitQuorum,
@@ -152,7 +151,7 @@ def test_replicas_are_not_compared_under_a_lasting_fault():
 
 def test_overload_excuses_a_replica_that_was_stuck_during_the_load():
     run = simulate(plan_with(REPLICAS, "stuck-if-idle", **DRIFTS))
-    read_ns, verdict = run.evidence.facts[COMPARED_IN_LOAD], run.verdicts["convergence"]
+    read_ns, verdict = run.evidence.facts["compared_in_load_ns"], run.verdicts["convergence"]
     starved = replace(run.evidence, notes=((0, overload_note(read_ns - 2 * NS, read_ns)),))
     assert verdict.anomalies
     assert not unless_overloaded(verdict, starved).anomalies
@@ -165,4 +164,4 @@ def test_shrinking_keeps_the_check_of_a_scenario_whose_faults_it_drops():
     excerpt = excerpts_of(plan, simulate(plan)).plan_of(Candidate(frozenset({"first"})))
     run = simulate(excerpt)
     assert names(run) == {"stuck-replica"}
-    assert COMPARED_IN_LOAD in run.evidence.facts
+    assert "compared_in_load_ns" in run.evidence.facts

@@ -9,7 +9,6 @@ from timed_runs import fault, ns, op, timed_run
 
 from splitbrain.analysis.controller_pause import overload_note
 from splitbrain.core.journal import Phase
-from splitbrain.core.replica import COMPARED_IN_LOAD
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Anomaly, invalid
 from splitbrain.verdicts.overload import unless_overloaded
@@ -115,6 +114,6 @@ def test_only_overload_during_its_attempts_excuses_a_missing_failover(begin_s, i
 @pytest.mark.parametrize(("begin_s", "is_excused"), [(20, False), (25, True), (29, False)])
 def test_overload_before_a_comparison_in_the_load_excuses_a_stuck_replica(begin_s, is_excused):
     evidence = overloaded(begin_s, begin_s + 3)
-    evidence = replace(evidence, facts={**evidence.facts, COMPARED_IN_LOAD: ns(30)})
+    evidence = replace(evidence, facts={**evidence.facts, "compared_in_load_ns": ns(30)})
     assert (not left(evidence, "stuck-replica")) == is_excused
     assert left(evidence, "diverged-replicas")

@@ -33,6 +33,7 @@ from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
 from splitbrain.generators.replay import replay
 from splitbrain.plugins.role_systems import reports_settling
+from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.model import Service
 from splitbrain.service.probes import Probe
@@ -69,6 +70,7 @@ class FinalPhase:
 
     def __post_init__(self) -> None:
         experiment = self.settler.experiment
+        plan = experiment.plan
         self._experiment = experiment
         self._bound_s = self.settler.bound_s
         self._now_s = self.settler.now_s
@@ -80,8 +82,8 @@ class FinalPhase:
         self._deadline = Deadline(self.healed_s, self._bound_s)
         self._progress = Progress(patience_s=self._bound_s, advanced_s=self.healed_s)
         self._situation = Situation(
-            has_fixed_operations=experiment.plan.operations is not None,
-            tests_recovery=experiment.plan.awaits_recovery and experiment.own_clients is None,
+            has_fixed_operations=plan.operations is not None,
+            tests_recovery=experiment.own_clients is None and not legacy.skips_recovery(plan),
         )
 
         # What a state leaves for later ones.
@@ -200,7 +202,7 @@ class FinalPhase:
 
     def _plan_retries(self) -> None:
         self._probes = self._prober.due(self._checklist)
-        if self._probes and self._checklist.service.has_retries:
+        if self._probes and not legacy.retries_only_reads(self._checklist.service.evidence):
             self._holds_writes_for_node = not self._prober.has_sampled
         self._situation = replace(self._situation, has_probes=bool(self._probes))
 
@@ -283,7 +285,7 @@ class FinalPhase:
             is_simulated = self._experiment.cluster.cluster_kind.is_simulated
             return not is_simulated and not self._reader.has_repeated
 
-        if self._checklist.service.has_retries:
+        if not legacy.ignores_backlogs(self._experiment.plan):
             self._note_progress(missing)
         read_s = self._reader.repeated_s
         if not self._progress.is_draining(read_s):
@@ -338,7 +340,7 @@ class FinalPhase:
     # Operations.
 
     def _repeat_reads(self, keys: Sequence[Value]) -> None:
-        if self._experiment.plan.retries and not self._is_retrying:
+        if not self._is_retrying and not legacy.judges_all_rounds(self._experiment.plan):
             self.record(FinalRecord(last_reads_ns=self.settler.timing.now_ns()))
         self._reader.repeat(keys, self._now_s())
 

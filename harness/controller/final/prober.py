@@ -12,7 +12,7 @@ from splitbrain.controller.timing import Workers
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.plugin import implemented
 from splitbrain.core.workload import Load
-from splitbrain.service import probes
+from splitbrain.service import legacy, probes
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.probes import Probe
 
@@ -62,7 +62,7 @@ class Prober:
         ]
         failing = {(it.kind, it.node) for it in pending if it.keys is None}
         failed_reads = [it for it in reads if (it.kind, it.node) in failing]
-        if not service.has_retries:  # such plans have only ever read again at failing nodes
+        if legacy.retries_only_reads(service.evidence):
             return failed_reads
         if not self.has_sampled and checklist.awaits_node and failed_reads:
             return reads  # nothing is overwritten before that node has shown what it has

@@ -11,6 +11,7 @@ from splitbrain.core.generator import Generator
 from splitbrain.core.plugin import implemented
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.workload import Load
+from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist, Item
 from splitbrain.service.keys import keys_of
 from splitbrain.service.model import NS
@@ -50,7 +51,7 @@ class Reader:
         if not keys or None in keys:
             # The default final reads are plain operations, which know no keys of transactions.
             takes_keys = workload.vocabulary.keyed or implemented(workload.final) is not None
-            in_arguments = takes_keys and self._experiment.plan.retries
+            in_arguments = takes_keys and not legacy.skips_keys_in_arguments(self._experiment.plan)
             keys = self._workers.keys_used(in_arguments=in_arguments)
 
         reads = workload.final(self._load, keys)

@@ -13,6 +13,7 @@ from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
 from splitbrain.core.system import System
 from splitbrain.plugins.calls import allowing
+from splitbrain.service import legacy
 from splitbrain.service.progress import DRAINING_BOUNDS, Progress
 from splitbrain.util.polling import pause_after
 
@@ -77,7 +78,7 @@ class Settler:
                 if began_s > down_s + DOWN_PATIENCE_S * self._topology.pace:
                     return Settled(has_settled=False, reason=reason)
 
-            if self.experiment.plan.retries:
+            if not legacy.ignores_backlogs(self.experiment.plan):
                 progress.note_report(reason, began_s)
             is_draining = progress.is_draining(began_s)
             allowed_s = limit_s
