@@ -21,7 +21,7 @@ SHELL := /bin/sh
 # Compiling the sources and packages anew with each start would take most of the tests' time.
 unexport PYTHONDONTWRITEBYTECODE
 # The python3 of macOS is too old, and a newer one may only have a longer name.
-PYTHON ?= $(shell for name in python3 python3.14 python3.13 python3.12 python3.11; do \
+PYTHON ?= $(shell for name in python3 python3.15 python3.14 python3.13 python3.12 python3.11; do \
     $$name -c 'import tomllib' 2>/dev/null && echo $$name && exit; done; echo python3)
 VENV := .venv
 BIN := $(VENV)/bin
@@ -257,6 +257,10 @@ OF_AGENT := $(addprefix tests/,cluster/test_agent.py controller/test_observer.py
     cluster/test_embedded_clocks.py::test_daemon_without_preload_sees_the_skew \
     cluster/test_embedded_packets.py::test_tcp_works_with_all_faults_combined \
     system_under_test/maelstrom/test_nodes.py::test_messages_are_delayed_counted_and_stored)
+.PHONY: test-newest-python
+test-newest-python: install
+	sh tests/platforms/newest_python.sh
+
 .PHONY: test-node-python
 test-node-python: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \

@@ -71,4 +71,6 @@ ci-demo: demo
 
 ci-node-python: test-node-python
 
+ci-new-python: test-newest-python
+
 ci-wheel: test-wheel

@@ -19,7 +19,8 @@ def test_each_extra_has_one_driver_and_databases_has_all():
     for module, extra in DRIVER_EXTRAS.items():
         (requirement,) = extras[extra]
         assert requirement.startswith(module.replace("_", "-"))
-    assert extras["databases"] == sorted(extras[extra][0] for extra in DRIVER_EXTRAS.values())
+    drivers = [requirement.partition(" ;")[0] for requirement in extras["databases"]]
+    assert drivers == sorted(extras[extra][0] for extra in DRIVER_EXTRAS.values())
 
 
 @pytest.mark.slow

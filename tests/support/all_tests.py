@@ -66,7 +66,7 @@ ROWS = (
     ("kubernetes", "box-builds"),
     # The example has three machines of its own, which must not run beside the other three.
     *(("vagrant",), ("vagrant-example",)),
-    ("demo", "test-node-python", "test-lowest"),
+    ("demo", "test-node-python", "test-newest-python", "test-lowest"),
     ("fuzz-ci", "findings-ci"),
     # These have a time limit, or virtual machines, and need both cores.
     *(("gate-ci",), ("blind-ci",), ("recall-ci",), ("vagrant-demo",)),
