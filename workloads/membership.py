@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from splitbrain.core.evidence import LEAVE_OPERATION
 from splitbrain.core.generator import Context, Generator, Invocation
 from splitbrain.core.operation import MEMBERSHIP
 from splitbrain.core.randomness import Keyed
@@ -70,6 +71,7 @@ class MembershipWorkload(KeyedWorkload[MembershipParameters]):
     name = "membership"
     can_resume = False  # members would leave again
     vocabulary = MEMBERSHIP
+    facts = {LEAVE_OPERATION: "leave"}
     parameters = MembershipParameters
     needs_contention = False  # views are compared with the faults
     drawable_parameters = {"updates": (0, 40), "moves": (0, 10)}

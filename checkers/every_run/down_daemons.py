@@ -24,8 +24,7 @@ from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.rules import AppliedRule, Rule, recorded_rules
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
-
-_RESTART_MARK = "splitbrain: it ended by itself, and was started again"
+from splitbrain.service.node_events import RESTART_MARK
 
 
 def judge_daemons(history: History, evidence: Evidence, *, others_serve: bool = True) -> Verdict:
@@ -53,7 +52,7 @@ def judge_daemons(history: History, evidence: Evidence, *, others_serve: bool = 
 def _restarts(evidence: Evidence) -> Iterator[AppliedRule]:
     """Yield a warning for each daemon that its keeper has restarted, as `restarts=True` asks."""
     for log in evidence.logs or ():
-        if count := sum(piece.count(_RESTART_MARK) for piece in log.pieces()):
+        if count := sum(piece.count(RESTART_MARK) for piece in log.pieces()):
             times = "once" if count == 1 else f"{count} times"
             text = f"the daemon {log.daemon} on {log.node} exited by itself {times}"
             text += ", and was restarted"

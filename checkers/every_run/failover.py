@@ -136,7 +136,7 @@ class _Judge:
         if not all(self._are_clients_of([it], late).any() for it in self._to_ask(absence)):
             return "not every other node was asked after the recovery bound: raise --concurrency"
         exits = recorded_rules(service.evidence.notes, Rule.ENDED_DAEMON, Rule.RESTARTED_DAEMON)
-        if any(exits) or find_exemption(self._run, outage) or not self._run.nodes.expected:
+        if any(exits) or find_exemption(self._run, outage) or self._run.nodes.left:
             return "another node may have exited or left"
         return None
 

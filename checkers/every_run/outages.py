@@ -82,7 +82,7 @@ def _rank(service: Service, outage: Outage) -> int:
 
 
 def _place(outage: Outage) -> tuple[object, ...]:
-    return outage.kind, outage.node, outage.keys is None
+    return outage.kind, outage.node, outage.keys is None, outage.is_of_free_lock
 
 
 def _is_worth_naming(item: Item) -> bool:
@@ -159,6 +159,8 @@ def _keys_text(service: Service, outages: Sequence[Outage]) -> str:
     is_read = service.meanings[kind].reads and not service.meanings[kind].may_be_refused
     is_read &= service.meanings[kind].only_reads or service.is_of_final_reads(first)
     text = f"{what} could not be read" if is_read else f"no {kind} succeeded on {what}"
+    if first.is_of_free_lock:
+        text = f"after a confirmed release, {text}"
     rows = np.unique(np.concatenate([outage.rows for outage in outages]))
     length_s = (int(service.started[rows[-1]]) - min(it.from_ns for it in outages)) / NS
     others_worked = service.ok[service.is_final].any()

@@ -237,8 +237,8 @@ class Rule(Enum):
     EXCUSED_KEYS = Row(
         Stage.CHECKER,
         Action.WARN,
-        "Keys are not served, but a fault damaged or erased files, a daemon is down, or the client "
-        "was seen to return `Fail` where there is no data.",
+        "Keys are not served, but a fault damaged or erased files, or a daemon is down. Or they "
+        "were deleted, and the client was seen to return `Fail` for such keys.",
     )
     OUTAGE_AT_END = Row(
         Stage.CHECKER,

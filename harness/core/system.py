@@ -232,6 +232,9 @@ class System(Plugin):
     tolerates_after_faults: Annotated[bool | None, PROMISE] = None
     """Set it to False if a node that has recovered from a fault may be unable to help in the next
     failover, for example because it must first rejoin through the leader."""
+    followers_refuse: Annotated[bool | None, PROMISE] = None
+    """Set it if only the primary of a key serves it, and your client does not look for that node.
+    You need it only if an unknown verdict asks for it."""
     detection_bound_s: Annotated[float | None, PROMISE] = None
     """How soon nodes must notice that a peer has crashed. The `membership` checker tests this."""
     lock_lease_s: Annotated[float | None, _SECONDS] = None

@@ -33,6 +33,7 @@ from splitbrain.service.exemptions import Circumstances, find_exemption
 from splitbrain.service.failover import others_serve
 from splitbrain.service.keys import key_outages
 from splitbrain.service.kinds import ATTEMPTS, UNLIKELY
+from splitbrain.service.locks import find_stuck_locks
 from splitbrain.service.model import Outage, Service
 
 SCATTERED_SHARE = 0.05
@@ -64,13 +65,23 @@ class Checklist:
 
     @cached_property
     def items(self) -> Sequence[Item]:
-        outages = (*self._of_load(), *self._still_failing(), *self._current_keys())
+        outages = (
+            *self._of_load(),
+            *self._still_failing(),
+            *self._current_keys(),
+            *self.stuck_locks,
+        )
         return [self._judge(outage) for outage in outages]
 
     @cached_property
     def failing_keys(self) -> Sequence[Outage]:
         """All outages of keys, also of those that the load has left behind."""
         return [*key_outages(self.service)]
+
+    @cached_property
+    def stuck_locks(self) -> Sequence[Outage]:
+        """The outages of locks that are refused after their release."""
+        return [*find_stuck_locks(self.service)]
 
     @property
     def awaits_node(self) -> bool:
@@ -79,16 +90,18 @@ class Checklist:
 
     def _judge(self, outage: Outage) -> Item:
         service = self.service
-        if exemption := find_exemption(self.circumstances, outage):
+        exemption = find_exemption(self.circumstances, outage)
+        if exemption is not None and not exemption.is_guess:
             return Item(outage, exemption.rule, exemption.explain(outage))
 
+        guess = None if exemption is None else exemption.explain(outage)
         if outage.outlasts_bound and not legacy.has_too_few_failures(service, outage):
-            doubt = find_doubt(self.circumstances, outage)
+            doubt = guess or find_doubt(self.circumstances, outage)
             return Item(outage, Rule.UNPROVED_OUTAGE, doubt) if doubt else Item(outage)
 
         was_retried = service.is_final[outage.rows[-1]]
         if (was_retried or outage.is_significant) and not legacy.only_warns(service, outage):
-            why = "the run could not go on trying for the recovery bound"
+            why = guess or "the run could not go on trying for the recovery bound"
             return Item(outage, Rule.UNPROVED_OUTAGE, why, is_pending=True)
         return Item(outage, Rule.OUTAGE_AT_END, "it was not retried", is_pending=True)
 
@@ -141,19 +154,36 @@ class Checklist:
         return None if self._is_usual(outage) else outage
 
     def _is_usual(self, outage: Outage) -> bool:
-        """Return whether the healthy system also had such series of failures."""
+        """Return whether the last failures are such as the healthy system had, and need no retry.
+
+        Frequent aborts are no reason to let a node pass that has not worked since healing, or whose
+        retries fail: its errors look just the same.
+        """
         service = self.service
         share = 1 / 2 if outage.kind is None else service.usual_failures(outage.kind, outage.node)
         mostly_fails = share > 1 / 2
-        if legacy.takes_for_usual(service, outage, mostly_fails=mostly_fails):
-            return True
+        if legacy.retries_only_reads(service.evidence):
+            return legacy.takes_for_usual(outage, mostly_fails=mostly_fails)
 
         chance = outage.chance
         if outage.is_relapse and not service.answered[outage.rows].any():
             chance = min(chance, share ** len(outage.rows))  # a retry is cheap, and decides it
         if chance <= UNLIKELY:
             return False
-        return outage.is_relapse or (mostly_fails and outage.node is not None)
+
+        last_row = int(outage.rows[-1])
+        if self._is_proper_refusal(outage.kind, last_row):
+            return outage.is_relapse or (mostly_fails and outage.node is not None)
+        was_retried = outage.kind is not None and service.started[last_row] >= service.retry_ns
+        return outage.is_relapse and not was_retried
+
+    def _is_proper_refusal(self, kind: str | None, row: int) -> bool:
+        """Return whether the client or a declaration says that a healthy system may reply so."""
+        service = self.service
+        if kind is None or service.unserved[row] or not service.completed[row]:
+            return False
+        function = service.meanings[kind]
+        return function.may_be_refused and (function.is_declared or bool(service.ok[row]))
 
     @cached_property
     def _of_unreadable_keys(self) -> Booleans:

@@ -11,9 +11,10 @@ import numpy as np
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
-from splitbrain.core.history import FAIL_CODE
+from splitbrain.core.history import FAIL_CODE, INFO_CODE
+from splitbrain.core.meanings import is_own
 from splitbrain.core.value import canonical
-from splitbrain.service.exemptions import Circumstances
+from splitbrain.service.exemptions import DECLARE_REFUSALS, Circumstances
 from splitbrain.service.kinds import CHANCE, UNLIKELY
 from splitbrain.service.model import NS, Outage, Service
 from splitbrain.service.node_events import failed_disks, restart_hint
@@ -23,15 +24,17 @@ _BEFORE_OR_AFTER_REQUEST = re.compile(
 )
 """How the harness records that a client could not connect, or could not parse a reply."""
 _CLIENT_RAISED = "the client raised that error, and may be at fault"
-_DECLARE = (
-    "that may be a proper answer: if so, return `Ok(applied=False)`; if not, declare the "
-    'operation, as in `Function(name="{kind}", writes=True)`'
+_DECLARE_STOCK = (
+    "perhaps nothing was left to take: if that may last, declare "
+    '`Function(name="{kind}", writes=True, may_be_refused=True)` instead of `takes=True`'
 )
 
 
 def find_doubt(run: Circumstances, outage: Outage) -> str | None:
     """Return why an outage proves nothing, or None if the system is to blame."""
     service = run.service
+    if outage.is_of_free_lock:
+        return _doubt_lock(service, outage)
     if doubt := _doubt_failures(service, outage):
         return doubt
     if outage.keys is not None:
@@ -56,7 +59,12 @@ def _doubt_failures(service: Service, outage: Outage) -> str | None:
     if not service.completed[rows].all():
         return _CLIENT_RAISED
     if outage.kind is not None and not service.meanings[outage.kind].is_declared:
-        return _DECLARE.format(kind=outage.kind)
+        return DECLARE_REFUSALS.format(kind=outage.kind)
+    if outage.kind is not None and is_own(service.meanings[outage.kind]):
+        if service.answered[rows[-1]]:
+            return _DECLARE_STOCK.format(kind=outage.kind)
+        if service.history.outcome[rows[-1]] == FAIL_CODE and not proves[-1]:
+            return "that may be a proper answer: if so, return `Ok(applied=False)`"
     return "the system may have refused these rightly, or answered after the timeout"
 
 
@@ -94,6 +102,16 @@ def _doubt_node(service: Service, outage: Outage, node: str) -> str | None:
                 "that is acceptable, raise recovery_bound_s"
             )
     return restart_hint({node} & nodes_hit(service.faults, Effect.DENIES_WRITES))
+
+
+def _doubt_lock(service: Service, outage: Outage) -> str | None:
+    if (service.history.outcome[outage.rows] == INFO_CODE).any():
+        return "a retry with an unknown outcome may hold the lock: raise --operation-timeout"
+
+    lease_s = service.evidence.facts.get("lock_lease_s")
+    if service.had_faults and isinstance(lease_s, int | float) and lease_s >= service.bound_s:
+        return "a fault may have undone the release: raise recovery_bound_s above lock_lease_s"
+    return restart_hint(failed_disks(service))
 
 
 def _doubt_key(run: Circumstances, outage: Outage) -> str | None:

@@ -8,6 +8,10 @@ The method: every exemption is a row of `EXEMPTIONS`, with the outages that it c
 evidence that it needs, and the rule under which it is reported. The first row that fits applies.
 What an error says is never evidence: a broken node can call itself a replica, and a store can call
 lost data "not found".
+
+A row lets the run be valid only if it rests on a recorded event, a declaration, or an observation
+that a broken system would not give. Any other row is a guess. The final phase goes on retrying its
+item, and if that never passes, the run is unknown, and the report says what to declare.
 """
 
 from __future__ import annotations
@@ -18,7 +22,7 @@ from enum import Flag, auto
 
 from splitbrain.core.rules import Rule
 from splitbrain.service import legacy
-from splitbrain.service.failover import has_handed_over
+from splitbrain.service.failover import has_handed_over, may_have_handed_over
 from splitbrain.service.model import NEVER, Outage, Service
 from splitbrain.service.node_events import NodeEvents
 from splitbrain.service.refusals import Refusals
@@ -34,6 +38,8 @@ class Scope(Flag):
     KEY = auto()
     """A key, at all nodes."""
     KEY_AT_NODE = auto()
+    FREE_LOCK = auto()
+    """A lock that its last holder has released."""
 
 
 class Circumstances:
@@ -55,6 +61,10 @@ class Exemption:
     reason: str
     """The text for the report. It may name the outage's {node} and {kind}."""
 
+    @property
+    def is_guess(self) -> bool:
+        return self.rule is Rule.UNPROVED_OUTAGE
+
     def explain(self, outage: Outage) -> str:
         return self.reason.format(node=outage.node, kind=outage.kind)
 
@@ -65,6 +75,8 @@ def find_exemption(run: Circumstances, outage: Outage) -> Exemption | None:
         scope = Scope.KIND if outage.node is None else Scope.NODE
     else:
         scope = Scope.KEY if outage.node is None else Scope.KEY_AT_NODE
+    if outage.is_of_free_lock:
+        scope = Scope.FREE_LOCK
 
     for exemption in EXEMPTIONS:
         if scope in exemption.scope and exemption.evidence(run, outage):
@@ -81,6 +93,28 @@ def _is_node_out(run: Circumstances, outage: Outage) -> bool:
 
 def _has_handed_over(run: Circumstances, outage: Outage) -> bool:
     return has_handed_over(run.service, str(outage.node), outage)
+
+
+def _may_have_handed_over(run: Circumstances, outage: Outage) -> bool:
+    return may_have_handed_over(run.service, str(outage.node), outage)
+
+
+def _is_declared_follower(run: Circumstances, outage: Outage) -> bool:
+    is_declared = run.service.evidence.facts.get("followers_refuse") is True
+    is_trusted = is_declared or legacy.trusts_guesses(run.service)
+    return is_trusted and _may_have_handed_over(run, outage)
+
+
+def _follows_exit(run: Circumstances, outage: Outage) -> bool:
+    """Return whether a daemon exited at the failing node, or at one whose restart was the cure."""
+    if not _may_follow_exit(run, outage):
+        return False
+    if legacy.trusts_guesses(run.service):
+        return True
+
+    nodes = run.nodes
+    suspects = {outage.node, *nodes.find_restarted(outage), *nodes.ended, *nodes.down}
+    return not suspects.isdisjoint(nodes.stayed_down)
 
 
 def _may_follow_exit(run: Circumstances, outage: Outage) -> bool:
@@ -100,10 +134,16 @@ def _is_replica_missing(run: Circumstances, _outage: Outage) -> bool:
 
 
 def _is_marked_refusal(run: Circumstances, outage: Outage) -> bool:
-    """Return whether the client says "sold out" for an operation that declares nothing."""
-    if _is_declared(run, outage):
+    """Return whether the client says "sold out", and no declaration promises more to take."""
+    if not (run.refusals.is_refused(outage) and run.refusals.is_marked(outage)):
         return False
-    return run.refusals.is_refused(outage) and run.refusals.is_marked(outage)
+    return not _is_declared(run, outage) or run.refusals.is_used_up(outage)
+
+
+def _is_declared_refusal(run: Circumstances, outage: Outage) -> bool:
+    """Return whether the refusals began without a fault, and are known to be no errors."""
+    is_known = _is_declared(run, outage) or bool(run.service.ok[outage.rows[-1]])
+    return is_known and _is_refused_without_fault(run, outage)
 
 
 def _is_refused_without_fault(run: Circumstances, outage: Outage) -> bool:
@@ -112,6 +152,13 @@ def _is_refused_without_fault(run: Circumstances, outage: Outage) -> bool:
 
 def _is_legacy_refusal(run: Circumstances, outage: Outage) -> bool:
     return legacy.accepts_refusals(run.service) and run.refusals.is_refused(outage)
+
+
+def _is_absent(run: Circumstances, outage: Outage) -> bool:
+    """Return whether the key was removed, and the client was seen to fail for such keys."""
+    if not _seems_absent(run, outage):
+        return False
+    return legacy.trusts_guesses(run.service) or run.refusals.is_removed(outage)
 
 
 def _seems_absent(run: Circumstances, outage: Outage) -> bool:
@@ -124,6 +171,10 @@ def _is_declared(run: Circumstances, outage: Outage) -> bool:
     return outage.kind is None or run.service.meanings[outage.kind].is_declared
 
 
+DECLARE_REFUSALS = (
+    "that may be a proper answer: if so, return `Ok(applied=False)`; if not, declare the "
+    'operation, as in `Function(name="{kind}", writes=True)`'
+)
 _PROPER_REFUSALS = "these were taken for proper refusals"
 
 EXEMPTIONS = (
@@ -140,8 +191,14 @@ EXEMPTIONS = (
         reason="other nodes have taken over",
     ),
     Exemption(
+        scope=Scope.NODE,
+        evidence=_is_declared_follower,
+        rule=Rule.EXPLAINED_OUTAGE,
+        reason="other nodes have taken over",
+    ),
+    Exemption(
         scope=Scope.KIND | Scope.NODE,
-        evidence=_may_follow_exit,
+        evidence=_follows_exit,
         rule=Rule.EXPLAINED_OUTAGE,
         reason="a daemon had exited, and only a later fault started it",
     ),
@@ -165,20 +222,54 @@ EXEMPTIONS = (
     ),
     Exemption(
         scope=Scope.KIND | Scope.NODE,
-        evidence=_is_refused_without_fault,
+        evidence=_is_declared_refusal,
         rule=Rule.OUTAGE_AT_END,
         reason=_PROPER_REFUSALS,
     ),
     Exemption(
-        scope=Scope.KEY | Scope.KEY_AT_NODE,
+        scope=Scope.KEY | Scope.KEY_AT_NODE | Scope.FREE_LOCK,
         evidence=_is_replica_missing,
         rule=Rule.EXCUSED_KEYS,
         reason="a fault had damaged or erased files, or a daemon is down",
     ),
     Exemption(
         scope=Scope.KEY | Scope.KEY_AT_NODE,
-        evidence=_seems_absent,
+        evidence=_is_absent,
         rule=Rule.EXCUSED_KEYS,
-        reason="that seems to be how the client says that nothing is there",
+        reason="that is how the client says that nothing is there",
+    ),
+    # The guesses come last, so that they hide no proof.
+    Exemption(
+        scope=Scope.NODE,
+        evidence=_may_have_handed_over,
+        rule=Rule.UNPROVED_OUTAGE,
+        reason=(
+            "either {node} is broken, or other nodes have taken over: if only the primary of a "
+            "key serves it, declare `followers_refuse = True`"
+        ),
+    ),
+    Exemption(
+        scope=Scope.KIND | Scope.NODE,
+        evidence=_may_follow_exit,
+        rule=Rule.UNPROVED_OUTAGE,
+        reason=(
+            "a daemon exited during the run, which may be the cause: see its log; if it exits by "
+            "design, it needs `restarts=True`, and a recovery_bound_s that allows for that"
+        ),
+    ),
+    Exemption(
+        scope=Scope.KIND | Scope.NODE,
+        evidence=_is_refused_without_fault,
+        rule=Rule.UNPROVED_OUTAGE,
+        reason=DECLARE_REFUSALS,
+    ),
+    Exemption(
+        scope=Scope.KEY | Scope.KEY_AT_NODE,
+        evidence=_seems_absent,
+        rule=Rule.UNPROVED_OUTAGE,
+        reason=(
+            "that may be how the client says that nothing is there: if so, return `Ok(None)` from "
+            "a read, or else `Ok(applied=False)`; if not, declare each operation as a `Function`"
+        ),
     ),
 )

@@ -1,75 +1,217 @@
 """Tells a node that has stopped serving from one that has handed its work over.
 
-A former primary that is now a replica is right to refuse. That shows in the other nodes, which now
-serve what they refused before. If all nodes served before the faults, none can have been replaced.
+The problem: a former primary that is now a follower is right to refuse, and then more operations
+succeed at the other nodes. But they also do if a peer has broken down, and its transactions no
+longer conflict with theirs.
+
+The method: for each kind of operation, compare the outage with the beginning of the run. A takeover
+is likely if the others' shares of successes have grown by half of what the node had. It is proved
+if those that gained were followers at first, or if the node itself was one. A follower refuses
+almost everything that its primary serves, be that all keys or those of some shards, and the two
+never serve a key side by side.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import cached_property
+
+import numpy as np
+
 from splitbrain.core.columns import Booleans
-from splitbrain.service.model import NEVER, Outage, Service
+from splitbrain.core.episode import failover_s
+from splitbrain.service.model import NEVER, NS, Outage, Service
 
 SERVING_SHARE = 0.6
 """A node at which more of the operations succeed is no follower, nor one of several shards."""
+FOLLOWER_SHARE = 0.05
+"""At most so many of a follower's operations succeed, for example during the first election."""
+FOLLOWER_CHANCE = 0.01
+"""A node is no proved follower if conflicts alone explain its failures with a greater chance."""
+TURNS = 4
+"""Two nodes that take so many turns on a key, without a fault, serve it side by side."""
 
 
 def others_serve(service: Service, node: str, outage: Outage) -> bool:
     """Return whether other nodes served a kind of operation that failed in a node's outage."""
-    return bool(_served_elsewhere(service, node, outage))
+    return bool(_find_takeovers(service, node, outage))
 
 
 def has_handed_over(service: Service, node: str, outage: Outage) -> bool:
-    """Return whether others serve in a node's place, and that for each kind which they serve."""
-    kinds = _served_elsewhere(service, node, outage)
-    return bool(kinds) and all(_is_replaced(service, node, outage, kind) for kind in kinds)
+    """Return whether others have provably taken over each failing kind that they serve."""
+    takeovers = _find_takeovers(service, node, outage)
+    return bool(takeovers) and all(takeover.is_proved() for takeover in takeovers)
 
 
-def _served_elsewhere(service: Service, node: str, outage: Outage) -> list[Booleans]:
-    served = _meanwhile(service, outage) & service.answered & ~service.nodes[node]
-    return [it for it in service.kinds.values() if it[outage.rows].any() and (it & served).any()]
+def may_have_handed_over(service: Service, node: str, outage: Outage) -> bool:
+    """Return whether others have likely taken over each failing kind that they serve."""
+    takeovers = _find_takeovers(service, node, outage)
+    return bool(takeovers) and all(takeover.is_likely() for takeover in takeovers)
 
 
-def _meanwhile(service: Service, outage: Outage) -> Booleans:
-    until_ns = min(outage.served_ns or NEVER, outage.period.until_ns)
+def _find_takeovers(service: Service, node: str, outage: Outage) -> list[_Takeover]:
+    """Return a takeover to examine for each kind that failed at a node while others served it."""
     from_ns = min(outage.from_ns, service.final_ns)
-    return service.has_ended & (service.started >= from_ns) & (service.ended <= until_ns)
+    until_ns = min(outage.served_ns or NEVER, outage.period.until_ns)
+    meanwhile = service.has_ended & (service.started >= from_ns) & (service.ended <= until_ns)
+    served_elsewhere = meanwhile & service.answered & ~service.nodes[node]
+    failed_ns = int(service.started[outage.rows[0]])
+    return [
+        _Takeover(service, node, kind, failed_ns, meanwhile & is_kind)
+        for kind, is_kind in service.kinds.items()
+        if is_kind[outage.rows].any() and (is_kind & served_elsewhere).any()
+    ]
 
 
-def _is_replaced(service: Service, node: str, outage: Outage, kind: Booleans) -> bool:
-    """Return whether the others' shares of successes grew, together, by half of the node's."""
+class _Takeover:
+    """Who served one kind of operation before a node's outage, and who did during it."""
 
-    def share(rows: Booleans) -> float:
-        return int((rows & service.answered).sum()) / max(1, int(rows.sum()))
+    def __init__(
+        self, service: Service, node: str, kind: str, failed_ns: int, meanwhile: Booleans
+    ) -> None:
+        self._service = service
+        self._node = node
+        self._kind = kind
+        self._failed_ns = failed_ns
+        self._meanwhile = meanwhile
 
-    now, before = _meanwhile(service, outage) & kind, _baseline(service, node, outage, kind)
-    asked = (rows & before for rows in service.nodes.values() if (rows & before).any())
-    if all(share(rows) > SERVING_SHARE for rows in asked):
+    def is_likely(self) -> bool:
+        nodes = self._service.nodes
+        if all(share > SERVING_SHARE for share in self._shares.values()):
+            return False
+
+        lost = self._shares[self._node]
+        gained = 0.0
+        for other in self._others:
+            if (nodes[other] & self._meanwhile).any():
+                gained += self._measure_gain(other)
+            else:  # a node that nobody asked may have taken over too
+                gained += max(0.0, lost - self._shares[other])
+        return gained >= lost / 2
+
+    def is_proved(self) -> bool:
+        if not self.is_likely():
+            return False
+
+        lost = self._shares[self._node]
+        if lost <= FOLLOWER_SHARE:  # it has led only between two failovers
+            return any(self._was_follower(self._node, primary=other) for other in self._others)
+
+        followers = [node for node in self._others if self._was_follower(node, primary=self._node)]
+        gained = sum(map(self._measure_gain, followers))
+        return gained >= lost / 2
+
+    # The beginning of the run.
+
+    @cached_property
+    def _earlier(self) -> Booleans:
+        """The operations from the first success of any node until the last one of this node."""
+        service = self._service
+        served = service.nodes[self._node] & service.answered & (service.ended <= self._failed_ns)
+        last_ns = service.ended[served].max(initial=0)
+        return self._skip_election(service.has_ended & (service.ended <= last_ns))
+
+    @cached_property
+    def _baselines(self) -> list[Booleans]:
+        """Samples of the first time without faults in which all nodes were asked, the best first.
+
+        A rare kind has too few operations, so the later samples include other kinds.
+        """
+        service = self._service
+        only_reads = service.meanings[self._kind].only_reads
+        is_alike = np.zeros_like(service.ok)
+        for kind, is_kind in service.kinds.items():
+            if service.meanings[kind].only_reads == only_reads:
+                is_alike |= is_kind
+
+        for period in service.periods:
+            is_within = (service.started >= period.from_ns) & (service.ended <= period.until_ns)
+            rows = self._skip_election(self._earlier & is_within)
+            samples = (rows & service.kinds[self._kind], rows & is_alike, rows)
+            if baselines := [sample for sample in samples if self._covers_all_nodes(sample)]:
+                return baselines
+        return []
+
+    @cached_property
+    def _shares(self) -> dict[str, float]:
+        """The share of successes that each node had at first; 0 if it was not asked."""
+        baseline = self._baselines[0] if self._baselines else self._earlier
+        return {
+            node: self._measure_share(at_node & baseline)
+            for node, at_node in self._service.nodes.items()
+        }
+
+    @property
+    def _others(self) -> list[str]:
+        return [node for node in self._shares if node != self._node]
+
+    def _was_follower(self, node: str, *, primary: str) -> bool:
+        """Return whether a node refused at first what another one served, and not by chance."""
+        service = self._service
+        peer = node if primary == self._node else primary
+        later_load = self._skip_election(service.nodes[peer] & self._meanwhile & ~service.is_final)
+
+        for baseline in self._baselines:
+            at_primary = service.nodes[primary] & baseline
+            for on_keys in self._find_led_keys(at_primary):
+                refused = service.nodes[node] & baseline & on_keys
+                if self._is_beyond_chance(refused, (at_primary | later_load) & on_keys):
+                    return not self._serve_side_by_side(node, primary)
         return False
-    lost, gained = share(service.nodes[node] & before), 0.0
-    for other, rows in service.nodes.items():
-        if other != node and (rows & before).any():
-            # A node that nobody asked may have taken over too.
-            new = share(_from_first_success(service, rows & now)) if (rows & now).any() else lost
-            gained += max(0.0, new - share(rows & before))
-    return gained >= lost / 2
 
+    def _find_led_keys(self, at_primary: Booleans) -> Iterator[Booleans]:
+        """Yield the operations on what a primary may have led: all keys, or those it served."""
+        service = self._service
+        served_keys = service.keys[at_primary & service.answered]
+        if len(served_keys):
+            yield service.has_ended
+            yield np.isin(service.keys, served_keys)
 
-def _baseline(service: Service, node: str, outage: Outage, kind: Booleans) -> Booleans:
-    """Return the operations that show who served at first; of other kinds if there are none."""
-    ended = service.ended
-    worked = service.nodes[node] & service.answered & (ended <= service.started[outage.rows[0]])
-    tried = service.has_ended & (ended <= ended[worked].max(initial=0))
-    earlier = _from_first_success(service, tried)
-    before_faults = earlier & (ended <= service.periods[0].until_ns)
-    for choice in (before_faults & kind, before_faults):
-        if all((choice & rows).any() for rows in service.nodes.values()):
-            return choice
-    return earlier
+    def _is_beyond_chance(self, at_follower: Booleans, at_primaries: Booleans) -> bool:
+        """Return whether nearly all of a node's operations failed, unlike those of primaries."""
+        if self._measure_share(at_follower) > FOLLOWER_SHARE:
+            return False
 
+        failed = ~self._service.answered
+        # Half a failure is added, since a few successes do not show that there are no conflicts.
+        usual = (int((at_primaries & failed).sum()) + 0.5) / (int(at_primaries.sum()) + 1)
+        return usual ** int((at_follower & failed).sum()) <= FOLLOWER_CHANCE
 
-def _from_first_success(service: Service, rows: Booleans) -> Booleans:
-    """Leave out the failures of the time in which nobody had been elected yet."""
-    later: Booleans = rows & (
-        service.ended >= service.ended[rows & service.answered].min(initial=NEVER)
-    )
-    return later
+    def _serve_side_by_side(self, node: str, other: str) -> bool:
+        """Return whether two nodes were peers at some time: one may just have started slowly."""
+        service = self._service
+        at_either = service.nodes[node] | service.nodes[other]
+        served = at_either & service.kinds[self._kind] & service.answered
+        # After a partition, a former primary needs a moment to learn of its successor.
+        step_down_ns = failover_s(service.evidence.facts, service.bound_s) * NS
+
+        for period in service.periods:
+            from_ns = period.from_ns + (step_down_ns if period.after else 0)
+            is_within = (service.started >= from_ns) & (service.ended <= period.until_ns)
+            rows = np.flatnonzero(served & is_within)
+            rows = rows[np.argsort(service.keys[rows], kind="stable")]
+            keys = service.keys[rows]
+            is_turn = np.diff(service.nodes[node][rows]) & (np.diff(keys) == 0)
+            _, turns = np.unique(keys[1:][is_turn], return_counts=True)
+            if (turns >= TURNS).any():
+                return True
+        return False
+
+    # Shares of successes.
+
+    def _measure_gain(self, node: str) -> float:
+        rows = self._skip_election(self._service.nodes[node] & self._meanwhile)
+        return max(0.0, self._measure_share(rows) - self._shares[node])
+
+    def _measure_share(self, rows: Booleans) -> float:
+        return int((rows & self._service.answered).sum()) / max(1, int(rows.sum()))
+
+    def _covers_all_nodes(self, rows: Booleans) -> bool:
+        return all((rows & at_node).any() for at_node in self._service.nodes.values())
+
+    def _skip_election(self, rows: Booleans) -> Booleans:
+        """Leave out the failures before the first success, when nobody had been elected yet."""
+        service = self._service
+        elected_ns = service.ended[rows & service.answered].min(initial=NEVER)
+        later: Booleans = rows & (service.ended >= elected_ns)
+        return later

@@ -9,20 +9,23 @@ A stored plan must replay as it ran, so it says which mechanisms its release had
 A plan with fixed operations, as shrinking makes them, cannot choose its retries either, and is
 judged in the same way.
 
-No other module looks at these switches. Each function here names one difference, and is false for
-a new plan, so a reader of today's rules can skip every branch that asks this module.
+No other module looks at these switches. Each function here names one difference. None applies to a
+new plan, so a reader of today's rules can skip every branch that asks this module.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from splitbrain.core.evidence import RETRIES
+from splitbrain.core.evidence import LEAVE_OPERATION, RETRIES
 from splitbrain.service.kinds import UNLIKELY
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from splitbrain.core.evidence import Evidence
     from splitbrain.core.run import Plan
+    from splitbrain.core.value import Value
     from splitbrain.service.model import Outage, Service
 
 
@@ -87,6 +90,18 @@ def accepts_refusals(service: Service) -> bool:
     return _lacks_retries(service.evidence)
 
 
+def trusts_guesses(service: Service) -> bool:
+    """Return whether a guess excuses an outage, so that the run does not wait for its end."""
+    return _lacks_retries(service.evidence)
+
+
+def complete_facts(plan: Plan | None, facts: Mapping[str, Value]) -> Mapping[str, Value]:
+    """Return a stored run's facts, with what its workload did not yet declare up to 0.8.0."""
+    if plan is not None and plan.workload == "membership":
+        return {LEAVE_OPERATION: "leave", **facts}
+    return facts
+
+
 def has_too_few_failures(service: Service, outage: Outage) -> bool:
     """Return whether a few failures may be all that the load tried of a rare operation."""
     if not _lacks_retries(service.evidence):
@@ -102,10 +117,8 @@ def only_warns(service: Service, outage: Outage) -> bool:
     return not (is_long and outage.is_significant and _is_clear(service, outage))
 
 
-def takes_for_usual(service: Service, outage: Outage, *, mostly_fails: bool) -> bool:
-    """Return whether the last failures of the load are put down to chance, without a retry."""
-    if not _lacks_retries(service.evidence):
-        return False
+def takes_for_usual(outage: Outage, *, mostly_fails: bool) -> bool:
+    """Return whether a run that `retries_only_reads` puts its last failures down to chance."""
     return (outage.is_relapse or mostly_fails) and outage.chance > UNLIKELY
 
 

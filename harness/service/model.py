@@ -84,6 +84,8 @@ class Outage:
     """Its one key, or none for a read of all data; None if it is not about a key."""
     is_relapse: bool = False
     """Whether an open outage began after a success since healing."""
+    is_of_free_lock: bool = False
+    """Whether its key is a lock that is refused after its confirmed release."""
 
     @property
     def is_open(self) -> bool:
@@ -198,7 +200,8 @@ class Service:
         return np.searchsorted([period.from_ns for period in self.periods], started, "right") - 1
 
     @cached_property
-    def _is_quiet(self) -> Booleans:
+    def is_quiet(self) -> Booleans:
+        """The operations that met no fault."""
         until_ns = np.array([*(period.until_ns for period in self.periods), -1])
         is_quiet: Booleans = self.ended <= until_ns[self._period_of(self.started)]
         return is_quiet
@@ -287,7 +290,7 @@ class Service:
         between faults. served: leave out the nodes that did not serve this kind, as followers.
         """
         if (kind, node, served) not in self._usual:
-            own = self.rows(kind, node) & self._is_quiet & self.has_ended & ~self.is_final
+            own = self.rows(kind, node) & self.is_quiet & self.has_ended & ~self.is_final
             if (worked := self.rows(kind, None) & self.ok & ~self.is_final).any():
                 own &= self.started >= self.started[worked.argmax()]
             calm = own & (self.ended <= self.periods[0].until_ns)
@@ -406,7 +409,7 @@ class Service:
         answered = own & (self.ok if kind is None else ~self.unserved)
         pasts = self._pasts(answered, failed)
         answers_ns = pasts[0].answers_ns
-        for rows, answers, period, from_ns in self._series(failed & self._is_quiet, answers_ns):
+        for rows, answers, period, from_ns in self._series(failed & self.is_quiet, answers_ns):
             worked_ns = int(answers_ns[answers - 1])
             yield Outage(
                 kind=kind,
@@ -449,7 +452,7 @@ class Service:
 
     def is_of_final_reads(self, outage: Outage) -> bool:
         """Return whether an outage is that of a key which the first final reads could not read."""
-        is_of_key = outage.keys is not None and outage.node is None
+        is_of_key = outage.keys is not None and outage.node is None and not outage.is_of_free_lock
         return is_of_key and bool(self.started[outage.rows[-1]] < self.retry_ns)
 
     def chance(self, length: int, answered: Booleans, failed: Booleans, at_ns: int) -> float:
@@ -460,7 +463,7 @@ class Service:
         """Return the past of all operations, and that of those which met no fault."""
         return [
             _Past(np.sort(self.ended[answered & rows]), np.sort(self.ended[failed & rows]))
-            for rows in (self.has_ended, self._is_quiet)
+            for rows in (self.has_ended, self.is_quiet)
         ]
 
     def _series(

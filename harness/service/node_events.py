@@ -6,12 +6,14 @@ from collections.abc import Collection
 from functools import cached_property
 
 from splitbrain.core.effects import Effect
+from splitbrain.core.evidence import LEAVE_OPERATION
 from splitbrain.core.fault_history import nodes_hit
 from splitbrain.core.rules import Rule, recorded_rules
-from splitbrain.service.model import NEVER, Service
+from splitbrain.service.model import NEVER, Outage, Service
 
 _EXIT_MARKS = ("ended by itself", "ends by itself")
 """What the harness writes to the log of a daemon that exits."""
+RESTART_MARK = "splitbrain: it ended by itself, and was started again"
 
 
 class NodeEvents:
@@ -40,9 +42,11 @@ class NodeEvents:
     def left(self) -> Collection[str]:
         """The nodes that the workload itself may have taken out of the cluster."""
         service = self._service
-        if "leave" in service.kinds and service.meanings["leave"].may_be_refused:
-            return service.nodes.keys()
-        return ()
+        kind = service.evidence.facts.get(LEAVE_OPERATION)
+        if not isinstance(kind, str) or kind not in service.kinds:
+            return ()
+        leaves = service.history.take(service.kinds[kind])
+        return {str(leave.key) for leave in leaves if leave.may_take_effect}
 
     @cached_property
     def down(self) -> set[str | None]:
@@ -62,6 +66,26 @@ class NodeEvents:
             if any(mark in piece for piece in log.pieces() for mark in _EXIT_MARKS):
                 nodes.add(log.node)
         return nodes
+
+    @cached_property
+    def stayed_down(self) -> set[str]:
+        """The nodes with a daemon that exited by itself, and was not started again at once."""
+        nodes = set()
+        for log in self._service.evidence.logs or ():
+            exits = 0
+            restarts = 0
+            for piece in log.pieces():
+                restarts += piece.count(RESTART_MARK)
+                exits += sum(map(piece.replace(RESTART_MARK, "").count, _EXIT_MARKS))
+            if exits > restarts:
+                nodes.add(log.node)
+        return nodes
+
+    def find_restarted(self, outage: Outage) -> Collection[str]:
+        """Return the nodes whose daemons a later fault may have started, before an outage ended."""
+        meanwhile = range(outage.period.until_ns, outage.served_ns or NEVER)
+        faults = [fault for fault in self._service.faults if (fault.begun_ns or 0) in meanwhile]
+        return nodes_hit(faults, Effect.ENDS_PROCESS, Effect.DENIES_WRITES)
 
     def _find_nodes(self, rule: Rule) -> set[str | None]:
         return {record.node for record in recorded_rules(self._service.evidence.notes, rule)}

@@ -9,6 +9,7 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.generator import Invocation
+from splitbrain.core.operation import RELEASE
 from splitbrain.core.value import canonical
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.exemptions import find_exemption
@@ -31,6 +32,8 @@ class Probe:
     """None if any node will do."""
     keys: frozenset[str] = frozenset()
     """Those that it is about, in canonical form; empty if any key will do."""
+    steps: Sequence[Invocation] = ()
+    """The operations of an attempt, if the workload is not to choose them."""
 
 
 def of_nodes(checklist: Checklist) -> Iterator[Probe]:
@@ -61,10 +64,25 @@ def of_nodes(checklist: Checklist) -> Iterator[Probe]:
 def of_failing_keys(checklist: Checklist) -> Iterator[Probe]:
     """Yield a probe for each key that has failed in the final phase without an excuse."""
     for outage in checklist.failing_keys:
-        if not outage.outlasts_bound and find_exemption(checklist.circumstances, outage) is None:
+        if outage.outlasts_bound:
+            continue
+        exemption = find_exemption(checklist.circumstances, outage)
+        if exemption is None or exemption.is_guess:
             example = checklist.service.invocation(int(outage.rows[-1]))
             keys = frozenset(map(canonical, outage.keys or ()))
             yield Probe(str(outage.kind), [example], outage.node, keys)
+
+
+def probe_stuck_locks(checklist: Checklist) -> Iterator[Probe]:
+    """Yield a probe for some of the locks that are refused after their release."""
+    outages = [
+        item.outage for item in checklist.items if item.outage.is_of_free_lock and item.is_pending
+    ]
+    for outage in outages[:SAMPLED_IF_CONDITIONAL]:
+        acquire = checklist.service.invocation(int(outage.rows[-1]))
+        release = Invocation(RELEASE.name, acquire.key)
+        keys = frozenset(map(canonical, outage.keys or ()))
+        yield Probe(acquire.f, [acquire], keys=keys, steps=[acquire, release])
 
 
 def of_untried_keys(service: Service, *, only_failed: bool) -> Iterator[Probe]:

@@ -13,9 +13,9 @@ from functools import cache
 import numpy as np
 
 from splitbrain.core.columns import Integers
-from splitbrain.core.history import FAIL_CODE
+from splitbrain.core.history import FAIL_CODE, INFO_CODE
 from splitbrain.service.kinds import ATTEMPTS, CHANCE
-from splitbrain.service.model import Outage, Service
+from splitbrain.service.model import NEVER, Outage, Service
 
 
 class Refusals:
@@ -60,6 +60,49 @@ class Refusals:
         refused = attempts & (service.started > worked_ns) & (service.ended < period.until_ns)
         chance = service.chance(int(refused.sum()), successes, attempts & ~successes, worked_ns)
         return chance > CHANCE
+
+    def is_used_up(self, outage: Outage) -> bool:
+        """Return whether a kind takes from a stock that nothing refills, so that it must run out.
+
+        Another kind of write may refill it. So may time, as with leases: then a key is granted
+        again after it was refused.
+        """
+        service = self._service
+        if outage.kind is None or not service.meanings[outage.kind].takes:
+            return False
+
+        is_kind = service.kinds[outage.kind]
+        after_setup = service.started >= service.periods[0].from_ns
+        writes = service.meanings.rows(service.history, lambda function: function.writes)
+        if (writes & ~is_kind & after_setup).any():
+            return False
+
+        # Under a fault, a shop may turn down what it still has.
+        refusals = is_kind & service.ok & ~service.history.took_effect & service.is_quiet
+        grants = is_kind & service.history.took_effect
+        distinct_keys, keys = np.unique(service.keys, return_inverse=True)
+        refused_ns = np.full(len(distinct_keys), NEVER)
+        np.minimum.at(refused_ns, keys[refusals], service.ended[refusals])
+        return not (service.started[grants] > refused_ns[keys[grants]]).any()
+
+    def is_removed(self, outage: Outage) -> bool:
+        """Return whether a key's last change may be an operation that is declared to remove it."""
+        service = self._service
+        history = service.history
+        rows = np.flatnonzero(service.keys == service.keys[outage.rows[0]])
+        written_ns = 0
+        removed_ns = -1
+        for kind, is_kind in service.kinds.items():
+            function = service.meanings[kind]
+            attempts = rows[is_kind[rows]]
+            changes = attempts[service.ok[attempts] & history.applied[attempts]]
+            if function.is_declared and function.removes:
+                if (history.outcome[attempts] == INFO_CODE).any():
+                    return True  # it may take effect at any time
+                removed_ns = int(service.ended[changes].max(initial=removed_ns))
+            elif function.writes:
+                written_ns = int(service.started[changes].max(initial=written_ns))
+        return removed_ns >= written_ns
 
     def seems_removed(self, outage: Outage) -> bool:
         """Return whether a key may be removed, and the client seems to fail for such keys."""

@@ -35,6 +35,7 @@ from splitbrain.core.names import file_name
 from splitbrain.core.run import Plan, PlannedOperation
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value, require_value
+from splitbrain.service import legacy
 from splitbrain.store.dump_file import DUMPS, encode_dumps, long_dumps
 from splitbrain.store.expected_files import SIZES, changed_files, evidence_sizes
 from splitbrain.store.history_cache import read_columns, write_columns
@@ -426,7 +427,7 @@ def load_run(path: Path) -> StoredRun:
         messages=tuple(_read_lines(messages, "message", Message.from_value))
         if messages.is_file()
         else None,
-        facts=facts if isinstance(facts, dict) else {},
+        facts=legacy.complete_facts(plan, facts if isinstance(facts, dict) else {}),
         changed_files=changed_files(path),
     )
     if dumps is not None and evidence.dumps is None:

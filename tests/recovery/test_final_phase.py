@@ -218,10 +218,10 @@ def test_a_workload_may_make_its_own_retries(locked_s, status):
 # Correct systems that refuse.
 
 
-@pytest.mark.parametrize("refusal", ["fail", "not-applied"])
-def test_a_shop_that_was_sold_out_before_the_fault_is_valid(refusal):
+@pytest.mark.parametrize(("refusal", "status"), [("fail", "unknown"), ("not-applied", "valid")])
+def test_a_shop_that_was_sold_out_before_the_fault_is_not_accused(refusal, status):
     run = run_of("SoldOut", "UndeclaredOrders", 60, refusal, rate_hz=150.0, schedule=CUT)
-    assert run.verdicts["recovery"].valid, why(run)
+    assert run.verdicts["recovery"].status == status, why(run)
 
 
 @pytest.mark.parametrize(("refusal", "status"), [("fail", "unknown"), ("not-applied", "valid")])
@@ -230,10 +230,10 @@ def test_a_shop_that_sells_out_during_the_fault_is_not_accused(refusal, status):
     assert run.status == status, why(run)
 
 
-@pytest.mark.parametrize("refusal", ["fail", "not-applied"])
-def test_a_shop_may_be_sold_out_while_a_node_is_still_starting(refusal):
+@pytest.mark.parametrize(("refusal", "status"), [("fail", "unknown"), ("not-applied", "valid")])
+def test_a_shop_may_be_sold_out_while_a_node_is_still_starting(refusal, status):
     run = run_of("SoldOut", "UndeclaredOrders", 60, refusal, rate_hz=150.0, schedule=ONE_DOWN)
-    assert run.verdicts["recovery"].valid, why(run)
+    assert run.verdicts["recovery"].status == status, why(run)
 
 
 @pytest.mark.parametrize(

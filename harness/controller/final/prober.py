@@ -75,6 +75,7 @@ class Prober:
             # A load whose clients sleep may not have come to any write yet.
             of_nodes = of_nodes if probes.untried_writes(service) else []
             of_keys = [it for it in of_keys if it.keys and it.keys <= self._direct_keys(it)]
+        of_keys += probes.probe_stuck_locks(checklist)
         of_keys += [it for it in self._left if it not in (*of_nodes, *of_keys)]
         can_resume = experiment.workload.can_resume and not self._resumed.is_exhausted
         return [it for it in (*of_nodes, *of_keys) if can_resume or self._is_direct(it)]
@@ -89,7 +90,8 @@ class Prober:
             self._resumed.end(self._workers.unfinished)
         self._left = []
         if direct:
-            self.direct_kinds |= {it.kind for it in direct if self._meanings[it.kind].writes}
+            kinds = {probe.kind for probe in direct if not probe.steps}
+            self.direct_kinds |= {kind for kind in kinds if self._meanings[kind].writes}
             retries = Retries(
                 self._with_enough_new_keys(direct),
                 self._retry,
@@ -111,10 +113,10 @@ class Prober:
         return [*aimed, *itertools.islice(itertools.cycle(random), NEW_KEYS)]
 
     def _is_direct(self, probe: Probe) -> bool:
-        return bool(self._steps(probe.examples[0], 0))
+        return bool(probe.steps or self._steps(probe.examples[0], 0))
 
     def _direct_keys(self, probe: Probe) -> frozenset[str]:
-        return keys_in(self._steps(probe.examples[0], 0), self._meanings)
+        return keys_in(probe.steps or self._steps(probe.examples[0], 0), self._meanings)
 
     def _retry(self, operation: Invocation) -> Sequence[Invocation]:
         return self._steps(operation, next(self._numbers))

@@ -79,7 +79,8 @@ class Retries:
 
     def _prepared(self, task: _Task) -> _Task:
         examples = task.probe.examples
-        task.steps = [*self._retry(examples[(self._first + len(task.failed_at)) % len(examples)])]
+        example = examples[(self._first + len(task.failed_at)) % len(examples)]
+        task.steps = [*(task.probe.steps or self._retry(example))]
         task.keys = keys_in(task.steps, self._meanings)
         return task
 

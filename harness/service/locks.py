@@ -1,0 +1,76 @@
+"""Finds the locks that are refused although their last holder has released them.
+
+The problem: a service whose release frees nothing grants each lock once. That breaks no rule of
+mutual exclusion, and new locks still work. But a correct service also refuses a free lock for a
+moment, when two clients race for it, and the load soon moves on to other locks.
+
+The method: a lock is certainly free if each grant has a confirmed release, and no acquire has an
+unknown outcome. If the load was only refused from then on, the lock is an item of the checklist.
+The final phase then asks for that very lock until it is granted or the recovery bound has passed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+import numpy as np
+
+from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.history import FAIL_CODE, INFO_CODE
+from splitbrain.core.operation import ACQUIRE, RELEASE
+from splitbrain.service.kinds import ATTEMPTS
+from splitbrain.service.model import Outage, Service
+
+
+def find_stuck_locks(service: Service) -> Iterator[Outage]:
+    """Yield an outage for each lock that nobody has got since its confirmed release."""
+    # A user's declarations do not say which operation gives back what another one takes.
+    for function in (ACQUIRE, RELEASE):
+        if function.name not in service.kinds or service.meanings[function.name] is not function:
+            return
+
+    is_refusal = service.ok
+    if not service.marks_refusals(ACQUIRE.name):
+        is_refusal = service.history.outcome == FAIL_CODE
+    is_refusal = is_refusal & service.is_quiet
+
+    by_key = np.argsort(service.keys, kind="stable")
+    took_effect = service.history.took_effect
+    for rows in np.split(by_key, np.flatnonzero(np.diff(service.keys[by_key])) + 1):
+        attempts = _find_attempts_since_release(service, rows, took_effect)
+        if is_refusal[attempts].sum() < ATTEMPTS:
+            continue
+        # An argument may ask for more permits than there are, or name an owner.
+        if service.invocation(int(attempts[0])).argument is None:
+            yield _describe_outage(service, attempts)
+
+
+def _find_attempts_since_release(
+    service: Service, rows: Integers, took_effect: Booleans
+) -> Integers:
+    """Return the acquires among a lock's operations that began when it was free for good."""
+    is_acquire = service.kinds[ACQUIRE.name][rows]
+    is_release = service.kinds[RELEASE.name][rows]
+    acquires = rows[is_acquire]
+    grants = rows[is_acquire & took_effect[rows]]
+    releases = rows[is_release & took_effect[rows]]
+    if not len(releases) or len(releases) != len(grants):
+        return rows[:0]
+
+    # A retry that times out must not make the item disappear. `doubts` deals with it.
+    is_unknown = service.history.outcome[acquires] == INFO_CODE
+    if (is_unknown & (service.started[acquires] < service.retry_ns)).any():
+        return rows[:0]
+    if service.ended[grants].max() > service.started[releases].max():
+        return rows[:0]
+
+    attempts: Integers = acquires[service.started[acquires] > service.ended[releases].max()]
+    return attempts
+
+
+def _describe_outage(service: Service, attempts: Integers) -> Outage:
+    """Return the outage of a lock. Its bound begins with the first refusal, or with healing."""
+    before_ns = int(service.started[attempts[0]])
+    outage = service.open_outage(ACQUIRE.name, None, attempts, chance=0.0, worked_ns=before_ns)
+    return replace(outage, keys=tuple(service.keys_at(int(attempts[0]))), is_of_free_lock=True)
