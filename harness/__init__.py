@@ -46,7 +46,8 @@ _PUBLIC = {
         "splitbrain.core.plugin": "override",
         "splitbrain.core.host": "Host Topology",
         "splitbrain.core.effects": "Effect",
-        "splitbrain.core.fault_history": "FaultLife fault_lives",
+        "splitbrain.core.fault_history": "FaultLife FaultWindow fault_lives",
+        "splitbrain.core.fault_operations": "during_faults",
         "splitbrain.core.journal": "FaultEvent FaultState",
         "splitbrain.core.randomness": "Keyed",
         "splitbrain.core.value": "Value",
@@ -86,6 +87,7 @@ __all__ = [
     "FaultEvent",
     "FaultLife",
     "FaultState",
+    "FaultWindow",
     "FileCorruption",
     "Floor",
     "Function",
@@ -136,6 +138,7 @@ __all__ = [
     "Workload",
     "__version__",
     "ask_every_node",
+    "during_faults",
     "fault_lives",
     "judge",
     "load_evidence",
@@ -180,7 +183,8 @@ if TYPE_CHECKING:
         Schedule,
         When,
     )
-    from splitbrain.core.fault_history import FaultLife, fault_lives
+    from splitbrain.core.fault_history import FaultLife, FaultWindow, fault_lives
+    from splitbrain.core.fault_operations import during_faults
     from splitbrain.core.guarantee import Guarantee
     from splitbrain.core.history import History
     from splitbrain.core.host import Host, Topology

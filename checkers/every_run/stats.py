@@ -20,11 +20,11 @@ from splitbrain.checkers.every_run.failing_operations import failing_operations
 from splitbrain.checkers.every_run.overlaps import count_overlaps
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.core.columns import Booleans
-from splitbrain.core.effects import STOPPING
 from splitbrain.core.evidence import OWN_CLIENTS, Evidence
-from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.fault_history import FaultLife, fault_lives
+from splitbrain.core.fault_operations import during_faults, merge_windows
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
-from splitbrain.core.journal import FaultEvent, Phase
+from splitbrain.core.journal import Phase
 from splitbrain.core.roles import recorded_roles
 from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.core.value import Value, from_canonical
@@ -63,23 +63,25 @@ class Stats(HistoryChecker):
             return unknown("the history has no operations")
         phases = dict(_phase_spans(evidence.phases or ()))
         main, final = phases.get("main"), phases.get("final")
-        spans = active_spans(evidence.faults or (), main)
-        during = _within(history, spans)
+        faults = [life for life in fault_lives(evidence.faults) if life.took_hold]
         of_load = _within(history, [main] if main else [])
         after = _within(history, [final] if final else [])
         retries = _within(history, [phases["retry"]] if "retry" in phases else [])
         ok = history.outcome == OK_CODE
+        # A success that began before a fault, or outwaited it, does not show service during it.
+        during = np.where(
+            ok, during_faults(history, faults, entirely=True), during_faults(history, faults)
+        )
+        if main is not None:
+            during &= of_load
         records = [
             Rule.FAILING_OPERATION.record(text)
             for text in _mostly_client_errors(history, after | retries)
         ]
         records += [Rule.TOO_LITTLE_LOAD.record(text) for text in _mostly_paused(evidence)]
         records += _failing(history, evidence, of_load)
-        outages = _blocked(history, evidence, main)
-        can_answer = any(
-            not any(start <= span[0] and span[1] <= end for start, end in outages) for span in spans
-        )
-        has_too_few = bool(spans) and int((ok & during).sum()) < self.floor_during
+        can_answer = _could_answer(history, evidence, faults)
+        has_too_few = bool(faults) and int((ok & during).sum()) < self.floor_during
         if has_too_few and can_answer:
             records.append(_too_few("while a fault was active", ok & during, self.floor_during))
         if main is not None and int((ok & after).sum()) < self.floor_after:
@@ -88,8 +90,7 @@ class Stats(HistoryChecker):
         overlaps = count_overlaps(history, _rows_of(history, main))
         if main is not None and not overlaps.on_key:
             records += _uncontended(evidence.facts.get(CONTENTION))
-        hit = during | _within(history, _going_down(evidence.faults or ()))
-        is_measured = spans and not evidence.facts.get(OWN_CLIENTS)
+        is_measured = faults and not evidence.facts.get(OWN_CLIENTS)
         load = _main(history, main)
         outage_s = 0.0 if load is None else load["longest_outage_s"]
         verdict = Verdict(
@@ -102,9 +103,9 @@ class Stats(HistoryChecker):
                 "by_f": _by_f(history),
                 "latency_ms": latencies_ms(history),
                 "main": load,
-                "during_faults": _outcomes(history.outcome[during]) if spans else None,
-                "availability_during_faults": _availability(ok, hit) if is_measured else None,
-                **({"outage_s": outage_s} if spans and outage_s >= OUTAGE_S else {}),
+                "during_faults": _outcomes(history.outcome[during]) if faults else None,
+                "availability_during_faults": _availability(ok, during) if is_measured else None,
+                **({"outage_s": outage_s} if faults and outage_s >= OUTAGE_S else {}),
                 "final": _outcomes(history.outcome[after]) if final else None,
             },
             judges=False,
@@ -116,37 +117,12 @@ class Stats(HistoryChecker):
         return verdict
 
 
-def active_spans(
-    events: Sequence[tuple[int, FaultEvent]], main: Span | None = None
-) -> Sequence[Span]:
-    """Return the spans of the journal in which at least one fault was active, within `main`.
-
-    The spans are sorted. A fault is active from when it takes effect until its healing begins.
-    """
-    low, high = main or (0, END)
-    spans: list[Span] = []
-    active = (life.active for life in fault_lives(events) if life.active is not None)
-    for start, until in sorted((start, END if end is None else end) for start, end in active):
-        if spans and start < spans[-1][1]:
-            spans[-1] = (spans[-1][0], max(spans[-1][1], until))
-        else:
-            spans.append((start, until))
-    clipped = [(max(start, low), min(end, high)) for start, end in spans]
-    return [(start, end) for start, end in clipped if start < end]
-
-
-def _going_down(events: Sequence[tuple[int, FaultEvent]]) -> Sequence[Span]:
-    """Return the spans before faults were proved: a power cut is so only once its node is back."""
-    lives = [life for life in fault_lives(events) if STOPPING & life.effects.keys()]
-    return [(life.begun_index or 0, life.active[0]) for life in lives if life.active]
-
-
-def _blocked(history: History, evidence: Evidence, main: Span | None) -> Sequence[Span]:
-    """Return the spans of the journal in which one fault left the system unable to answer."""
+def _could_answer(history: History, evidence: Evidence, faults: Sequence[FaultLife]) -> bool:
+    """Return whether there was a time during faults at which none of them blocked all service."""
     nodes = [str(from_canonical(name)) for name in history.node.dictionary]
-    groups, events = needed_groups(nodes, recorded_roles(evidence.facts)), evidence.faults or ()
-    total = {life.id for life in fault_lives(events) if blocked_groups(life, groups)}
-    return active_spans([item for item in events if item[1].fault in total], main)
+    groups = needed_groups(nodes, recorded_roles(evidence.facts))
+    blocking = [fault for fault in faults if blocked_groups(fault, groups)]
+    return merge_windows(blocking) != merge_windows(faults)
 
 
 def latencies_ms(history: History) -> dict[str, Value]:

@@ -122,7 +122,7 @@ def _active(faults: Sequence[FaultLife], from_ns: int, until_ns: int | None) -> 
     return ", ".join(
         f"{life.id} on {' '.join(life.nodes)}" if life.nodes else life.id
         for life in faults
-        if (life.begun_ns or 0) <= (until_ns or inf) and from_ns <= (life.healed_ns or inf)
+        if life.overlaps(from_ns, until_ns or inf)
     )
 
 

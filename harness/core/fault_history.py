@@ -11,10 +11,33 @@ from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.places import EVERYWHERE
 from splitbrain.core.value import Value
 
+ENDED_BEFORE_DUE = "the run ended before it was due"
+ENDED_MEANWHILE = "the run ended meanwhile"
+"""The journal's reason for a missed fault ends with one of these if the load was over too soon."""
+
 _UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 _TRAP_LAG_NS = 10**9
 """How long before the crash a trap may have held its call, and frozen the daemon."""
 _SIZES = {"offset_s": (1, "s"), "rate_ppb": (1e-7, "%")}
+
+
+@dataclass(frozen=True, slots=True)
+class FaultWindow:
+    """What "during a fault" means: from the start of its injection to the end of its healing.
+
+    That includes the time in which a stopped daemon drains, and the time until it is ready again.
+    It leaves out the time in which a trap waits to fire. Both ends belong to the window, and are on
+    the same clock as the times of operations.
+    """
+
+    start_ns: int
+    end_ns: int | None
+    """None if the fault was never healed."""
+
+    def overlaps(self, from_ns: float, until_ns: float) -> bool:
+        """Return whether any moment of a period lies in the window."""
+        is_over = self.end_ns is not None and self.end_ns < from_ns
+        return self.start_ns <= until_ns and not is_over
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,8 +69,8 @@ class FaultLife:
     healed_ns: int | None = None
     """When it was healed."""
     active: tuple[int, int | None] | None = None
-    """The journal indexes between which it was active; the end is None while it is. An upgrade is
-    active from its start, though it is proved only when its last node is done."""
+    """The journal indexes from its proof to the start of its healing; the end is None until then.
+    An upgrade counts from its start. For what happened during the fault, use `window`."""
     is_healed: bool = True
     """Whether no effect of it is left."""
     reason: str | None = None
@@ -150,10 +173,28 @@ class FaultLife:
     def _params(self) -> Mapping[str, Value]:
         return _object(_object(_object(self.resolved).get("fault")).get("params"))
 
-    def overlaps(self, from_ns: int, until_ns: int) -> bool:
-        """Return whether it took hold, and nodes can have felt it at any time of a period."""
-        is_over = self.healed_ns is not None and self.healed_ns < from_ns
-        return self.took_hold and self.earliest_ns <= until_ns and not is_over
+    @property
+    def window(self) -> FaultWindow | None:
+        """The time during the fault; None if it never took hold."""
+        if not self.took_hold:
+            return None
+        return FaultWindow(self.earliest_ns, self.healed_ns)
+
+    def overlaps(self, from_ns: float, until_ns: float) -> bool:
+        """Return whether any moment of a period was during the fault."""
+        window = self.window
+        return window is not None and window.overlaps(from_ns, until_ns)
+
+    @property
+    def planned_duration_s(self) -> float | None:
+        """For how long it was to stay active; None if until the end, or if it never began."""
+        duration_s = _object(_object(self.resolved).get("fault")).get("duration_s")
+        return duration_s if isinstance(duration_s, (int, float)) else None
+
+    @property
+    def ran_out_of_time(self) -> bool:
+        """Whether it was missed because the load ended first."""
+        return self.missed and (self.reason or "").endswith((ENDED_BEFORE_DUE, ENDED_MEANWHILE))
 
     @property
     def missed(self) -> bool:

@@ -221,7 +221,7 @@ def _is_caused(finding: KnownFinding, plan: Plan, lives: Sequence[FaultLife]) ->
         needed = min(given if isinstance(given, int) and given else cause.nodes, plan.node_count)
         own = [life for life in lives if life.took_hold and life.hit(*cause.effects)]
         together = (
-            [life for life in own if life.earliest_ns <= at_ns <= (life.healed_ns or inf)]
+            [life for life in own if life.overlaps(at_ns, at_ns)]
             for at_ns in (life.earliest_ns for life in own)
         )
         if not any(len(nodes_hit(some, *cause.effects)) >= needed for some in together):

@@ -4,9 +4,8 @@ import json
 from dataclasses import replace
 
 import pytest
-from msgspec import structs
 
-from splitbrain.checkers.every_run.stats import Stats, active_spans
+from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.core.evidence import Evidence, from_history
 from splitbrain.core.fault import At, Fault, ResolvedFault
 from splitbrain.core.history import History
@@ -35,7 +34,13 @@ def phases(**starts):
 
 
 RUN = phases(setup=1, main=10, heal=100, settle=101, final=110, collect=150)
-FAULTS = (fault(11, "planned"), fault(20, "injecting"), fault(30, "active"), fault(60, "healing"))
+FAULTS = (
+    fault(11, "planned"),
+    fault(20, "injecting"),
+    fault(30, "active"),
+    fault(60, "healing"),
+    fault(65, "healed"),
+)
 
 
 def check(*operations, faults=FAULTS, when=RUN, **floors):
@@ -87,7 +92,7 @@ def test_operation_that_never_succeeds_is_reported_with_its_most_frequent_error(
     ("operations", "reason"),
     [
         ((op(12), op(112)), "0 operations succeeded while a fault was active, but 1 is required"),
-        ((op(28, length=4), op(59, length=4), op(112)), "while a fault was active"),
+        ((op(18, length=4, ms=4), op(63, length=4, ms=4), op(112)), "while a fault was active"),
         ((op(32),), "0 operations succeeded in the final phase, but 1 is required"),
     ],
 )
@@ -118,7 +123,7 @@ def outage(index, state, nodes, name="all"):
 )
 def test_no_minimum_while_every_node_is_down(down, status):
     on = [replace(op(12 + 2 * n), node=f"n{n}") for n in (1, 2)]
-    states = {11: "planned", 20: "injecting", 30: "active", 60: "healing"}
+    states = {11: "planned", 20: "injecting", 30: "active", 60: "healing", 65: "healed"}
     faults = tuple(outage(index, state, down) for index, state in states.items())
     failed = replace(op(40, outcome="fail"), node="n1")
     verdict = check(*on, failed, replace(op(112), node="n1"), faults=faults)
@@ -154,19 +159,12 @@ def test_no_times_no_latencies():
     assert stats["main"] is None
 
 
-def test_faults_that_overlap_make_one_span():
-    events = (
-        fault(5, "active", "a"), fault(8, "active", "b"), fault(9, "healing", "a"),
-        fault(10, "healed", "a"), fault(14, "healing", "b"), fault(20, "active", "c"),
-    )  # fmt: skip
-    assert active_spans(events, (7, 30)) == [(7, 14), (20, 30)]
-    assert active_spans(events, (30, 40)) == [(30, 40)]
-    assert active_spans(events[:5], (15, 40)) == []
-
-
-def test_an_upgrade_is_active_while_its_nodes_are_upgraded():
-    upgrade = [(index, structs.replace(event, kind="upgrade")) for index, event in FAULTS]
-    assert (active_spans(FAULTS), active_spans(upgrade)) == ([(30, 60)], [(20, 60)])
+def test_draining_and_restart_are_during_the_fault():
+    in_flight = op(18, outcome="fail", length=3, ms=3)
+    verdict = check(op(12), in_flight, op(22), op(61), op(70), op(112), floor_during=2)
+    assert verdict.status is Status.VALID
+    assert verdict.stats["during_faults"] == {"ok": 2, "fail": 1, "info": 0}
+    assert verdict.stats["availability_during_faults"] == 0.6667
 
 
 @pytest.mark.parametrize("after", range(5))

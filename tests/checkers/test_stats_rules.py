@@ -13,7 +13,7 @@ from splitbrain.analysis.controller_pause import pause_note
 from splitbrain.checkers.every_run.availability import Availability
 from splitbrain.checkers.every_run.faults import Faults, missed_faults
 from splitbrain.checkers.every_run.messages import Messages
-from splitbrain.checkers.every_run.stats import Stats, active_spans
+from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.core.evidence import OWN_CLIENTS, Message, Trace
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.journal import FaultEvent
@@ -46,6 +46,8 @@ def test_the_figures_equal_plain_counting():
         operations = [op(at, outcome, took_s=until - at) for at, until, outcome in rows]
         stats = judged(operations, [fault("partition", 15, 25)]).stats
         during, load = counted(rows, 15, 25), [row for row in rows if 10 < row[0] < 30]
+        overlapping = [outcome for at, until, outcome in load if at <= 25 and until >= 15]
+        during |= {outcome: overlapping.count(outcome) for outcome in ("fail", "info")}
         assert (stats["during_faults"], stats["final"]) == (during, counted(rows, 31, 40)), seed
         share = during["ok"] / sum(during.values())
         assert stats["availability_during_faults"] == round(share, 4), seed
@@ -57,23 +59,6 @@ def test_the_figures_equal_plain_counting():
             "ok_per_s": round(len(successes) / (last - first), 1),
             "longest_outage_s": round(outage_s, 3),
         }, seed
-
-
-def test_active_spans_cover_exactly_the_records_at_which_a_fault_was_active():
-    for seed in range(scaled(500)):
-        rng = random.Random(seed)
-        indexes = rng.sample(range(12), 6)
-        spans = [sorted(indexes[at : at + 2]) for at in (0, 2, 4)]
-        events = [
-            (index, FaultEvent(fault=str(span), kind="kill", state=state, time_ns=index))
-            for span in spans
-            for index, state in zip(span, ("active", "healing"), strict=True)
-        ]
-        main = rng.choice([None, (3, 9)])
-        found = active_spans(sorted(events, key=lambda event: event[0]), main)
-        active = {at for span in spans for at in range(*span) if at in range(*main or (0, 12))}
-        assert [at for span in found for at in range(*span)] == sorted(active), seed
-        assert all(begin < end for begin, end in found), seed
 
 
 @pytest.mark.parametrize(
@@ -91,12 +76,12 @@ def test_availability_is_measured_only_during_faults_and_with_clients_of_the_sys
     assert judged([op(12)], partition).stats[name] is None
 
 
-@pytest.mark.parametrize(("kind", "share"), [("power", 0.5), ("partition", 1)])
-def test_a_node_is_unavailable_from_when_it_is_stopped_not_from_the_proof(kind, share):
+@pytest.mark.parametrize("kind", ["power", "partition"])
+def test_availability_counts_from_the_injection_not_from_the_proof(kind):
     begun = FaultEvent(fault=f"{kind}-20", kind=kind, state="injecting", time_ns=ns(15))
     faults = [[begun, *fault(kind, 20, 25)]]
     stats = judged([op(12), op(16, "fail"), op(21)], faults).stats
-    assert stats["availability_during_faults"] == share
+    assert stats["availability_during_faults"] == 0.5
 
 
 @pytest.mark.parametrize(

@@ -58,9 +58,10 @@ def write_plot(result: RunResult, target: Path) -> None:
         below.stairs(base + rate, edges, baseline=base, fill=True, color=colour)
         base += rate
     for fault in Account.of(result.evidence).faults:
-        if fault.active_ns is not None:
-            begin = (fault.active_ns - origin_ns) / 1e9
-            end = start.max() if fault.healed_ns is None else (fault.healed_ns - origin_ns) / 1e9
+        window = fault.window
+        if window is not None:
+            begin = (window.start_ns - origin_ns) / 1e9
+            end = start.max() if window.end_ns is None else (window.end_ns - origin_ns) / 1e9
             for axes in (above, below):
                 axes.axvspan(begin, end, color=FAULT_COLOUR, alpha=0.12, linewidth=0)
             name = UNICODE.text(f"{fault.kind} {fault.variant}", 30)

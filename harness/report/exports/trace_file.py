@@ -76,15 +76,16 @@ def _operations(
 def _faults(faults: Sequence[FaultLife], end_ns: int) -> Iterator[Mapping[str, Value]]:
     free: list[int] = []  # when each track becomes free
     for fault in faults:
-        if fault.active_ns is None:
+        window = fault.window
+        if window is None:
             continue
-        until_ns = end_ns if fault.healed_ns is None else fault.healed_ns
-        track = next(at for at in count() if at == len(free) or free[at] <= fault.active_ns)
+        until_ns = end_ns if window.end_ns is None else window.end_ns
+        track = next(at for at in count() if at == len(free) or free[at] <= window.start_ns)
         free[track:] = [until_ns, *free[track + 1 :]]
         name = UNICODE.text(
             " ".join(filter(None, [fault.kind, fault.variant, *fault.nodes])), NAME_LIMIT
         )
-        yield _slice(FAULTS, track, name, fault.active_ns, until_ns)
+        yield _slice(FAULTS, track, name, window.start_ns, until_ns)
 
 
 def _slice(group: int, track: int, name: str, from_ns: int, to_ns: int) -> dict[str, Value]:

@@ -124,6 +124,6 @@ def _fault_row(fault: FaultLife, account: Account) -> Mapping[str, object]:
     origin_ns = account.origin_ns
     return {
         "cells": [*fault_cells(fault, account, UNICODE), fault_state(fault).plain],
-        "begin_s": None if fault.active_ns is None else (fault.active_ns - origin_ns) / 1e9,
+        "begin_s": None if fault.window is None else (fault.window.start_ns - origin_ns) / 1e9,
         "end_s": None if fault.healed_ns is None else (fault.healed_ns - origin_ns) / 1e9,
     }

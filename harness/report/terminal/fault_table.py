@@ -36,6 +36,7 @@ def fault_cells(fault: FaultLife, account: Account, glyphs: Glyphs) -> Sequence[
     """Return name, shape, nodes, start and duration of a fault; it ends with the run at last."""
     evidence = account.evidence
     end_ns = evidence.phases[-1][1].time_ns if evidence.phases else None
+    start_ns = fault.injected_ns if fault.took_hold else None
     is_recent = evidence.expected is not None  # older runs did not record who led
     is_guess = fault.shape == "leader" and fault.took_hold and is_recent and not account.terms
     return (
@@ -43,7 +44,7 @@ def fault_cells(fault: FaultLife, account: Account, glyphs: Glyphs) -> Sequence[
         "assumed leader" if is_guess else glyphs.text(fault.variant, 24),
         glyphs.text(_nodes_text(fault.nodes, evidence), NODES_LIMIT),
         account.hit_when(fault) if fault.took_hold or fault.begun_ns is not None else "-",
-        _seconds(fault.active_ns, end_ns if fault.healed_ns is None else fault.healed_ns),
+        _seconds(start_ns, end_ns if fault.healed_ns is None else fault.healed_ns),
     )
 
 
