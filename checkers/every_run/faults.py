@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from splitbrain.checkers.shared.checker import DataclassChecker
@@ -30,6 +30,8 @@ class Faults(DataclassChecker):
     """Kinds requested only as parts of a package, of which any one is enough."""
     enough: int | None = None
     """If this many faults took hold, it does not matter that most were missed."""
+    written: bool = False
+    """Whether the user wrote the schedule, so that each of its faults is expected to happen."""
 
     name = "faults"
     needs = frozenset({Need.FAULTS})
@@ -39,7 +41,7 @@ class Faults(DataclassChecker):
         everything = fault_lives(evidence.faults)
         lives = [life for life in everything if life.state != FaultState.EXPIRED]
         has_enough = self.enough is not None and self.enough <= sum(one.took_hold for one in lives)
-        lacking = [] if has_enough else [*_mostly_missed(evidence, lives)]
+        lacking = [] if has_enough or self.written else [*_mostly_missed(evidence, lives)]
         lacking += self._never(lives)
         lacking += [  # such as that of a test whose line a new build no longer has
             f"{life.id} paused no thread at its pause point"
@@ -57,11 +59,7 @@ class Faults(DataclassChecker):
             for life in everything
             if life.state == FaultState.EXPIRED
         ]
-        missed = [
-            f"{life.id} was missed: {life.reason or 'no reason given'}"
-            for life in lives
-            if FaultState.MISSED in life.steps
-        ]
+        missed = [_describe_miss(life) for life in lives if FaultState.MISSED in life.steps]
         unproved = [
             f"{life.id} took hold, unproved: {life.unproved}"
             for life in lives
@@ -76,6 +74,8 @@ class Faults(DataclassChecker):
         verdict = Rule.BYPASSED_FAULT.apply(verdict, *bypassed)
         # A lost lease comes first, since it may be why the faults could not be healed.
         verdict = Rule.UNCERTAIN_HEALING.apply(verdict, *expired, *_unhealed(lives))
+        if self.written:
+            verdict = _judge_written_schedule(verdict, lives)
         return Rule.MISSED_FAULTS.apply(verdict, *lacking)
 
     def _never(self, lives: Sequence[FaultLife]) -> Sequence[str]:
@@ -111,6 +111,39 @@ def _mostly_missed(evidence: Evidence, lives: Sequence[FaultLife]) -> Sequence[s
     if evidence.expected is None or missed < rule["faults"] or missed <= rule["share"] * len(lives):
         return ()
     return (f"{missed} of {len(lives)} planned faults were missed",)
+
+
+def _judge_written_schedule(verdict: Verdict, lives: Sequence[FaultLife]) -> Verdict:
+    """Return the verdict after the rules for a schedule that did not happen as it was written."""
+    faults = [life for life in lives if life.kind != BRANCH]
+    missed = [life for life in faults if life.missed]
+    late = [life.id for life in missed if life.ran_out_of_time]
+    if late:
+        names = late[0] if len(late) == 1 else f"{late[0]} and {len(late) - 1} more"
+        text = f"the load ended before the schedule did: {names} never took hold"
+        return Rule.UNFINISHED_SCHEDULE.apply(verdict, text)
+
+    if len(missed) > Rule.MISSED_SCHEDULE["share"] * len(faults):
+        text = f"{len(missed)} of {len(faults)} planned faults were missed"
+        return Rule.MISSED_SCHEDULE.apply(verdict, text)
+
+    warnings = [_describe_miss(life) for life in missed]
+    return Rule.PARTIAL_SCHEDULE.apply(verdict, *warnings, *_describe_shortened(faults))
+
+
+def _describe_miss(life: FaultLife) -> str:
+    return f"{life.id} was missed: {life.reason or 'no reason given'}"
+
+
+def _describe_shortened(lives: Sequence[FaultLife]) -> Iterator[str]:
+    """Yield a line for each fault that was healed long before its duration was over."""
+    for life in lives:
+        planned_s = life.planned_duration_s
+        if planned_s is None or life.proved_ns is None or life.healing_ns is None:
+            continue
+        lasted_s = (life.healing_ns - life.proved_ns) / NS
+        if lasted_s < Rule.PARTIAL_SCHEDULE["share"] * planned_s:
+            yield f"{life.id} was healed after {lasted_s:.1f} s of its {planned_s:g} s"
 
 
 def _unhealed(lives: Sequence[FaultLife]) -> Sequence[str]:

@@ -40,6 +40,14 @@ class After(msgspec.Struct, frozen=True):
     delay_s: Seconds = 0.0
     healed: bool = False
     """Count from the other fault's healing."""
+    ready: bool | msgspec.UnsetType = msgspec.UNSET
+    """With `healed`: whether to wait until the daemons that the healing has started are ready.
+    False hits a system that is still starting. The default is true in a schedule that you give to a
+    run. It is false in a `Plan` and in drawn faults, so that stored runs repeat as they ran."""
+
+    def __post_init__(self) -> None:
+        if self.ready is True and not self.healed:
+            raise ValueError('"ready" needs "healed": true')
 
 
 class Condition(msgspec.Struct, frozen=True):
@@ -215,6 +223,20 @@ class Schedule:
             raise UsageError(f"a schedule has at most {FAULT_LIMIT:,} faults, not {len(faults):,}")
         read = options_of(_WrittenSchedule, value, owner="the schedule", word="field", is_lax=True)
         return cls(tuple(_fault_from(item, index) for index, item in enumerate(read.faults)))
+
+
+def default_to_ready(schedule: Schedule) -> Schedule:
+    """Return a user's schedule with `ready` set wherever a start has `healed` and leaves it out.
+
+    The run stores the result, so that its repetitions wait too.
+    """
+    faults = []
+    for fault in schedule:
+        start = fault.start
+        if isinstance(start, After) and start.healed and start.ready is msgspec.UNSET:
+            start = msgspec.structs.replace(start, ready=True)
+        faults.append(msgspec.structs.replace(fault, start=start))
+    return Schedule(tuple(faults))
 
 
 class _WrittenSchedule(msgspec.Struct):

@@ -165,6 +165,23 @@ class Rule(Enum):
         share=0.5,
         faults=3,
     )
+    UNFINISHED_SCHEDULE = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "The load ended before a fault of your schedule took hold.",
+    )
+    MISSED_SCHEDULE = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "More than {share:.0%} of the faults of your schedule were missed.",
+        share=0.5,
+    )
+    PARTIAL_SCHEDULE = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "A fault of your schedule was missed, or lasted less than {share:.0%} of its duration.",
+        share=0.5,
+    )
     BYPASSED_FAULT = Row(
         Stage.CHECKER, Action.DOUBT, "A fault took hold, but did not hit the system."
     )

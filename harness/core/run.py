@@ -92,6 +92,9 @@ class Plan:
     """Names of checkers beside the workload's own."""
     schedule: Schedule | None = None
     """The faults; None draws them from the seed."""
+    schedule_is_written: bool = False
+    """Whether the user wrote `schedule`, and so expects all of it to happen. One that was drawn,
+    shrunk, or taken from a run or a planted bug may have faults to spare."""
     resolved: tuple[ResolvedFault, ...] | None = None
     """Faults with the exact nodes that they hit, instead of a schedule."""
     scenarios: tuple[Scenario, ...] = ()

@@ -27,6 +27,8 @@ _CHANGES: Mapping[Rule, str] = {
     Rule.LEFTOVER_DATA: "remove the old data, and repeat the run",
     Rule.DOWN_DAEMON: "read in logs/ why the daemon stays down",
     Rule.BYPASSED_FAULT: "see `splitbrain manual faults` on faults that the system escapes",
+    Rule.UNFINISHED_SCHEDULE: "raise --time-limit, so that the whole schedule fits into the load",
+    Rule.MISSED_SCHEDULE: "correct the start or the target of the first fault that was missed",
     Rule.MISSED_FAULTS: "raise --time-limit, or remove from --nemesis what cannot take hold",
     Rule.TOO_LITTLE_LOAD: "raise --time-limit or --rate, so that more operations succeed",
     Rule.UNREAD_WRITES: "let the workload read the keys that it writes",
@@ -55,6 +57,8 @@ def changes_to_try(result: RunResult, *, has_client_error: bool = False) -> Sequ
     if result.interrupted:
         return changes or ["repeat the run, and let it finish"]
     applied = {record.rule for record in result.rules}
+    if applied & {str(Rule.UNFINISHED_SCHEDULE), str(Rule.MISSED_SCHEDULE)}:
+        applied.discard(str(Rule.MISSED_FAULTS))  # its advice is for random faults
     changes += dict.fromkeys(_for_rule(rule, result) for rule in _CHANGES if str(rule) in applied)
     return changes[:CHANGES_SHOWN] or ["look up the reason in `splitbrain manual troubleshooting`"]
 
@@ -71,6 +75,8 @@ def _for_rule(rule: Rule, result: RunResult) -> str:
         return "find out why the operation fails: read logs/, or see each reply with --debug"
     if rule is Rule.FAILED_PLUGIN and _has_logged_traceback(result):
         return f"{_CHANGES[rule]}; run.log has its traceback"
+    if rule is Rule.TOO_LITTLE_LOAD and result.plan is not None and result.plan.schedule_is_written:
+        return "raise --rate or the duration_s of the faults, so that more operations succeed"
     return _CHANGES[rule]
 
 

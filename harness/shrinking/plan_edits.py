@@ -37,7 +37,9 @@ def with_faults(plan: Plan, faults: Iterable[Fault]) -> Plan:
         )
     schedule = Schedule(tuple(kept.values()))
     nemeses = tuple(name for name in plan.nemeses if _required_kinds(name) <= {*schedule.kinds})
-    return replace(plan, schedule=schedule, resolved=pinned, nemeses=nemeses)
+    return replace(
+        plan, schedule=schedule, schedule_is_written=False, resolved=pinned, nemeses=nemeses
+    )
 
 
 def _required_kinds(nemesis: str) -> set[str]:

@@ -326,7 +326,7 @@ def _recorded(plan: Plan, result: RunResult) -> Plan:
     if planned is None:
         planned = planned_of(result.evidence, plan.concurrency)
     schedule = without_kinds(result.schedule or Schedule(()), {BRANCH})
-    return replace(plan, operations=planned, schedule=schedule)
+    return replace(plan, operations=planned, schedule=schedule, schedule_is_written=False)
 
 
 def _store(

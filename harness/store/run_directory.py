@@ -491,6 +491,13 @@ def read_resolved(path: Path) -> tuple[ResolvedFault, ...]:
         return tuple(ResolvedFault.from_value(item) for item in value)
 
 
+def is_stored_schedule(path: Path) -> bool:
+    """Return whether a path for `read_schedule` names a run, or the schedule in its directory."""
+    if path.name == "schedule.json":
+        return is_run(path.parent)
+    return is_run(path)
+
+
 def read_schedule(path: Path, *, time_limit_s: float | None = None) -> Schedule:
     """Read a schedule file, or the schedule of a run directory.
 

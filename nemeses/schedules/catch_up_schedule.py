@@ -46,7 +46,7 @@ def draw_catch_up(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -
     others = [nemesis.kind for nemesis in nemeses[1:]] or [kind]
     if rng.uniform(0, 1, 4) >= _AGAIN_SHARE:
         return Schedule((long,))
-    after = After(long.id, round(rng.log_uniform(*AGAIN_AFTER_S, 5), 3), healed=True)
+    after = After(long.id, round(rng.log_uniform(*AGAIN_AFTER_S, 5), 3), healed=True, ready=False)
     lasts_s = rng.log_uniform(*AGAIN_LASTS, 6) * limit_s
     again = faults.add(rng.choice(others, 7), after, lasts_s, rng.child("again"), earlier=long)
     if role is None:  # with roles, its kind may be for another role

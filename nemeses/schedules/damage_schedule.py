@@ -61,5 +61,7 @@ def draw_damage(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -> 
     leader: Value = "leader" if has_leader else {"others": found[0].id, "size": 1}
     later = [(down, leader), *((other, follower) for other in further)] if others else []
     for nemesis, target in later:
-        found.append(drawn(nemesis, After(found[-1].id, away_s, healed=True), away_s, target))
+        found.append(
+            drawn(nemesis, After(found[-1].id, away_s, healed=True, ready=False), away_s, target)
+        )
     return Schedule(tuple(found))

@@ -149,7 +149,9 @@ def _add_episode(
         delay_s = round(own.log_uniform(room_s / 100, room_s * 0.9, 1), 3)
         duration_s = own.log_uniform(min(_SHORTEST_S, lasts_s / 2), lasts_s, 2)
         kind = other if are_alike else faults.kinds(own.child("kind"))[0]
-        start: Start = After(first.id, delay_s, healed)
+        start: Start = After(first.id, delay_s)
+        if healed:
+            start = After(first.id, delay_s, healed=True, ready=False)
         if faults.events:
             is_at_once = own.uniform(0, 1, 5) < _AT_ONCE
             start = When(

@@ -150,7 +150,7 @@ def test_expired_lease_makes_the_run_unknown():
 def test_no_faults_at_all():
     assert not check().judges
     assert check(kinds=["kill"]).status is Status.UNKNOWN
-    parameters = {"kinds": ["kill"], "of_package": ["pause", "power"], "enough": 3}
+    parameters = {"kinds": ["kill"], "of_package": ["pause", "power"], "enough": 3, "written": True}
     assert Faults(**parameters).parameters() == parameters
 
 
@@ -189,3 +189,42 @@ def test_run_that_missed_most_faults_is_unknown(number, missed, status):
         assert verdict.reasons[0] == f"{missed} of {number} planned faults were missed"
     warned = missed_faults(fault_lives(planned(number, missed)))
     assert (warned is None) is (missed == 1)
+
+
+@pytest.mark.parametrize(
+    ("number", "missed", "status", "rules"),
+    [
+        (3, 0, Status.VALID, []),
+        (2, 1, Status.VALID, ["partial-schedule"]),
+        (3, 2, Status.UNKNOWN, ["missed-schedule"]),
+        (5, 3, Status.UNKNOWN, ["missed-schedule"]),
+    ],
+)
+def test_no_missed_fault_of_a_written_schedule_goes_unnoticed(number, missed, status, rules):
+    evidence = Evidence(faults=planned(number, missed), expected=ExpectedEvidence())
+    verdict = Faults(written=True).check(evidence)
+    assert verdict.status is status
+    assert [record.rule for record in verdict.rules] == rules
+
+
+@pytest.mark.parametrize(
+    "reason", ["the run ended before it was due", "nobody leads, and the run ended meanwhile"]
+)
+def test_a_written_schedule_must_not_outlast_the_load(reason):
+    events = [*life("up", "stop", *FINE), *life("back", "stop", "planned", "missed", error=reason)]
+    evidence = Evidence(faults=tuple(enumerate(events)))
+    assert Faults().check(evidence).valid
+
+    verdict = Faults(written=True).check(evidence)
+    assert verdict.status is Status.UNKNOWN
+    assert verdict.reasons[0] == "the load ended before the schedule did: back never took hold"
+
+
+@pytest.mark.parametrize(
+    ("duration_s", "warnings"), [(None, ()), (2, ()), (3, ("a was healed after 1.0 s of its 3 s",))]
+)
+def test_a_written_fault_that_was_healed_early_gets_a_warning(duration_s, warnings):
+    events = life("a", "stop", *FINE, resolved={"fault": {"duration_s": duration_s}})
+    verdict = Faults(written=True).check(Evidence(faults=tuple(enumerate(events))))
+    assert verdict.valid
+    assert verdict.warnings == warnings

@@ -567,14 +567,19 @@ def test_the_next_fault_waits_until_daemons_are_ready_and_others_are_healed_in_t
         kill("meanwhile", After("slow"), duration_s=0.1),
         kill("next", At(0.2)),
         kill("after", After("slow", healed=True)),
+        kill("starting", After("slow", healed=True, ready=False)),
+        kill("ready", After("slow", 0.05, healed=True, ready=True)),
     )
+    stage.wait_for("starting", "active")
     stage.wait_for("meanwhile", "healed")
     stage.wait_for("after", "active")
     wait_for(lambda: stage.scheduler is not None and stage.scheduler.elapsed_s() > 0.3)
     assert stage.states("next") == ["planned"]
+    assert stage.states("ready") == ["planned"]
     assert stage.states("slow")[-1] == "healing"
     starts.ready.set()
     stage.wait_for("next", "active")
+    stage.wait_for("ready", "active")
 
 
 @pytest.mark.thorough(after=1)

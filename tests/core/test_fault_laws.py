@@ -115,7 +115,7 @@ def one(**fields: Any) -> dict[str, Any]:
         (one(start={"at_s": 1, "after": "a"}), "start has no field 'after'; there are at_s"),
         (
             one(start={"after": "a", "delay": 1}),
-            "start has no field 'delay'; did you mean delay_s?",
+            "start has no field 'delay'; did you mean delay_s",
         ),
         (one(start={"after": "a", "healed": "yes"}), "healed must be true or false"),
         (one(duration=3), "has no field 'duration'; did you mean duration_s?"),

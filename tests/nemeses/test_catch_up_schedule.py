@@ -42,4 +42,4 @@ def test_some_seeds_have_a_fault_of_the_other_kind_after_it():
     for long, *rest in schedules:
         for again in rest:
             assert (again.kind, again.target) == ("kill", {"same": long.id})
-            assert again.start == After(long.id, again.start.delay_s, healed=True)
+            assert again.start == After(long.id, again.start.delay_s, healed=True, ready=False)

@@ -25,7 +25,7 @@ def test_only_a_stopped_follower_is_damaged_and_nothing_else_fails_meanwhile(see
     for fault in damages:
         assert (fault.kind, fault.target) == ("corruption", {"same": down.id})
     assert (leader.kind, leader.target) == ("stop", "leader")
-    assert leader.start == After(damages[-1].id, down.duration_s, healed=True)
+    assert leader.start == After(damages[-1].id, down.duration_s, healed=True, ready=False)
     assert (transfer.params, transfer.target) == ({"wish": "transfer"}, {"same": down.id})
 
 

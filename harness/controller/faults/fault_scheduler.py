@@ -14,16 +14,14 @@
     healing    healed     the nemesis has undone it
 
 "Not yet" is an exception that returns control to the scheduler, because what a fault waits for is
-often the healing of another one, which only this same thread can do. While daemons of a healed
-fault are starting, faults with a fixed time wait: they were drawn for a system that is up. Faults
-that follow an event or another fault do not wait, since they are meant to hit that moment.
+often the healing of another one, which only this same thread can do.
 
 Every step is journaled before or as it happens, so that the journal is right even if the controller
 dies. Nothing here waits: a thread drives it in real time, the simulator in virtual time.
 
-A fault with a fixed time (`at_s`) waits until the daemons that an earlier healing started are
-ready. Other faults do not, so `{"after": "kill-1", "healed": true}` hits a system that is still
-starting.
+While daemons that a healing has started are not ready, faults with a fixed time (`at_s`) wait: they
+were planned for a system that is up. So does a fault that follows that healing with `After.ready`.
+Other faults do not wait, since they are meant to hit that moment.
 """
 
 from __future__ import annotations
@@ -68,6 +66,7 @@ from splitbrain.core.fault import (
     When,
     reference_of,
 )
+from splitbrain.core.fault_history import ENDED_BEFORE_DUE, ENDED_MEANWHILE
 from splitbrain.core.fault_targets import is_matched
 from splitbrain.core.journal import FaultEvent, FaultState, Note
 from splitbrain.core.nemesis import LAYERED, Nemesis, resolved_by
@@ -112,7 +111,9 @@ class ScheduledFault:
     """When it is healed. None if it lasts until the end, or if healing has just failed."""
     active_s: float | None = None
     healed_s: float | None = None
-    """When its daemons were started again, not when they were ready. Other faults count from it."""
+    """When its daemons were started again, not when they were ready."""
+    ready_s: float | None = None
+    """When its healing was complete, with its daemons ready."""
     watch: Watch | None = None
     injection: Injection | None = None
     recorder: EffectRecorder | None = None
@@ -213,7 +214,8 @@ class ActiveSchedule:
         for other in self._opened():
             if other.is_starting:  # so that a repetition does not wait for them either
                 delay_s = round(self.elapsed_s() - (other.healed_s or 0.0), 3)
-                fault = structs.replace(fault, start=After(other.fault.id, delay_s, healed=True))
+                start = After(other.fault.id, delay_s, healed=True, ready=False)
+                fault = structs.replace(fault, start=start)
         self._entries.append(entry := ScheduledFault(fault, due_s=0.0, is_directed=True))
         self._open.append(len(self._entries) - 1)
         self._write(entry, FaultState.PLANNED)
@@ -256,11 +258,11 @@ class ActiveSchedule:
     def finish(self) -> None:
         """Mark faults that never became active as missed; call it once no step is in progress."""
         for entry in self._entries:
-            why = entry.waits_for and f"{entry.waits_for}, and the run ended meanwhile"
+            why = entry.waits_for and f"{entry.waits_for}, and {ENDED_MEANWHILE}"
             if entry.state == FaultState.INJECTING:
-                self._give_up(entry, why or "the run ended meanwhile")
+                self._give_up(entry, why or ENDED_MEANWHILE)
             elif entry.state == FaultState.PLANNED:
-                self._miss(entry, why or "the run ended before it was due")
+                self._miss(entry, why or ENDED_BEFORE_DUE)
 
     def heal_all(self) -> list[str]:
         """Heal every fault that is not healed; return a line for each that could not be."""
@@ -382,11 +384,11 @@ class ActiveSchedule:
     def _due(self, entry: ScheduledFault, now: float) -> float | None:
         start = entry.fault.start
         if isinstance(start, After):
-            moment = self._moment_of(entry, start.fault, healed=start.healed)
+            moment = self._find_moment(entry, start)
             return None if moment is None else moment + start.delay_s
         assert isinstance(start, When)
         if entry.deadline_s is None:
-            if start.after is not None and self._moment_of(entry, start.after) is None:
+            if start.after is not None and self._find_moment(entry, After(start.after)) is None:
                 return None
             entry.watch = entry.watch or self.watch_for(start)
             entry.deadline_s = now + start.within_s
@@ -399,14 +401,15 @@ class ActiveSchedule:
             self._miss(entry, f"its condition did not hold within {start.within_s:g} s")
         return None
 
-    def _moment_of(
-        self, entry: ScheduledFault, other_id: str, *, healed: bool = False
-    ) -> float | None:
-        other = self._entry_of(other_id)
+    def _find_moment(self, entry: ScheduledFault, start: After) -> float | None:
+        """Return when the fault that `entry` follows reached the awaited state, if it has."""
+        other = self._entry_of(start.fault)
         if isinstance(other, str):
-            self._miss(entry, f"it waits for {other_id!r}, which {other}")
+            self._miss(entry, f"it waits for {start.fault!r}, which {other}")
             return None
-        return other.healed_s if healed else other.active_s
+        if start.ready is True:
+            return other.ready_s
+        return other.healed_s if start.healed else other.active_s
 
     def _entry_of(self, fault_id: str) -> ScheduledFault | str:
         """Return another fault's state, or the reason why waiting for it is pointless."""
@@ -561,9 +564,7 @@ class ActiveSchedule:
                 entry.heal_at_s = self.elapsed_s() + RETRY_S
                 entry.is_starting = isinstance(later, NotReadyYetError)
                 if entry.is_starting and entry.healed_s is None:
-                    entry.healed_s = (
-                        self.elapsed_s()
-                    )  # faults that follow it should meet the restart
+                    entry.healed_s = self.elapsed_s()
                 return str(later)
             except (PluginError, InterruptedRunError) as raised:
                 failure, entry.is_broken = raised, True
@@ -572,7 +573,8 @@ class ActiveSchedule:
                 failure = raised
             else:
                 entry.state = FaultState.HEALED
-                entry.healed_s = entry.healed_s or self.elapsed_s()
+                entry.ready_s = self.elapsed_s()
+                entry.healed_s = entry.healed_s or entry.ready_s
                 self._write(entry, FaultState.HEALED, proof=self._leak(entry))
                 return None
         assert failure is not None

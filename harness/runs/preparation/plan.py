@@ -12,7 +12,7 @@ from typing import Any
 
 from splitbrain import catalog
 from splitbrain.core.errors import HarnessError, PluginTimeoutError, UsageError
-from splitbrain.core.fault import At, DrawContext, Fault, Schedule
+from splitbrain.core.fault import At, DrawContext, Fault, Schedule, default_to_ready
 from splitbrain.core.plugin import implemented
 from splitbrain.core.roles import node_count
 from splitbrain.core.run import FOR_FAILOVER, Plan
@@ -23,7 +23,7 @@ from splitbrain.nemeses.schedules.even_schedule import TURNS_FROM
 from splitbrain.nemeses.schedules.failover_schedule import draws_timetable, least_load_s
 from splitbrain.plugins.calls import with_timeout
 from splitbrain.runs.preparation.prepare import failover_of
-from splitbrain.store.run_directory import read_resolved, read_schedule
+from splitbrain.store.run_directory import is_stored_schedule, read_resolved, read_schedule
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -239,7 +239,9 @@ def with_faults(plan: Plan, options: PlanOptions) -> Plan:
         resolved = read_resolved(options.resolved)
         if options.resolved.is_dir():
             plan = _long_enough(plan, [item.fault for item in resolved], options)
-        return replace(plan, resolved=resolved, schedule=None, nemeses=kinds)
+        return replace(
+            plan, resolved=resolved, schedule=None, schedule_is_written=False, nemeses=kinds
+        )
     if schedule is None:
         return plan
     if isinstance(schedule, Path):
@@ -247,7 +249,13 @@ def with_faults(plan: Plan, options: PlanOptions) -> Plan:
         schedule = read_schedule(schedule, time_limit_s=plan.time_limit_s)
     else:
         require_startable(schedule, plan.time_limit_s)
-    return replace(plan, schedule=schedule, resolved=None, nemeses=kinds)
+
+    is_stored = isinstance(options.schedule, Path) and is_stored_schedule(options.schedule)
+    if not is_stored:
+        schedule = default_to_ready(schedule)
+    return replace(
+        plan, schedule=schedule, schedule_is_written=not is_stored, resolved=None, nemeses=kinds
+    )
 
 
 def _long_enough(plan: Plan, faults: Iterable[Fault], options: PlanOptions) -> Plan:

@@ -547,6 +547,7 @@ def _required_faults(
     Of the optional kinds one is enough.
     """
     return {
+        "written": plan.schedule_is_written and not _is_drawn(plan),
         "enough": ENOUGH_FAULTS if plan.scenarios else None,
         "kinds": [*sorted(nemeses.keys() - optional - {BRANCH})],
         "of_package": [*sorted(optional)]

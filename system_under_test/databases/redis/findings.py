@@ -20,7 +20,7 @@ TORN_WRITES = schedule(
         fault(
             f"outage-{n + 1}",
             "file-power",
-            After(f"outage-{n}", 1.0, healed=True),
+            After(f"outage-{n}", 1.0, healed=True, ready=False),
             0.0,
             "all",
             nth=20,

@@ -39,7 +39,9 @@ EPOCH_WITHOUT_HISTORY = schedule(
     fault("behind", "partition", 5.0, 22.0, ["n2"], shape="group"),
     fault("slow", "disk", 16.0, 30.0, ["n2"], shape="slow", slow_ms=2500),
     fault("away", "kill", After("slow"), 32.0, ["n1"]),
-    fault("forgetful", "kill", After("behind", healed=True, delay_s=21.0), 8.0, ["n2"]),
+    fault(
+        "forgetful", "kill", After("behind", healed=True, delay_s=21.0, ready=False), 8.0, ["n2"]
+    ),
     fault("gone", "kill", After("forgetful"), 24.0, ["n3"]),
 )
 """n2 crashes after writing the new epoch, but before the commits of n1 and n3 that it had missed.

@@ -117,7 +117,13 @@ _ELECTION_BUGS = (
             fault("n1-with-n3", "partition", WORKING, 5.0, ["n1", "n3"]),
             fault("n1-alone", "partition", After("n1-with-n3", 4.2), target=["n1"]),
             fault("n3-forgets", "kill", After("n1-alone", 0.1), 1.5, ["n3"]),
-            fault("next-election", "kill", After("n3-forgets", 1.5, healed=True), 2.5, "leader"),
+            fault(
+                "next-election",
+                "kill",
+                After("n3-forgets", 1.5, healed=True, ready=False),
+                2.5,
+                "leader",
+            ),
         ),
         options={
             "pre_vote": False,
@@ -259,7 +265,11 @@ _LOG_BUGS = (
         schedule(
             fault("leader-gone", "kill", WORKING, 2.0, "leader"),
             fault(
-                "next-leader-gone", "kill", After("leader-gone", 1.0, healed=True), 2.0, "leader"
+                "next-leader-gone",
+                "kill",
+                After("leader-gone", 1.0, healed=True, ready=False),
+                2.0,
+                "leader",
             ),
         ),
         # With only writes there is always an entry that the next leader has without knowing that it
@@ -291,7 +301,13 @@ _LOG_BUGS = (
         # together, so that at the second crash all have entries that are not synced yet.
         schedule(
             fault("all-down", "kill", WORKING, 0.5, "all"),
-            fault("all-down-again", "kill", After("all-down", 2.5, healed=True), 0.5, "all"),
+            fault(
+                "all-down-again",
+                "kill",
+                After("all-down", 2.5, healed=True, ready=False),
+                0.5,
+                "all",
+            ),
         ),
     ),
 )

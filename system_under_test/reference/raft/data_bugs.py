@@ -14,13 +14,19 @@ _ANY = schedule(fault("kill", "kill", WORKING, 1.0, "one-follower"))
 
 _NEW_LEADERS = schedule(
     fault("leader-gone", "kill", WORKING, 1.5, "leader"),
-    fault("next-leader-gone", "kill", After("leader-gone", 1.0, healed=True), 1.5, "leader"),
+    fault(
+        "next-leader-gone",
+        "kill",
+        After("leader-gone", 1.0, healed=True, ready=False),
+        1.5,
+        "leader",
+    ),
 )
 
 _SNAPSHOT = When(Condition("trace", {"event": "snapshot", "index": {"at_least": 50}}), 8.0)
 _ALL_RESTART = schedule(
     fault("all-down", "kill", _SNAPSHOT, 0.5, "all"),
-    fault("all-down-again", "kill", After("all-down", 2.5, healed=True), 0.5, "all"),
+    fault("all-down-again", "kill", After("all-down", 2.5, healed=True, ready=False), 0.5, "all"),
 )
 """All nodes restart from snapshots."""
 

@@ -94,7 +94,7 @@ MEMBER_BUGS = (
         # followers, whether they need it or not.
         schedule(
             fault("kill", "kill", When(_LATER_SNAPSHOT, 8.0, delay_s=0.25), 2.0, "leader"),
-            fault("again", "kill", After("kill", 0.7, healed=True), 2.0, "leader"),
+            fault("again", "kill", After("kill", 0.7, healed=True, ready=False), 2.0, "leader"),
         ),
         options={"snapshot_entries": 50},
         time_limit_s=9.0,
@@ -120,7 +120,7 @@ MEMBER_BUGS = (
         # n5 itself must not become the leader.
         schedule(
             fault("remove", "membership", WORKING, 1.0, ["n5"]),
-            fault("kill", "kill", After("remove", 1.5, healed=True), 2.0, "leader"),
+            fault("kill", "kill", After("remove", 1.5, healed=True, ready=False), 2.0, "leader"),
         ),
         options={"nodes": {"n5": {"election_ms": None}}},
     ),
@@ -159,7 +159,7 @@ MEMBER_BUGS = (
         # late.
         schedule(
             *_partition_and_clock("", When(WORKING.condition, 12.0)),
-            *_partition_and_clock("-again", After("cut", 4.0, healed=True)),
+            *_partition_and_clock("-again", After("cut", 4.0, healed=True, ready=False)),
         ),
         is_option=True,
         options={"reads": "lease", "election_ms": [1000, 7000]},

@@ -195,9 +195,15 @@ BUGS = (
         schedule(
             fault("n1-is-far", "packets", 0.5, 10.0, ["n4", "n5"], **_delay(400.0, "n1")),
             fault("alone", "partition", 1.0, 2.5, grudge=_N4_AND_N5_ALONE),
-            fault("n1-dies", "kill", After("alone", 0.3, healed=True), 1.0, ["n1"]),
+            fault("n1-dies", "kill", After("alone", 0.3, healed=True, ready=False), 1.0, ["n1"]),
             fault("alone-again", "partition", 6.0, 2.5, grudge=_N4_AND_N5_ALONE),
-            fault("n1-dies-again", "kill", After("alone-again", 0.85, healed=True), 1.0, ["n1"]),
+            fault(
+                "n1-dies-again",
+                "kill",
+                After("alone-again", 0.85, healed=True, ready=False),
+                1.0,
+                ["n1"],
+            ),
         ),
         options={
             "replication": "simple",
