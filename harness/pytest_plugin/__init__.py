@@ -28,6 +28,7 @@ import pytest
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, VALID, code_of
+from splitbrain.pytest_plugin import run_warnings
 from splitbrain.pytest_plugin.cluster_option import OPTION, cluster_before_conftests, define_short
 
 if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
@@ -95,6 +96,7 @@ def pytest_configure(config: pytest.Config) -> None:
             config.stash[_STDERR] = stderr = os.dup(2)
             config.add_cleanup(lambda: os.close(stderr))
     config.addinivalue_line("markers", "embedded: brings up hosts, for which it needs root")
+    config.pluginmanager.register(run_warnings.WarningSummary())
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -271,6 +273,8 @@ class Runner:
     debug: bool = False
     """The default of that argument of `run`, from `--splitbrain-debug`."""
     config: pytest.Config | None = field(default=None, repr=False, compare=False)
+    warnings: list[str] = field(default_factory=list, repr=False, compare=False)
+    """The lines about valid runs and hunts that pytest is yet to take for its summary."""
 
     def _terminal(self, *, debug: bool) -> AbstractContextManager[None]:
         if not debug or self.config is None:
@@ -286,6 +290,10 @@ class Runner:
 
     def _noted(self, outcome: Outcome) -> Outcome:
         self.outcomes[:] = [outcome, *self.outcomes[: _OUTCOMES_KEPT - 1]]
+        if isinstance(outcome, Checked):
+            self.warnings.extend(run_warnings.describe_runs(outcome.results or [outcome.result]))
+        elif isinstance(outcome, Hunted) and outcome.valid:
+            self.warnings.extend(run_warnings.describe_hunt(outcome.summary))
         return outcome
 
     @contextmanager
@@ -441,5 +449,6 @@ def splitbrain(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPath
         is_attached=request.config.getoption("--splitbrain-attach"),
         debug=request.config.getoption("--splitbrain-debug"),
         config=request.config,
+        warnings=run_warnings.get_pending(request.node),
         hosts=request.getfixturevalue("_splitbrain_hosts"),
     )
