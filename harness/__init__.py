@@ -17,7 +17,7 @@ _PUBLIC = {
     for module, names in {
         "splitbrain.core.client": "AsyncClient Client ClientFactory Fail Info Ok Reply",
         "splitbrain.core.errors": "HarnessError NotHealedYetError NotInjectedYetError "
-        "NotReadyYetError UsageError",
+        "NotReadyYetError StepError UsageError WaitTimeoutError",
         "splitbrain.core.evidence": "Evidence Log Need Trace",
         "splitbrain.core.facets": "DiskFault DnsFault FileCorruption PacketFault Skew "
         "StressLoad Testbed",
@@ -61,6 +61,12 @@ _PUBLIC = {
 _PUBLIC |= {  # not in `__all__`, since `import *` must work without the libraries that they need
     f"{name}Protocol": f"splitbrain.system_under_test.protocols.{name.lower()}"
     for name in ("Postgres", "MySql", "Redis", "Etcd", "MongoDb", "Kafka")
+}
+_PUBLIC |= {  # nor these, which need pytest
+    "ActiveFault": "splitbrain.pytest_plugin.steps.faults",
+    "LiveClient": "splitbrain.pytest_plugin.steps.client",
+    "LiveCluster": "splitbrain.pytest_plugin.steps.cluster",
+    "PendingOperation": "splitbrain.pytest_plugin.steps.client",
 }
 
 __all__ = [
@@ -125,6 +131,7 @@ __all__ = [
     "Skew",
     "Stats",
     "Status",
+    "StepError",
     "StressLoad",
     "System",
     "Testbed",
@@ -134,6 +141,7 @@ __all__ = [
     "Value",
     "Verdict",
     "Vocabulary",
+    "WaitTimeoutError",
     "When",
     "Workload",
     "__version__",
@@ -159,7 +167,9 @@ if TYPE_CHECKING:
         NotHealedYetError,
         NotInjectedYetError,
         NotReadyYetError,
+        StepError,
         UsageError,
+        WaitTimeoutError,
     )
     from splitbrain.core.evidence import Evidence, Log, Need, Trace
     from splitbrain.core.facets import (
@@ -203,6 +213,14 @@ if TYPE_CHECKING:
     from splitbrain.formats.recorder import Recorder
     from splitbrain.generators.processes import Completion, Process
     from splitbrain.nemeses.node_fault import require_ready
+    from splitbrain.pytest_plugin.steps.client import (
+        LiveClient as LiveClient,
+    )
+    from splitbrain.pytest_plugin.steps.client import (
+        PendingOperation as PendingOperation,
+    )
+    from splitbrain.pytest_plugin.steps.cluster import LiveCluster as LiveCluster
+    from splitbrain.pytest_plugin.steps.faults import ActiveFault as ActiveFault
     from splitbrain.releases.conda import CondaPackage
     from splitbrain.system_under_test.client.connected_client import ConnectedClient, Meaning
     from splitbrain.system_under_test.client.every_node import ask_every_node, no_common_leader

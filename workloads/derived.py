@@ -100,9 +100,7 @@ class Renamed(Wrapper, frozen=True):
         if step is None:
             return None, DONE
         if type(step) is Invocation:
-            new = self.names.new
-            argument = self.meanings.with_keys(step.f, step.argument, new)
-            step = Invocation(step.f, new(step.key), argument, step.at_ns)
+            step = _rename_keys(step, self.names.new, self.meanings)
         return step, Renamed(generator, self.names, self.meanings)
 
     def update(self, context: Context, event: Event) -> Generator:
@@ -111,16 +109,26 @@ class Renamed(Wrapper, frozen=True):
             event,
             key=old(event.key),
             argument=self.meanings.with_keys(event.f, event.argument, old),
-            result=self._old_result(event),
+            result=_rename_result(event.f, event.result, old, self.meanings),
         )
         return super().update(context, original)
 
-    def _old_result(self, event: Event) -> Value:
-        """Return a result with the original keys, if it consists of steps or is a map by key."""
-        where = self.meanings[event.f].keys
-        if where == "steps" or (where == "argument" and isinstance(event.result, dict)):
-            return self.meanings.with_keys(event.f, event.result, self.names.old)
-        return event.result
+
+def _rename_keys(
+    operation: Invocation, rename: Callable[[Value], Value], meanings: Meanings
+) -> Invocation:
+    argument = meanings.with_keys(operation.f, operation.argument, rename)
+    return Invocation(operation.f, rename(operation.key), argument, operation.at_ns)
+
+
+def _rename_result(
+    f: str, result: Value, rename: Callable[[Value], Value], meanings: Meanings
+) -> Value:
+    """Rename the keys in a result, if it consists of steps or is a map by key."""
+    where = meanings[f].keys
+    if where == "steps" or (where == "argument" and isinstance(result, dict)):
+        return meanings.with_keys(f, result, rename)
+    return result
 
 
 @dataclass
@@ -148,17 +156,17 @@ class NewKeys(Derived):
     def retry_steps(
         self, load: Load, operation: Invocation, number: int
     ) -> Sequence[Invocation] | None:
-        meanings = Meanings(self.vocabulary)
+        original = _rename_keys(operation, self.names.old, Meanings(self.vocabulary))
+        steps = self.original.retry_steps(self._own(load), original, number)
+        return steps and [self.rename_operation(step) for step in steps]
 
-        def renamed(step: Invocation, name: Callable[[Value], Value]) -> Invocation:
-            return Invocation(
-                step.f, name(step.key), meanings.with_keys(step.f, step.argument, name)
-            )
+    def rename_operation(self, operation: Invocation) -> Invocation:
+        """Return an operation with the new keys."""
+        return _rename_keys(operation, self.names.new, Meanings(self.vocabulary))
 
-        steps = self.original.retry_steps(
-            self._own(load), renamed(operation, self.names.old), number
-        )
-        return steps and [renamed(step, self.names.new) for step in steps]
+    def restore_result(self, f: str, result: Value) -> Value:
+        """Return the result of an operation with the original keys."""
+        return _rename_result(f, result, self.names.old, Meanings(self.vocabulary))
 
     def _own(self, load: Load) -> Load:
         return replace(load, first_unique=load.first_unique + self.names.first * VALUES_PER_KEY)

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import click
+import msgspec
 
 from splitbrain import catalog
 from splitbrain.cli.main import usage_line
@@ -25,32 +26,40 @@ from splitbrain.cli.project_system import with_project_system
 from splitbrain.cli.run import run
 from splitbrain.cli.settings import PlanFlag
 from splitbrain.cluster.embedded.network_namespace import is_program_private
+from splitbrain.controller.script.live_test import SCRIPT, follow_test
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.fault import Schedule
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.run import RunResult
+from splitbrain.core.script import Script
 from splitbrain.findings.by_name import run_meant
 from splitbrain.plugins.references import passing
+from splitbrain.runs.deadline import interrupting_runs_when
 from splitbrain.runs.replay import load_replay
 from splitbrain.util.signals import end_despite_threads, note_interruptions
 from splitbrain.verdicts.check import show_path
 
 _PLUGIN_OPTIONS = ("--system", "--workload", "--nemesis", "--checker", "--cluster")
+_STEPS_FROM = "steps-from"
+"""Stands before the options of `run`, with the folder of a test."""
 _HEALING_S = 60
 """How long the separate program may take to end after Ctrl-C."""
 
 
 def run_with(
-    arguments: Mapping[str, object], folders: Sequence[Path] = ()
+    arguments: Mapping[str, object], folders: Sequence[Path] = (), test: Path | None = None
 ) -> tuple[int, Sequence[RunResult]]:
     """Execute `splitbrain run`, and return its exit code and the result of each run.
 
+    test: the folder through which a test sends the run its steps.
     Raises: UsageError for arguments that cannot be used, HarnessError when there is no result.
     """
     arguments = with_project_system("run", options_by_name(run), arguments, folders)
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder, passing() as name_of:
         arguments = with_names(run, arguments, name_of)
         words = [*command_words(run, arguments, Path(folder))]
+        if test is not None:
+            words = [_STEPS_FROM, str(test), *words]
         if not needs_own_program(_cluster(arguments)):
             return _here(words)
         return _apart(words, Path(folder, "answer.json"))
@@ -139,11 +148,22 @@ def command_words(
 
 def _here(words: Sequence[str]) -> tuple[int, Sequence[RunResult]]:
     results = Collected()
-    return invoke(run, words, results), results
+    if not words or words[0] != _STEPS_FROM:
+        return invoke(run, words, results), results
+
+    folder = Path(words[1])
+    script = msgspec.json.decode((folder / SCRIPT).read_bytes(), type=Script)
+    with follow_test(folder) as test, interrupting_runs_when(test.is_gone):
+        return invoke(run, words[2:], results, script=script), results
 
 
-def invoke(command: click.Command, words: Sequence[str], collector: object) -> int:
-    """Run a command with `--json` in this process. collector: takes what it would print."""
+def invoke(
+    command: click.Command, words: Sequence[str], collector: object, **fields: object
+) -> int:
+    """Run a command with `--json` in this process.
+
+    collector: takes what it would print. fields: of the plan, for which there is no option.
+    """
     # A test says what it runs: variables do not change that. For the file see project_system.py.
     options = [copy.copy(option) for option in command.params]
     for option in options:
@@ -151,6 +171,7 @@ def invoke(command: click.Command, words: Sequence[str], collector: object) -> i
     plain = click.Command(command.name, params=options, callback=command.callback)
     try:
         with plain.make_context(command.name, [*words, "--json"], obj=collector) as context:
+            context.params |= fields
             return int(plain.invoke(context))
     except click.ClickException as error:
         raise UsageError(usage_line(error)) from error

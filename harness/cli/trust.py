@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 import os
 import re
+import shlex
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import fields
@@ -19,6 +20,7 @@ import click
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
+from splitbrain.core.script import Script
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.store.run_directory import read_resolved, read_schedule
 from splitbrain.store.seal import is_sealed, is_unsealed_run, seal
@@ -53,6 +55,13 @@ def _of_cluster(options: Mapping[str, object]) -> Iterator[str]:
         yield from _unless_plain(value) if is_harmless else [f"{name}={value}"]
 
 
+def _list_code_in_script(script: Script | None) -> Iterator[str]:
+    """Yield the files of nemeses that a test's steps load, and the commands that they run."""
+    if script is not None:
+        yield from _unless_plain([step.kind for step in script.injects])
+        yield from (f"the command {shlex.join(step.argv)}" for step in script.commands)
+
+
 def _is_number_or_choice(kind: object) -> bool:
     """Return whether a type has no room for a path, a host or a command."""
     if get_origin(kind) in (Union, UnionType):
@@ -73,6 +82,7 @@ _HARMLESS: Mapping[str, Callable[[Any], Iterable[str]]] = {
     "schedule": lambda faults: _unless_plain([fault.kind for fault in faults or ()]),
     "resolved": lambda items: _unless_plain([item.fault.kind for item in items or ()]),
     "scenarios": lambda items: _unless_plain([step.kind for one in items for step in one.injects]),
+    "script": _list_code_in_script,
     "operations": lambda _: (),  # clients send them to the system under test, as data
 }
 """The fields of a plan that can be harmless, each with what finds the exceptions in its value.

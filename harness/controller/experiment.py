@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from splitbrain.controller.faults.episode_player import Overtime
+from splitbrain.controller.script.setting import ScriptSetting
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import Schedule
@@ -73,6 +74,12 @@ class Experiment:
     patience_s: float | None = None
     """Limits the wait for a system that does not settle, though not below its recovery bound. Its
     final phase is shorter then."""
+    script: ScriptSetting | None = None
+    """None unless the plan has a script."""
+
+    def awaits_test(self) -> bool:
+        """Return whether the run is waiting for the next step of its test just now."""
+        return self.script is not None and self.script.source.is_awaited
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,3 +92,5 @@ class RunOutcome:
     refused: bool = False
     """It failed because something was requested that is not available there."""
     interrupted: bool = False
+    plan: Plan | None = None
+    """The plan at the end of the run, when it has the steps that a test took."""

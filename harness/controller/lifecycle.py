@@ -44,6 +44,7 @@ from splitbrain.controller.hosts import CleanEnd, FreshHosts, RunHosts, Specs
 from splitbrain.controller.plugin_failures import PluginFailures
 from splitbrain.controller.progress import ProgressReporter
 from splitbrain.controller.run_journal import RunJournal
+from splitbrain.controller.script.player import ScriptPlayer
 from splitbrain.controller.shown_journal import RecordMonitor, ShownJournal
 from splitbrain.controller.start_up import StartUp
 from splitbrain.controller.stuck_agents import StuckAgents
@@ -157,6 +158,7 @@ class Lifecycle:
         self._schedule: Schedule | None = None
         self._scheduler: ActiveSchedule | None = None
         self._interpreter: Workers | None = None
+        self._script_player: ScriptPlayer | None = None
         self._daemons: DaemonWatch | None = None
         self._clients: ClientFactory | None = None
         self._of_clients = ExitStack()
@@ -382,6 +384,7 @@ class Lifecycle:
         )
         self._phase("setup", limit_s=SETUP_LIMIT_S, expected=expected.to_value())
         self._interpreter = self._timing.workers(self._experiment, self._journal, self._clients)
+        self._interpreter.reserve(self._plan.worker_count - self._plan.concurrency)
         self._interpreter.meanings = Meanings.of(self._experiment.facts)
         self._interpreter.exceptions.keep = self._tracebacks.append
         self._record_fact(CLIENTS, self._interpreter.placement)
@@ -405,7 +408,7 @@ class Lifecycle:
             stopped=lambda: self._cut_short() is not None,
             record=self._records.rule,
         )
-        load = replace(load, time_limit_s=load.time_limit_s + self._main(load))
+        load = replace(load, time_limit_s=self._least_load_s(load) + self._main(load))
         if reached := client_traffic():
             self._store_facts(reached)
         self._plugins.check()
@@ -493,7 +496,7 @@ class Lifecycle:
         if isinstance(self._interpreter, RealTimeInterpreter):
             own, pace = self._experiment.own_timeouts, self._cluster.topology.pace
             self._interpreter.own_timeouts = {worker: own[worker] * pace for worker in own}
-        self._phase("main", limit_s=load.time_limit_s)
+        self._phase("main", limit_s=self._least_load_s(load) or None)
         self._scheduler = scheduler = self._timing.scheduler(
             testbed=self._testbed(),
             nemeses=self._nemeses,
@@ -523,7 +526,7 @@ class Lifecycle:
                 is_broken = self._plugins.ends_load or scheduler.failure is not None
                 return is_broken or bool(pacer and pacer.has_given_up)
 
-            self._perform(generator, load.time_limit_s, ends)
+            self._perform(generator, self._least_load_s(load), ends)
         finally:
             self._is_loading, self._interpreter.goes_on = False, None
             scheduler.stop()
@@ -535,6 +538,10 @@ class Lifecycle:
         if scheduler.failure is not None:
             raise scheduler.failure
         return 0.0 if pacer is None else pacer.overtime_s
+
+    def _least_load_s(self, load: Load) -> float:
+        """Return the time after which only a player can keep the load going."""
+        return load.time_limit_s if self._plan.script is None else 0.0
 
     def _fixed_faults(self) -> Schedule:
         """Return the faults that are known before the load; episodes are added during it."""
@@ -554,12 +561,16 @@ class Lifecycle:
                 quorum=Quorum.of(self._experiment.facts if is_judged else {}),
                 meanings=Meanings.of(self._experiment.facts),
             ),
-            time_limit_s=load.time_limit_s,
+            time_limit_s=self._least_load_s(load),
             pace=self._cluster.topology.pace,
             recovery_bound_s=self._recovery_bound_s(),
             outage_proof_s=self._outage_proof_s(),
             has_down_daemon=self._has_down_daemon,
         )
+        if self._plan.script is not None:
+            self._script_player = self._make_script_player(self._scenario_player(pacer, played))
+            pacer.follow(self._script_player)
+            return pacer
         if self._plan.plays_scenarios:
             pacer.follow(self._scenario_player(pacer, played))
             return pacer
@@ -598,6 +609,23 @@ class Lifecycle:
             played=played,
         )
 
+    def _make_script_player(self, scenario_player: ScenarioPlayer) -> ScriptPlayer:
+        assert self._interpreter is not None
+        ask_leaders = None
+        if (primaries := implemented(self._system.primaries)) is not None:
+            ask_leaders = self._timing.leaders(partial(primaries, self._cluster.topology))
+
+        def watch_threads(nemesis: Nemesis) -> None:
+            self._threads.begin([nemesis], self._system.code_packages)
+
+        return ScriptPlayer(
+            self._experiment,
+            scenario_player,
+            self._interpreter,
+            ask_leaders=ask_leaders,
+            on_new_nemesis=watch_threads,
+        )
+
     def _checks(self, pacer: Pacer) -> Mapping[type[Step], Check]:
         """Return what scenarios can check during the load of this run."""
         assert self._interpreter is not None
@@ -627,7 +655,11 @@ class Lifecycle:
         """Store the faults with the times that they had, and by how much the load was longer."""
         self._store_schedule(schedule)
         measured: dict[str, Value] = {}
-        if pacer.overtime_reason is not None:
+        if self._script_player is not None:
+            self._experiment = replace(self._experiment, plan=self._script_player.finish())
+            self._run.write_plan(self._plan)
+            measured |= self._script_player.collect_facts()
+        elif pacer.overtime_reason is not None:
             text = f"the load went on for {pacer.overtime_s:g} s more: {pacer.overtime_reason}"
             self._records.note("info", text)
             self._monitor.message(text)
@@ -813,6 +845,7 @@ class Lifecycle:
             failure=None if failure is None else str(failure),
             refused=isinstance(failure, UsageError),
             interrupted=interrupted,
+            plan=None if self._script_player is None else self._plan,
         )
 
     def _facts(self) -> dict[str, Value]:

@@ -132,7 +132,7 @@ class Timing:
                 journal=journal,
                 client_factory=with_addresses(clients, topology),
                 nodes=nodes,
-                concurrency=plan.concurrency,
+                concurrency=plan.worker_count,
                 operation_timeout_s=timeout_s,
                 values=experiment.values,
             )
@@ -146,7 +146,7 @@ class Timing:
             pace=topology.pace,
             loses_unsynced=topology.loses_unsynced,
             roles=topology.roles,
-            concurrency=plan.concurrency,
+            concurrency=plan.worker_count,
             timeout_s=timeout_s,
             limit_s=timeout_s + GRACE_S,
             values=experiment.values,
@@ -173,10 +173,17 @@ class Timing:
 class VirtualTiming(Timing):
     """The virtual time of a simulated world."""
 
-    def __init__(self, world: SimulatedCluster, *, has_users_code: bool = False) -> None:
+    def __init__(
+        self,
+        world: SimulatedCluster,
+        *,
+        has_users_code: bool = False,
+        awaits_test: Callable[[], bool] = lambda: False,
+    ) -> None:
         super().__init__()
         self._world = world
         self._has_users_code = has_users_code
+        self._awaits_test = awaits_test
         self.later: CallLater | None = self._later
 
     def now_ns(self) -> int:
@@ -201,7 +208,11 @@ class VirtualTiming(Timing):
         """
         if not self._has_users_code:
             return act()
-        return call_plugin("code in the simulator", act, step=lambda: Step(self._world.now_ns))
+        return call_plugin("code in the simulator", act, step=self._get_step)
+
+    def _get_step(self) -> Step | None:
+        """Return the moment that the time limit applies to; a test may take as long as it likes."""
+        return None if self._awaits_test() else Step(self._world.now_ns)
 
     def run_phase(
         self, workers: Workers, generator: Generator, limit_s: float, stopped: Callable[[], bool]
@@ -237,7 +248,7 @@ class VirtualTiming(Timing):
             journal=journal,
             core_factory=with_exchange(client_cores(system, experiment.vocabulary, topology)),
             nodes=topology.client_nodes,
-            concurrency=experiment.plan.concurrency,
+            concurrency=experiment.plan.worker_count,
             operation_timeout_s=experiment.plan.operation_timeout_s * topology.pace,
             values=experiment.values,
         )
@@ -262,4 +273,6 @@ def timing_of(experiment: Experiment) -> Timing:
         return Timing(has_users_workload=experiment.has_users_workload)
     others = (experiment.system, *experiment.nemeses.values())
     has_users_code = experiment.has_users_workload or any(map(is_users, others))
-    return VirtualTiming(experiment.cluster, has_users_code=has_users_code)
+    return VirtualTiming(
+        experiment.cluster, has_users_code=has_users_code, awaits_test=experiment.awaits_test
+    )

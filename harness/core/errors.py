@@ -90,6 +90,14 @@ class NotReadyYetError(NotHealedYetError):
     """What a fault stopped was restarted and is not ready yet."""
 
 
+class StepError(HarnessError):
+    """A step of a test failed: a fault did not take hold, say, or a command had an error."""
+
+
+class WaitTimeoutError(StepError, TimeoutError):
+    """What a test waited for did not happen in time; the message says what was seen instead."""
+
+
 class StoreError(HarnessError):
     """The store cannot be written or read: a full disk, a missing or foreign directory."""
 

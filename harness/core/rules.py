@@ -369,7 +369,10 @@ class Rule(Enum):
 
     # `judge.py` applies these last.
     ENDED_EARLY = Row(
-        Stage.RESULT, Action.DOUBT, "The run or hunt was interrupted, failed, or has not ended."
+        Stage.RESULT,
+        Action.DOUBT,
+        "The run or hunt was interrupted, failed, or has not ended; or the test that drove the "
+        "run failed.",
     )
     NOTHING_CHECKED = Row(Stage.RESULT, Action.DOUBT, "No checker gave more than statistics.")
 

@@ -17,6 +17,7 @@ from splitbrain.core.operation import Operation
 from splitbrain.core.roles import split_aim
 from splitbrain.core.rules import AppliedRule
 from splitbrain.core.scenario import Scenario
+from splitbrain.core.script import SESSIONS_PER_NODE, Script
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status, Verdict, worst_first
 
@@ -113,6 +114,15 @@ class Plan:
     """Absolute paths of files and directories that hosts need."""
     operations: tuple[PlannedOperation, ...] | None = None
     """The workers' operations, one by one; None for those that the workload generates."""
+    script: Script | None = None
+    """The steps of a test. They replace all other faults, and the load lasts as long as they do."""
+
+    @property
+    def worker_count(self) -> int:
+        """The number of the workload's clients, and of those that are reserved for a script."""
+        if self.script is None:
+            return self.concurrency
+        return self.concurrency + SESSIONS_PER_NODE * self.node_count
 
     @property
     def plays_scenarios(self) -> bool:

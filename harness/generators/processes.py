@@ -57,6 +57,8 @@ class Completion:
     """What the client returned in `Ok`; otherwise None."""
     applied: bool = True
     """False if a precondition did not hold, as for a compare-and-set that did not match."""
+    error: str | None = None
+    """Why it was refused, or why its outcome is unknown. Only the clients of a test get it."""
 
     @property
     def is_ok(self) -> bool:

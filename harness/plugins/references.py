@@ -94,15 +94,26 @@ def passing(*, to_children: bool = True) -> Iterator[Callable[[object], str]]:
         _objects[name] = thing
         stack.callback(_objects.pop, name)
         if to_children:
-            if _FOLDER not in os.environ:
-                folder = tempfile.TemporaryDirectory(prefix="splitbrain-")
-                os.environ[_FOLDER] = stack.enter_context(folder)
-                stack.callback(os.environ.pop, _FOLDER)
-            Path(os.environ[_FOLDER], name).write_bytes(_pickled(thing))
+            folder = stack.enter_context(share_objects())
+            (folder / name).write_bytes(_pickled(thing))
         return name
 
     with ExitStack() as stack:
         yield name_of
+
+
+@contextmanager
+def share_objects() -> Iterator[Path]:
+    """Yield the folder for pickles. Child processes that start meanwhile also find later ones."""
+    if _FOLDER in os.environ:
+        yield Path(os.environ[_FOLDER])
+        return
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as folder:
+        os.environ[_FOLDER] = folder
+        try:
+            yield Path(folder)
+        finally:
+            del os.environ[_FOLDER]
 
 
 def _pickled(thing: object) -> bytes:

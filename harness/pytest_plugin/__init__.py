@@ -16,7 +16,7 @@ from __future__ import annotations
 import io
 import os
 import shutil
-from collections.abc import Callable, Generator, Iterator, Mapping
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -38,7 +38,8 @@ if TYPE_CHECKING:  # they import numpy, which takes a while and starts threads
     from splitbrain.core.history import History
     from splitbrain.core.run import Plan, RunResult
     from splitbrain.core.verdict import Status, Verdict
-    from splitbrain.pytest_plugin.arguments import HuntArguments, RunArguments
+    from splitbrain.pytest_plugin.arguments import HuntArguments, RunArguments, StartArguments
+    from splitbrain.pytest_plugin.steps.block import Block
     from splitbrain.runs.hosts.kept_hosts import KeptHosts
     from splitbrain.shrinking.recheck import Recheck
     from splitbrain.store.summary_file import HuntedFailure, HuntSummary
@@ -275,6 +276,11 @@ class Runner:
     config: pytest.Config | None = field(default=None, repr=False, compare=False)
     warnings: list[str] = field(default_factory=list, repr=False, compare=False)
     """The lines about valid runs and hunts that pytest is yet to take for its summary."""
+    test: str = ""
+    """pytest's id of the test."""
+
+    def __repr__(self) -> str:
+        return f"<Runner on {self.cluster}, seed {self.seed}>"
 
     def _terminal(self, *, debug: bool) -> AbstractContextManager[None]:
         if not debug or self.config is None:
@@ -315,6 +321,35 @@ class Runner:
 
         Raises: pytest's failure with one line when the harness itself failed.
         """
+        return self._run(arguments)
+
+    def start(
+        self,
+        *,
+        load: bool = True,
+        expect: str | Collection[str] | None = None,
+        **arguments: Unpack[StartArguments],
+    ) -> Block:
+        """Start a system for a `with` block, in which the test injects faults step by step.
+
+        Leaving the block heals them and checks the history. The test fails unless the run is valid.
+
+        load: False leaves out the workload in the background.
+        expect: an anomaly, or several, that the run must show instead of being valid.
+        The other arguments are those of `run`; `nemeses` only prepares the cluster for them.
+        """
+        from splitbrain.core.script import Script  # noqa: PLC0415 - keeps pytest quick
+        from splitbrain.pytest_plugin.arguments import why_not_for_start  # noqa: PLC0415
+        from splitbrain.pytest_plugin.steps.block import Block  # noqa: PLC0415
+
+        if (problem := why_not_for_start(arguments)) is not None:
+            pytest.fail(problem, pytrace=False)
+        expected = [expect] if isinstance(expect, str) else list(expect or ())
+        script = Script(test=self.test, starts_load=load)
+        return Block(script, partial(self._run, arguments), expected)
+
+    def _run(self, arguments: Mapping[str, object], test_folder: Path | None = None) -> Checked:
+        """Perform a run. test_folder: through it, a block of `start` sends its steps."""
         from splitbrain.cli.from_python import run_with  # noqa: PLC0415 - keeps pytest quick
 
         given = {name: value for name, value in arguments.items() if value is not None}
@@ -323,7 +358,7 @@ class Runner:
             session |= {"cluster": self.cluster, "seed": self.seed, "trust": True}
         try:
             with self._running(), self._terminal(debug=bool((session | given)["debug"])):
-                code, results = run_with(session | given, self.folders)
+                code, results = run_with(session | given, self.folders, test_folder)
         except HarnessError as error:
             pytest.fail(str(error), pytrace=False)
         for result in results:
@@ -450,5 +485,6 @@ def splitbrain(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPath
         debug=request.config.getoption("--splitbrain-debug"),
         config=request.config,
         warnings=run_warnings.get_pending(request.node),
+        test=request.node.nodeid,
         hosts=request.getfixturevalue("_splitbrain_hosts"),
     )

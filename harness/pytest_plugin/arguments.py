@@ -1,4 +1,4 @@
-"""The keyword arguments of the pytest fixture's `run` and `hunt`, for editors and type checkers.
+"""The keyword arguments of the pytest fixture's methods, for editors and type checkers.
 
 Each is an option of the command, and None means its default. A test compares them with the options.
 """
@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from os import PathLike
 from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict, TypeVar
+
+from splitbrain.core.names import did_you_mean
 
 if TYPE_CHECKING:
     from splitbrain import Checker, Nemesis, Schedule, System, Workload
@@ -41,11 +43,9 @@ class _Common(TypedDict, total=False):
     mounts: Several[File] | None
     disk: str | None
     release: str | None
-    dask: str | None
     nodes: int | None
     node_count: int | None
     seed: int | None
-    workers: int | None
     time_limit: float | None
     time_limit_s: float | None
     rate: float | None
@@ -57,36 +57,46 @@ class _Common(TypedDict, total=False):
     yes: bool | None
 
 
-class RunArguments(_Common, total=False):
-    """The options of `splitbrain run`."""
+class _Distribution(TypedDict, total=False):
+    workers: int | None
+    dask: str | None
+
+
+class StartArguments(_Common, total=False):
+    """The options of `splitbrain run` that apply when a test chooses the faults itself."""
 
     workload: Plugin[Workload] | None
+    bug: str | None
+    load_edition: int | None
+    concurrency: int | str | None
+    client_processes: int | None
+    keep_data: int | None
+    operation_timeout: float | None
+    operation_timeout_s: float | None
+    messages: bool | None
+    debug: bool | None
+
+
+class RunArguments(StartArguments, _Distribution, total=False):
+    """The options of `splitbrain run`."""
+
     schedule: Schedule | File | None
     resolved: File | None
     replay: File | None
-    bug: str | None
     finding: str | None
     drawing: str | None
-    load_edition: int | None
     require: str | None
-    concurrency: int | str | None
-    client_processes: int | None
     test_count: int | None
-    keep_data: int | None
     repetitions: int | None
-    operation_timeout: float | None
-    operation_timeout_s: float | None
     interval: float | None
     interval_s: float | None
     keep_for: float | str | None
     new_machine: bool | None
-    messages: bool | None
     stop_on_violation: bool | None
     keep: bool | None
-    debug: bool | None
 
 
-class HuntArguments(_Common, total=False):
+class HuntArguments(_Common, _Distribution, total=False):
     """The options of `splitbrain hunt`."""
 
     workload: Several[Plugin[Workload]] | None
@@ -99,3 +109,15 @@ class HuntArguments(_Common, total=False):
     fail_fast: bool | None
     no_shrink: bool | None
     coverage: bool | None
+
+
+def why_not_for_start(arguments: Mapping[str, object]) -> str | None:
+    """Return why `start` cannot take one of these arguments; None if it takes all."""
+    for name in arguments:
+        if name in StartArguments.__annotations__:
+            continue
+        if name in RunArguments.__annotations__:
+            return f"start() makes one run with the faults of its block: use run() for {name}="
+        known = ["load", "expect", *StartArguments.__annotations__]
+        return f"start() has no argument {name!r}; {did_you_mean(name, known)}"
+    return None

@@ -48,7 +48,9 @@ def shorten_failure(
 
 def _assertion(error: pytest.ExceptionInfo[BaseException], said: Collection[str]) -> Iterator[str]:
     """Yield where the assertion is, and what its message adds to the explanation."""
-    frame = traceback.extract_tb(error.tb)[-1]
+    # The end of a `start` block raises within splitbrain, which hides its frames.
+    shown = error.traceback.filter(error) or error.traceback
+    frame = traceback.FrameSummary(str(shown[-1].path), shown[-1].lineno + 1, shown[-1].name)
     yield f"{short_path(Path(frame.filename))}:{frame.lineno}: {frame.line}"
     for line in map(str.strip, str(error.value).splitlines()):
         if line and line not in said and not line.startswith(_OBVIOUS):

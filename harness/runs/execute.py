@@ -125,7 +125,7 @@ def judged(ready: Prepared, run: RunDirectory | MemoryRun, outcome: RunOutcome) 
         label=f"{experiment.system.name} {experiment.workload.name}",
         path=run.path,
         evidence=outcome.evidence,
-        plan=experiment.plan,
+        plan=outcome.plan or experiment.plan,
         schedule=outcome.schedule,
         failure=outcome.failure,
         refused=outcome.refused,
@@ -174,8 +174,13 @@ def _live(
     else:
         perform = Lifecycle(experiment, run, monitor, control, hosts).perform
     world, say = experiment.cluster, monitor.message
+
+    def report_stall(text: str) -> None:
+        if not experiment.awaits_test():  # such as at a breakpoint
+            say(text)
+
     stall_reports = (
-        reporting_stalls(world, say)
+        reporting_stalls(world, report_stall)
         if isinstance(world, SimulatedCluster)
         else contextlib.nullcontext()
     )

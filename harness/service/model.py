@@ -135,6 +135,8 @@ class Service:
         if any(recorded_rules(self.evidence.notes, Rule.RESTARTED_DAEMON)):  # a part of healing
             from_ns = self.evidence.phase_start_ns("settle") or periods[-1].from_ns
             periods[1:] = [replace(periods[-1], from_ns=from_ns)]
+        if len(periods) == 1:  # without faults, the bound counts from the beginning of the load
+            return [self._after_holds(periods[0])]
         return [periods[0], *map(self._after_holds, periods[1:])]
 
     def _after_holds(self, period: QuietPeriod) -> QuietPeriod:

@@ -33,7 +33,7 @@ class FinalRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     sure_retries: tuple[str, ...] | None = None
     """The kinds of operation whose retries a healthy system has no reason to refuse."""
     clients_held_until_ns: tuple[int, ...] = ()
-    """When each pause ended in which the clients were held to compare the replicas."""
+    """When each pause ended in which the clients were held: to compare replicas, or by a test."""
     compared_in_load_ns: int | None = None
     """When the dumps of the run were read, if that was during the load."""
 

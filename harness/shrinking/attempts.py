@@ -30,6 +30,7 @@ from splitbrain.core.places import pauses_in
 from splitbrain.core.plugin import unwrapped
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Played, Scenario
+from splitbrain.core.script import read_transcript
 from splitbrain.core.verdict import Anomaly, Status, found_anomalies
 from splitbrain.coverage.unusual_lines import log_forms
 from splitbrain.findings.incidents import Incident, incidents_of
@@ -113,7 +114,11 @@ def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = (
     unlike = tuple(incident for incident, name in seen if name is None)
     why_not_counted = _missed_fault(run.plan, run)
     if why_not_counted is None and shown is None:
-        why_not_counted = _missed_failover(run.plan, run) or _missing_verdict(symptom, run)
+        why_not_counted = (
+            _missed_failover(run.plan, run)
+            or _find_failed_step(run)
+            or _missing_verdict(symptom, run)
+        )
     times_ns = [phase.time_ns for _, phase in run.evidence.phases or ()] or [0]
     return Attempt(
         path=run.path,
@@ -179,7 +184,7 @@ def faults_of(run: RunResult) -> tuple[NeededFault, ...]:
 
 def _missed_fault(plan: Plan, run: RunResult) -> str | None:
     """Name a fault that took hold in none of its rounds, if there is one."""
-    if not (plan.kinds() or plan.plays_scenarios):
+    if not (plan.kinds() or plan.plays_scenarios or plan.script):
         return None  # the checker `faults` judges whether enough random faults took hold
     lives = {life.id: life for life in fault_lives(run.evidence.faults)}
     held = {id_in_first_round(life.id) for life in lives.values() if life.took_hold}
@@ -209,6 +214,11 @@ def _missed_failover(plan: Plan, run: RunResult) -> str | None:
     reached = {plan.scenarios[index].situation for index in played if played[index]}
     missed = {plan.scenarios[index].situation for index in played} - reached
     return f"the situation {min(missed)!r} did not come about" if missed else None
+
+
+def _find_failed_step(run: RunResult) -> str | None:
+    transcript = read_transcript(run.evidence.facts)
+    return None if transcript is None else transcript.problem
 
 
 def _missing_verdict(symptom: Symptom, run: RunResult) -> str | None:

@@ -34,6 +34,7 @@ from splitbrain.core.scenario import (
     Sleep,
     Step,
 )
+from splitbrain.core.script import Call, End, Script
 from splitbrain.core.value import Value
 from splitbrain.shrinking.plan_edits import at_fixed_time, with_faults, with_fixed_targets
 
@@ -80,6 +81,8 @@ def always_played(scenario: Scenario) -> Scenario:
 
 def excerpts_of(plan: Plan, run: RunResult) -> Excerpts:
     """Return the excerpts of a stored run. plan: its plan, with the time that the load took."""
+    if plan.script is not None:
+        return _OfScript(plan, run)
     return _OfScenarios(plan, run) if plan.plays_scenarios else _OfSchedule(plan, run)
 
 
@@ -156,7 +159,51 @@ class Excerpts(ABC):
 
 def without_faults(plan: Plan) -> Plan:
     """Return the plan with the same load and no fault."""
+    if plan.script is not None:
+        return replace(plan, nemeses=(), script=_keep_faults(plan.script, frozenset()))
     return replace(plan, nemeses=(), scenarios=(), schedule=Schedule(), resolved=None)
+
+
+class _OfScript(Excerpts):
+    """Excerpts of a test's run: all its steps, except those of the other faults."""
+
+    def companions(self, fault: str) -> frozenset[str]:
+        return frozenset(self.lives)  # the test's author has put them together
+
+    def _with_faults(self, candidate: Candidate) -> Plan:
+        assert self._plan.script is not None
+        script = _keep_faults(self._plan.script, candidate.faults)
+        calls = [changed for call in script.calls for changed in self._adapt(call, candidate)]
+        script = structs.replace(script, calls=tuple(calls))
+        nemeses = self._nemeses_for([step.kind for step in script.injects])
+        return replace(self._plan, script=script, nemeses=nemeses)
+
+    def _adapt(self, call: Call, candidate: Candidate) -> Iterator[Call]:
+        """Yield a call with the kind and the parameters that a candidate asks for."""
+        kills = KILLS if candidate.only_kills else {}
+        step = call.step
+        if isinstance(step, Inject):
+            kind = kills.get(step.kind, step.kind)
+            step = structs.replace(step, kind=kind, params=self._params_of(step, candidate))
+        yield structs.replace(call, step=step)
+        if isinstance(step, AwaitFault) and self.lives[step.fault].kind in kills:
+            yield Call(Heal(step.fault, RESTART_S), call.line)  # machines come back by themselves
+
+
+def _keep_faults(script: Script, faults: frozenset[str]) -> Script:
+    """Return a script with only these faults, and without a failed assertion at its end."""
+    is_whole = all(step.id in faults for step in script.injects)
+    calls = []
+    for call in script.calls:
+        step = call.step
+        if isinstance(step, Inject | AwaitFault | Heal):
+            if (step.id if isinstance(step, Inject) else step.fault) in faults:
+                calls.append(call)
+        elif isinstance(step, End):
+            calls.append(structs.replace(call, step=End()))
+        else:  # what it waits for, such as a new leader, may need a fault that is gone
+            calls.append(call if is_whole else structs.replace(call, may_fail=True))
+    return structs.replace(script, calls=tuple(calls))
 
 
 class _OfScenarios(Excerpts):

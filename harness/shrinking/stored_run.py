@@ -15,6 +15,7 @@ from splitbrain.core.fault import BRANCH, Schedule
 from splitbrain.core.findings import Needs, Symptom, Tally, symptoms_of
 from splitbrain.core.run import Monitor, Plan, RunResult, Shrunk, planned_of
 from splitbrain.core.schedule_validation import without_kinds
+from splitbrain.core.script import read_transcript
 from splitbrain.core.simulated import OnlySimulated, require_hosted
 from splitbrain.core.system import System
 from splitbrain.core.verdict import Anomaly, Failure
@@ -324,9 +325,13 @@ def _recorded(plan: Plan, result: RunResult) -> Plan:
     """Return the plan with explicit faults and operations, and thus without a branch."""
     planned = plan.operations
     if planned is None:
-        planned = planned_of(result.evidence, plan.concurrency)
+        planned = planned_of(result.evidence, plan.worker_count)
     schedule = without_kinds(result.schedule or Schedule(()), {BRANCH})
-    return replace(plan, operations=planned, schedule=schedule, schedule_is_written=False)
+    if (transcript := read_transcript(result.evidence.facts)) is not None:
+        plan = replace(plan, time_limit_s=transcript.duration_s, concurrency=plan.worker_count)
+    return replace(
+        plan, operations=planned, schedule=schedule, schedule_is_written=False, script=None
+    )
 
 
 def _store(

@@ -262,6 +262,8 @@ class MemoryRun:
     def follow_journal(self) -> JournalSource:
         return self.journal.read_from
 
+    def write_plan(self, plan: Plan) -> None: ...
+
     def write_json(self, name: str, value: Value) -> None: ...
 
     def keep_log(self, node: str, daemon: str, pieces: Iterable[bytes]) -> Log:

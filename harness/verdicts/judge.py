@@ -15,6 +15,7 @@ from splitbrain.checkers.shared.compose import judging
 from splitbrain.core.evidence import Evidence, missing_evidence, with_trace_gaps
 from splitbrain.core.rules import Action, AppliedRule, Rule, Stage
 from splitbrain.core.run import RunResult
+from splitbrain.core.script import read_transcript
 from splitbrain.core.verdict import Checker, Status, Verdict, valid, worst
 from splitbrain.findings.crash_signatures import with_logged_signatures
 from splitbrain.findings.explained import known_findings
@@ -150,6 +151,8 @@ def _doubts_of_result(case: Case, verdicts: Mapping[str, Verdict]) -> Iterator[A
         yield Rule.ENDED_EARLY.record("the run was interrupted")
     elif not case.has_ended:
         yield Rule.ENDED_EARLY.record("the run did not reach its end")
+    elif (transcript := read_transcript(case.evidence.facts)) and transcript.problem:
+        yield Rule.ENDED_EARLY.record(transcript.problem)
     elif not any(verdict.judges for verdict in verdicts.values()):
         yield Rule.NOTHING_CHECKED.record("nothing was checked")
 

@@ -40,6 +40,15 @@ _thread: Final = threading.get_ident
 _OUTCOMES: Final = {outcome.value: outcome for outcome in Outcome}
 
 
+@dataclass(slots=True)
+class Request:
+    """An operation that comes from a test, and not from the generator."""
+
+    operation: Invocation
+    invoke_index: int | None = None
+    completion: Complete | None = None
+
+
 class Worker:
     """One process at a time, its current operation, and what it waits for.
 
@@ -56,6 +65,7 @@ class Worker:
     waits, waits_fixed: it waits for an event or for a moment, which is fixed or not.
     alarm_ns: when it takes its next step at the latest, by the clock.
     left: it has left the phase.
+    request: what a reserved worker is performing.
     """
 
     __slots__ = (
@@ -71,6 +81,7 @@ class Worker:
         "node",
         "number",
         "process",
+        "request",
         "sizes",
         "succeeded_in_s",
         "turn",
@@ -82,6 +93,7 @@ class Worker:
         self.number = self.process = number
         self.node = node
         self.held: Invocation | None = None
+        self.request: Request | None = None
         self.invoke_index: int | None = None
         self.key: Value = None
         self.sizes: list[int] | None = None
@@ -111,11 +123,28 @@ class Unfinished:
     """By worker, the operations that it has returned, and that were never sent."""
 
 
+@dataclass(slots=True)
+class Steering:
+    """How a test steers the workers. The thread that takes its steps sets these fields."""
+
+    load_workers: int
+    """How many workers step the generator; the others are reserved for the test."""
+    is_paused: bool = False
+    """While it is set, the generator's operations wait, also those of a new phase."""
+    takes_requests: bool = False
+    """Whether the reserved workers join the next phase, which then outlasts its generator."""
+    on_completion: Callable[[Worker, Invocation, Complete], None] | None = None
+    """Is told of each of the generator's operations when it has ended."""
+
+
 class EventInterpreter(ABC):
     """All workers of a run, and the generator that they step.
 
     Worker w talks to nodes[w mod n]. It starts as process w; after an operation with an unknown
     outcome it continues as a process with a new number, the old one plus the concurrency.
+
+    The last workers may be reserved for a test's own operations. They get those through `send`, and
+    generators know nothing of them.
 
     now: returns the time.
     stopped_ns: returns how far `now` is behind the journal's clock, after waits for a debugger.
@@ -125,7 +154,7 @@ class EventInterpreter(ABC):
     values: None if clients get the workload's numbers as they are.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 - it only lists the fields
         self,
         *,
         now: Callable[[], int],
@@ -192,6 +221,7 @@ class EventInterpreter(ABC):
         """While it is set, no operation begins. Any thread may set it; a new phase clears it."""
         self.let_through = 0
         """So many more operations may begin although `is_held` is set."""
+        self.steering = Steering(load_workers=concurrency)
 
     @abstractmethod
     def _perform(self, worker: Worker, frame: bytes) -> None:
@@ -231,6 +261,48 @@ class EventInterpreter(ABC):
     def _retire(self, worker: Worker) -> None:
         worker.process += self._concurrency
 
+    # A test's own operations.
+
+    def reserve(self, count: int) -> None:
+        """Keep the last workers from all generators. Call it before the first phase."""
+        self.steering.load_workers = self._concurrency - count
+
+    def reserved_workers(self, node: str) -> Sequence[Worker]:
+        return [
+            worker for worker in self._workers[self.steering.load_workers :] if worker.node == node
+        ]
+
+    @property
+    def is_in_phase(self) -> bool:
+        """Whether operations can begin now."""
+        return not self._is_cut
+
+    def send(self, worker: Worker, operation: Invocation) -> Request:
+        """Begin an operation with an idle reserved worker, unless the phase has just ended."""
+        request = Request(operation)
+        with self._journal.lock:
+            if self._is_cut:
+                return request
+            worker.request = request
+            worker.held = operation
+            worker.turn += 1  # it may be pausing after a failure
+            frame = self._invoke(worker, operation, self._now() - self._began_ns)
+            request.invoke_index = worker.invoke_index
+            self._perform(worker, frame)
+            self._wake_up()
+        return request
+
+    def _wake_up(self) -> None:  # noqa: B027 - not needed in virtual time
+        """Tell the thread that runs the phase that another thread has begun an operation."""
+
+    def load_in_flight(self) -> frozenset[int]:
+        """Return the generator's operations that have not ended, by their index in the journal."""
+        with self._journal.lock:
+            indexes = [
+                worker.invoke_index for worker in self._workers[: self.steering.load_workers]
+            ]
+        return frozenset(index for index in indexes if index is not None)
+
     # The phase.
 
     def _begin(self, generator: Generator, limit_s: float | None) -> None:
@@ -240,8 +312,10 @@ class EventInterpreter(ABC):
         self._generator, self._is_cut, self.is_held = generator, False, False
         self._began_ns = self._now()
         self.unfinished = Unfinished(began_ns=self._began_ns)
-        self._working = len(self._workers)
-        for worker in self._workers:
+        self._working = (
+            self._concurrency if self.steering.takes_requests else self.steering.load_workers
+        )
+        for worker in self._workers[: self._working]:
             worker.left = False
             self._plan(worker, 0)
         if limit_s is not None:
@@ -250,7 +324,10 @@ class EventInterpreter(ABC):
     def _time_up(self, phase: int) -> None:
         if phase != self._phase:
             return
-        if self._generator is not None and self.goes_on is not None and self.goes_on():
+        has_work = self._generator is not None or (
+            self.steering.takes_requests and not self._is_cut
+        )
+        if has_work and self.goes_on is not None and self.goes_on():
             self._after(GOES_ON_NS, self._time_up, phase)
         else:
             self._end_phase(cut=True)
@@ -277,7 +354,9 @@ class EventInterpreter(ABC):
         generator = self._generator
         if generator is None:
             return None
-        context = Context(now, worker.number, worker.process, self._concurrency, self._holding)
+        context = Context(
+            now, worker.number, worker.process, self.steering.load_workers, self._holding
+        )
         answer = self._ask(generator, context)
         step: Invocation | Pending | None
         try:
@@ -352,7 +431,6 @@ class EventInterpreter(ABC):
         assert held is not None
         self._journal.append_frame(frame, Complete)
         worker.held = worker.invoke_index = None
-        self._holding -= 1
         outcome = record.outcome
         self._counts[outcome] += 1
         process = worker.process
@@ -366,21 +444,38 @@ class EventInterpreter(ABC):
             if (record.error or "").startswith(ABSENT) and canonical(held.key) in self._written:
                 nodes = self._absent_at.setdefault(canonical(held.key), set())
                 nodes.add(worker.node)
-                self.has_lost_key |= all(other.node in nodes for other in self._workers)
+                self.has_lost_key |= all(
+                    other.node in nodes for other in self._workers[: self.steering.load_workers]
+                )
             if outcome == "info":
                 worker.process += self._concurrency
+        if worker.request is None:
+            self._update_generator(worker, process, held, record)
+        else:
+            worker.request.completion = record
+            worker.request = None
+
+    def _update_generator(
+        self, worker: Worker, process: int, held: Invocation, record: Complete
+    ) -> None:
+        """Tell the generator how one of its operations has ended."""
+        self._holding -= 1
+        if (on_completion := self.steering.on_completion) is not None:
+            on_completion(worker, held, record)
         event = Event(
             worker.number,
             process,
             held.f,
             held.key,
             held.argument,
-            _OUTCOMES[outcome],
+            _OUTCOMES[record.outcome],
             record.result,
             record.applied,
         )
         now = self._now() - self._began_ns
-        context = Context(now, worker.number, worker.process, self._concurrency, self._holding)
+        context = Context(
+            now, worker.number, worker.process, self.steering.load_workers, self._holding
+        )
         if (generator := self._generator) is None:
             self.unfinished.events.append((context, event))
         else:
@@ -481,7 +576,9 @@ class EventInterpreter(ABC):
             self._drop(worker)
             self._leave(worker)
             return
-        if self.is_held and self.let_through <= 0:
+        if worker.number >= self.steering.load_workers:
+            return  # it waits for `send`
+        if self.steering.is_paused or (self.is_held and self.let_through <= 0):
             self._plan(worker, HELD_NS)
             return
         now = self._now() - self._began_ns

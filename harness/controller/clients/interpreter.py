@@ -170,6 +170,9 @@ class RealTimeInterpreter(EventInterpreter):
         self.own_timeouts = {}
         super()._end_phase(cut=cut)
 
+    def _wake_up(self) -> None:
+        self._timers.is_early.set()
+
     def _timeout_s(self, index: int, worker: Worker) -> float:
         """Return the timeout of an operation, or 0 for the usual one."""
         own_s = self.own_timeouts.get(worker.number, 0.0)

@@ -104,8 +104,9 @@ class MultiprocessInterpreter(RealTimeInterpreter):
         self._process_of[worker.number].give(index, worker.process, short_s, frame)
 
     def _receive(self, timeout_s: float) -> None:
-        for process in self._processes:
-            process.send()
+        with self._lock:  # another thread adds the operations of a test
+            for process in self._processes:
+                process.send()
         for process in readable(self._processes, timeout_s):
             if process.receive():
                 with self._lock:

@@ -41,6 +41,8 @@ class ThreadWatch:
     def begin(self, nemeses: Iterable[Nemesis], code_packages: Sequence[str]) -> None:
         """Pass on the packages, and let the places go first at which hunts have paused least."""
         pauses = any(Effect.PAUSES_THREADS in declared_effects(nemesis) for nemesis in nemeses)
+        if self._threads is not None:  # a test has added another nemesis
+            return
         if pauses and isinstance(self._run, RunDirectory):
             self._threads = self._cluster.threads
         if self._threads is not None:

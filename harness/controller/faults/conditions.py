@@ -24,6 +24,7 @@ from splitbrain.core.value import Value
 from splitbrain.store.run_directory import TRACE_LIMIT_BYTES
 
 WIDTH = 16
+LINE_SHOWN = 200
 T = TypeVar("T")
 F = TypeVar("F", bound=Hashable)
 
@@ -36,6 +37,9 @@ class Watch(Protocol):
 
     def matched(self) -> str | None:
         """Return the node whose line has made the condition true, if there is one."""
+
+    def describe(self) -> str:
+        """Return what has been seen so far, for the message of a timeout."""
 
 
 @dataclass(slots=True)
@@ -57,6 +61,13 @@ class FileWatch(Generic[F]):
     """Files whose length at the start of the watch is not known yet."""
     node_of: Callable[[F], str] = str
     _matched: str | None = None
+    _last_line: str | None = None
+
+    def describe(self) -> str:
+        if self._last_line is None:
+            return "there was no new line"
+        matches = f"{self.seen} of {self.condition.count} lines matched, and " if self.seen else ""
+        return f"{matches}the last line was from {self._last_line}"
 
     def matched(self) -> str | None:
         return self._matched
@@ -70,6 +81,9 @@ class FileWatch(Generic[F]):
         record_of = _line_of if self.condition.source == "log" else _record_of
         for file, data in zip(self.files, self._on_files(self._read), strict=True):
             *lines, self.rest[file] = (self.rest.get(file, b"") + data).split(b"\n")
+            if lines:
+                text = lines[-1][:LINE_SHOWN].decode(errors="replace")
+                self._last_line = f"{self.node_of(file)}: {text!r}"
             for line in lines:
                 record = record_of(line)
                 if record is not None and self.condition.holds_for(record):
@@ -116,6 +130,9 @@ class BackgroundWatch:
     def matched(self) -> str | None:
         return self.watch.matched()
 
+    def describe(self) -> str:
+        return self.watch.describe()
+
     def look(self) -> bool:
         """Return whether the condition held at the last look, and start another look."""
         if self._found is not None and not self._found.done():
@@ -137,6 +154,9 @@ class JournalWatch:
 
     def matched(self) -> str | None:
         return None
+
+    def describe(self) -> str:
+        return f"{self.seen} of {self.condition.count} records matched"
 
     def skip(self) -> None:
         _, self.offset = self.source(self.offset)

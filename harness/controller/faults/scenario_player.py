@@ -80,7 +80,7 @@ class ScenarioPlayer:
     def play(self) -> Waiting[None]:
         """Play the scenarios. A system that stops serving gets no fault that might repair it."""
         pacer = self.pacer
-        serves = yield from self._await_service()
+        serves = yield from self.await_service()
         lead_in_s = min(LEAD_IN * self.failover_s, pacer.time_limit_s / 3 / pacer.pace)
         yield from pacer.sleep(lead_in_s)
         for index, scenario in enumerate(self.scenarios):
@@ -90,7 +90,7 @@ class ScenarioPlayer:
                 began_s = pacer.now_s()
                 self.played.took_hold[index] = yield from self._play(scenario)
                 if scenario.when != "throughout":
-                    serves = (yield from self._end(scenario)) and (yield from self._await_service())
+                    serves = (yield from self._end(scenario)) and (yield from self.await_service())
                 self.played.took_s[index] = round(pacer.now_s() - began_s, 3)
         self._is_over = True
         pacer.has_given_up |= not serves and bool(self.played.took_hold) and self.floor is not None
@@ -116,7 +116,7 @@ class ScenarioPlayer:
             elif isinstance(step, CheckService | CompareReplicas):
                 if not (yield from self._check(step, scenario)):
                     return not any(isinstance(it, Inject) for it in scenario.steps[index:])
-            elif not (yield from self._take(step)):
+            elif not (yield from self.take(step)):
                 break
         else:
             return True
@@ -142,7 +142,7 @@ class ScenarioPlayer:
             yield from healing()
         return not (pacer.has_outage or pacer.has_given_up)
 
-    def _take(self, step: Step) -> Waiting[bool]:
+    def take(self, step: Step) -> Waiting[bool]:
         """Take one step; return whether the scenario can go on."""
         scheduler = self.pacer.scheduler
         match step:
@@ -242,12 +242,12 @@ class ScenarioPlayer:
             )
         return is_healed
 
-    def _await_service(self) -> Waiting[bool]:
+    def await_service(self) -> Waiting[bool]:
         """Let the system serve for a moment; return whether it can take further faults."""
         pacer = self.pacer
         if pacer.has_outage or pacer.has_given_up:
             return False
-        yield from self._take(AwaitWrites(SERVED_WRITES, 2 * self.failover_s))
+        yield from self.take(AwaitWrites(SERVED_WRITES, 2 * self.failover_s))
         yield from pacer.await_recovery(pacer.has_down_daemon)
         outage_s = min(pacer.service.outage_s / pacer.pace, self.failover_s)
         yield from pacer.sleep(max(REST_S, REST_SHARE * outage_s))

@@ -27,6 +27,7 @@ from splitbrain.core.meanings import Meanings
 from splitbrain.core.operation import Operation
 from splitbrain.core.places import Pause, pauses_in
 from splitbrain.core.roles import recorded_roles
+from splitbrain.core.script import TakenStep, read_transcript
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.durations import moment_text, span_text
 from splitbrain.report.explanation import daemons
@@ -77,6 +78,12 @@ class Account:
     def meanings(self) -> Meanings:
         """What the operations mean."""
         return Meanings.of(self.evidence.facts)
+
+    @cached_property
+    def script_steps(self) -> Sequence[TakenStep]:
+        """The steps of the test that drove the run, if one did."""
+        transcript = read_transcript(self.evidence.facts)
+        return () if transcript is None else transcript.steps
 
     def moment(self, time_ns: int) -> str:
         """Return a time of the run's clock as reports show it, such as "3.342 s"."""

@@ -34,6 +34,7 @@ from splitbrain.report.explanation.fault_events import fault_events, pause_event
 from splitbrain.report.explanation.leaders import Term
 from splitbrain.report.explanation.operation_words import is_change
 from splitbrain.report.explanation.record_words import record_phrase
+from splitbrain.report.explanation.script_steps import add_source_line
 from splitbrain.report.explanation.told_operations import operation_events, unknown_outcomes
 from splitbrain.report.glyphs import UNICODE
 
@@ -63,6 +64,7 @@ def what_happened(account: Account, anomaly: Anomaly, most: int = STEPS_SHOWN) -
         context.left_out(steps),
     ]
     timed = [step if at in doubtful else _with_one_time(step) for at, step in enumerate(steps)]
+    timed = [add_source_line(account, step) for step in timed]
     return [*timed, *(_remark(text, steps) for text in remarks if text)]
 
 

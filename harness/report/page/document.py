@@ -9,6 +9,7 @@ from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.run import RunResult
 from splitbrain.report.commands import command_to_repeat
 from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.script_steps import StepRow, list_step_rows
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.html import asset, html
 from splitbrain.report.output import write_text
@@ -30,6 +31,7 @@ from splitbrain.report.warnings import all_warnings
 
 CARDS_LIMIT = 200
 CARDS_OPEN = 4
+STEPS_LIMIT = 1000
 SCRIPTS = (
     "data.js",
     "operations.js",
@@ -76,6 +78,7 @@ def page(result: RunResult, *, is_running: bool = False) -> str:
     anomalies = [anomaly for group in groups for _, anomaly in group]
     total = sum(len(verdict.anomalies) for verdict in result.verdicts.values())
     drawn, which = excerpt(evidence.history, anomalies) if evidence.history else (None, None)
+    step_rows = list_step_rows(account)
     return html(
         asset(__package__, "card.html", "template.html"),
         style=asset(__package__, "style.css", "cards.css"),
@@ -96,6 +99,9 @@ def page(result: RunResult, *, is_running: bool = False) -> str:
         ],
         cards_open=CARDS_OPEN,
         cards_missing=total - len(anomalies),
+        test=glyphs.text(result.plan.script.test) if result.plan and result.plan.script else "",
+        step_rows=[_make_step_row(row, account) for row in step_rows[-STEPS_LIMIT:]],
+        steps_missing=max(0, len(step_rows) - STEPS_LIMIT),
         faults=[_fault_row(fault, account) for fault in faults],
         fault_reasons=[line.plain for line in fault_reasons(faults, glyphs)],
         checkers=[
@@ -118,6 +124,18 @@ def _command(result: RunResult) -> str:
     """Return the command that repeats a run, or checks a history file."""
     is_run = result.plan is not None
     return command_to_repeat(Path(*result.path.parts[-2 if is_run else -1 :]), is_run=is_run)
+
+
+def _make_step_row(row: StepRow, account: Account) -> Mapping[str, object]:
+    return {
+        "time": account.seconds(row.begin_ns),
+        "line": UNICODE.text(str(row.line)),
+        "code": UNICODE.text(row.line.code),
+        "result": UNICODE.text(row.result),
+        "has_failed": row.has_failed,
+        "begin_us": (row.begin_ns - account.origin_ns) // 1000,
+        "end_us": (row.end_ns - account.origin_ns) // 1000,
+    }
 
 
 def _fault_row(fault: FaultLife, account: Account) -> Mapping[str, object]:

@@ -9,6 +9,7 @@ from rich.cells import cell_len
 
 from splitbrain.core.run import RunResult
 from splitbrain.report.commands import command_line, short_path
+from splitbrain.report.explanation.account import Account
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.overview import hunt_overview
 from splitbrain.report.subject import subject_of
@@ -16,10 +17,12 @@ from splitbrain.report.terminal.headline import count_text
 from splitbrain.report.terminal.screen import Screen
 from splitbrain.report.terminal.short_report import ShortReport
 from splitbrain.report.terminal.short_summary import ShortSummary
+from splitbrain.report.terminal.step_table import draw_last_steps
 from splitbrain.store.summary_file import HuntSummary
 
 ROWS = 25
 """With the verdict, the assertion and pytest's own lines, a failing case has at most 35."""
+STEP_ROWS = 10
 
 
 def brief_run(result: RunResult, width: int) -> str:
@@ -29,6 +32,14 @@ def brief_run(result: RunResult, width: int) -> str:
         commands["next"] = command_line("show", short_path(result.path))
     report = ShortReport(result, Screen(width, UNICODE), subject_of(result))
     return "\n".join(line.plain for line in report.lines(commands, ROWS, has_verdict=False))
+
+
+def describe_last_steps(result: RunResult, width: int) -> str:
+    """Return what a test did before its own code failed, and the command that shows its run."""
+    steps = draw_last_steps(Account.of(result.evidence), Screen(width, UNICODE), STEP_ROWS)
+    command = command_line("show", "--html", short_path(result.path))
+    lines = ["the checkers found no anomaly; the last steps:", *(step.plain for step in steps)]
+    return "\n".join([*lines, f"page  {command}"])
 
 
 def brief_hunt(summary: HuntSummary, store: Path, width: int) -> str:

@@ -18,7 +18,7 @@ from splitbrain.report.subject import subject_of
 from splitbrain.report.terminal.anomaly_card import Scene, minimal_card
 from splitbrain.report.terminal.checker_table import STATUS_STYLES
 from splitbrain.report.terminal.full_report import full_report
-from splitbrain.report.terminal.headline import found_text
+from splitbrain.report.terminal.headline import found_text, list_script_problems
 from splitbrain.report.terminal.indented import Indented, table_of
 from splitbrain.report.terminal.screen import Screen, print_lines
 from splitbrain.report.terminal.short_report import ShortReport, mistakes_and_rest
@@ -107,6 +107,7 @@ def why(result: RunResult, glyphs: Glyphs) -> str:
         return found_text(result, glyphs)
     mistakes, _ = mistakes_and_rest(result)
     reasons = mistakes or [reason for verdict in decisive for reason in verdict.reasons]
+    reasons = [*list_script_problems(result, glyphs), *reasons]
     if result.status is Status.VALID or not reasons:
         return ""
     return glyphs.text(reasons[0], SUMMARY_REASON_LIMIT)

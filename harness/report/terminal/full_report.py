@@ -16,6 +16,7 @@ from splitbrain.report.terminal.checker_table import FIGURE_TABLES, STATUS_STYLE
 from splitbrain.report.terminal.fault_table import fault_reasons, fault_summary, fault_table
 from splitbrain.report.terminal.indented import Indented, Paragraph
 from splitbrain.report.terminal.screen import badge, command_lines
+from splitbrain.report.terminal.step_table import draw_step_table
 from splitbrain.report.terminal.story import clue_blocks, logs_block, steps_block
 from splitbrain.report.warnings import all_warnings
 
@@ -68,6 +69,8 @@ def _tables(result: RunResult, scene: Scene) -> Iterator[RenderableType]:
     if result.verdicts:
         shown = result.status is Status.UNKNOWN
         yield _section("checkers", "", checker_table(result.verdicts, glyphs, reasons_shown=shown))
+    if scene.account.script_steps:
+        yield _section("steps", "", draw_step_table(scene.account, glyphs))
     if scene.faults:
         body = Group(fault_table(scene.account, glyphs), *fault_reasons(scene.faults, glyphs))
         yield _section("faults", fault_summary(scene.faults, glyphs), body)

@@ -15,6 +15,7 @@ from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.guarantee import CheckedLevel
 from splitbrain.core.roles import recorded_roles
 from splitbrain.core.run import MatchedFinding, Plan, RunResult
+from splitbrain.core.script import read_transcript
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Failure, Status, found_anomalies
 from splitbrain.plugins import client_exceptions
@@ -98,12 +99,20 @@ def finding_text(finding: MatchedFinding) -> str:
 
 def unknown_reasons(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
     """Return why checkers could not decide; empty only if the run failed or was interrupted."""
-    reasons = checker_reasons(result, glyphs)
+    reasons = [*list_script_problems(result, glyphs), *checker_reasons(result, glyphs)]
     if reasons or result.failure is not None or result.interrupted:
         return reasons
     if any(verdict.judges for verdict in result.verdicts.values()):
         return ["the run ended early"]
     return ["nothing was checked"]
+
+
+def list_script_problems(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
+    """Return why the test that drove a run did not go as written, if so."""
+    transcript = read_transcript(result.evidence.facts)
+    if transcript is None or transcript.problem is None:
+        return ()
+    return [glyphs.text(transcript.problem, REASON_LIMIT)]
 
 
 def checker_reasons(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
@@ -214,7 +223,9 @@ def plan_parts(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
     parts += [_nodes_text(plan, glyphs)]
     overtime_s = result.evidence.facts.get(OVERTIME)
     more = f" + {overtime_s:g} s" if isinstance(overtime_s, int | float) else ""
-    return [*parts, f"{plan.time_limit_s:g} s{more}", count_text(plan.concurrency, "client")]
+    transcript = read_transcript(result.evidence.facts)
+    load_s = plan.time_limit_s if transcript is None else transcript.duration_s
+    return [*parts, f"{load_s:g} s{more}", count_text(plan.concurrency, "client")]
 
 
 def _plan_text(result: RunResult, glyphs: Glyphs) -> str:

@@ -29,6 +29,7 @@ from splitbrain.report.terminal.checker_table import anomaly_counts, checker_mar
 from splitbrain.report.terminal.explained_anomaly import ExplainedAnomaly
 from splitbrain.report.terminal.fault_table import fault_reasons
 from splitbrain.report.terminal.screen import Part, Screen, badge, command_lines, spaced
+from splitbrain.report.terminal.step_table import draw_last_steps
 from splitbrain.report.warnings import ranked_warnings
 
 VALID_ROWS, FAILING_ROWS = 13, 31
@@ -141,6 +142,8 @@ class ShortReport:
         return self._screen.listed(reasons, rows, "reason", Text())
 
     def _activity(self, rows: int) -> Sequence[Text]:
+        if self._account.script_steps:
+            return draw_last_steps(self._account, self._screen, rows)
         return activity_lines(self._account, self._screen, rows)
 
     def _checks(self, rows: int) -> Sequence[Text]:
@@ -218,6 +221,8 @@ class ShortReport:
 
     def _changes(self, rows: int) -> Sequence[Text]:
         if self._result.status is not Status.UNKNOWN:
+            return ()
+        if headline.list_script_problems(self._result, self._glyphs):  # no option would help
             return ()
         changes = changes_to_try(self._rest, has_client_error=bool(self._mistakes))
         return self._screen.listed(changes, rows, "hint", Text("help  ", "dim"))

@@ -17,7 +17,8 @@ def contention_facts(plan: Plan, workload: Workload, *, writers: int) -> Mapping
     writers: the workers that perform the workload's operations.
     """
     declared = workload.needs_contention
-    if not plan.contended or plan.operations is not None or declared is False:
+    is_directed = plan.operations is not None or plan.script is not None
+    if not plan.contended or is_directed or declared is False:
         return {}
     level = workload.level_parameter
     is_own = declared is None  # a workload that the user wrote

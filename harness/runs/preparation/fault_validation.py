@@ -43,33 +43,42 @@ def require_faults(
 
     Raises: UsageError or ContractError for one that cannot be used.
     """
-    nodes = cluster.topology.nodes
-    primaries = nodes[:1] if implemented(system.primaries) else ()
     has_daemons = any("daemon" in fault.params for fault in schedule)
     daemons = _daemons(system, cluster, seed) if has_daemons else {}
     for fault in schedule:
-        view = ClusterView(
-            nodes=nodes,
-            primaries=primaries,
-            rng=Keyed.of(seed, fault.id),
-            roles=cluster.topology.roles,
-            daemons=daemons,
-        )
-        nemesis = nemeses[fault.kind]
-        with plugin_code(f"the fault {fault.id!r}"), naming_fault(fault):
-            _require_start(fault.start, system, nodes)
-            _require_matching(fault)
-            if nemesis.params is not None:
-                _require_params(
-                    nemesis.params, fault, {name for at in daemons.values() for name in at}
-                )
-            try:
-                resolved_by(nemesis, fault, view)
-            except UsageError:
-                raise
-            except HarnessError:
-                pass  # it can be resolved only during a run
-            _require_supported(nemesis, fault, system, cluster)
+        require_fault(fault, nemeses[fault.kind], system, cluster, seed, daemons)
+
+
+def require_fault(  # noqa: PLR0917 - as `require_faults`
+    fault: Fault,
+    nemesis: Nemesis,
+    system: System,
+    cluster: Cluster,
+    seed: int,
+    daemons: Mapping[str, Sequence[str]],
+) -> None:
+    """Check one fault, like `require_faults`. daemons: their names on each node, if known."""
+    nodes = cluster.topology.nodes
+    view = ClusterView(
+        nodes=nodes,
+        primaries=nodes[:1] if implemented(system.primaries) else (),
+        rng=Keyed.of(seed, fault.id),
+        roles=cluster.topology.roles,
+        daemons=daemons,
+    )
+    with plugin_code(f"the fault {fault.id!r}"), naming_fault(fault):
+        _require_start(fault.start, system, nodes)
+        _require_matching(fault)
+        if nemesis.params is not None:
+            daemon_names = {name for names in daemons.values() for name in names}
+            _require_params(nemesis.params, fault, daemon_names)
+        try:
+            resolved_by(nemesis, fault, view)
+        except UsageError:
+            raise
+        except HarnessError:
+            pass  # it can be resolved only during a run
+        _require_supported(nemesis, fault, system, cluster)
 
 
 def require_resolved(

@@ -98,9 +98,26 @@ def _plan(options: PlanOptions, base: Plan | None) -> Plan:
         cluster_options={**plan.cluster_options, **options.cluster_options},
         mounts=(*plan.mounts, *(str(path.resolve()) for path in options.mounts)),
     )
+    if plan.script is not None:
+        return _fit_to_script(with_programs(plan, options), options, base)
     plan = with_faults(with_programs(plan, options), options)
     is_new = base is None and options.bug is None
     return _fitted(plan, options) if is_new and plan.nemeses and not plan.kinds() else plan
+
+
+def _fit_to_script(plan: Plan, options: PlanOptions, base: Plan | None) -> Plan:
+    """Return a plan whose only faults are those of its script, on hosts that allow them."""
+    if options.schedule is not None or options.resolved is not None:
+        message = "the steps of the test determine the faults of this run"
+        raise UsageError(message, advice="leave out --schedule and --resolved")
+    is_replay = base is not None and base.script is not None
+    nemeses = plan.nemeses if is_replay else options.nemeses or ()
+
+    cluster_options: dict[str, Value] = {}
+    for kind in catalog.expanded(nemeses)[0]:
+        cluster_options |= catalog.cluster_kind(plan.cluster).options_for(kind)
+    cluster_options |= plan.cluster_options
+    return replace(plan, nemeses=nemeses, schedule=None, cluster_options=cluster_options)
 
 
 def with_two_clients_per_node(plan: Plan) -> Plan:

@@ -79,6 +79,7 @@ from splitbrain.runs.preparation.local_files import (
     use_home,
     with_release,
 )
+from splitbrain.runs.preparation.script_setting import prepare_script
 from splitbrain.runs.preparation.upgrade_releases import with_upgrades
 from splitbrain.runs.preparation.value_settings import value_settings
 from splitbrain.runs.preparation.vocabulary import (
@@ -211,6 +212,7 @@ def _prepared(plan: Plan) -> Prepared:
         roles=cluster.topology.roles,
         own_timeouts=own_timeouts(plan, readers, asked_nodes),
         overtime=_overtime(plan, system, cluster, checkers, nemeses, spare=spare),
+        script=prepare_script(plan, system, workload, nemeses),
         missing_data=partial(_missing_data, checkers),
     )
     with plugin_code(f"{plan.system}: goals"):
@@ -427,6 +429,8 @@ def _schedule(
 
 def _is_drawn(plan: Plan) -> bool:
     """Return whether the faults of a plan are drawn: it has none, or only a branch."""
+    if plan.script is not None:
+        return False
     return plan.resolved is None and (plan.schedule is None or plan.schedule.kinds == (BRANCH,))
 
 
@@ -590,7 +594,16 @@ def _checkers(
             message = f"{name}: there is another checker named {built.name!r}"
             raise UsageError(message, advice="leave one out, or give it a different `name`")
         checkers[built.name] = built
+    if plan.script is not None:
+        checkers["stats"] = _drop_floor_during_faults(checkers["stats"])
     return tuple(checkers.values())
+
+
+def _drop_floor_during_faults(stats: Checker) -> Checker:
+    """Return the checker `stats` for a script, which says itself what must happen in a fault."""
+    from splitbrain.checkers.every_run.stats import Stats  # noqa: PLC0415 - slow
+
+    return replace(stats, floor_during=0) if isinstance(stats, Stats) else stats
 
 
 def _log_lines(system: System) -> Mapping[str, Value]:

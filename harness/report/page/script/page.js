@@ -259,6 +259,16 @@ class Page {
       button.onclick = () => this.goTo(index)
       card.querySelector('h3').append(button)
     }
+    for (const row of document.querySelectorAll('#steps tr[data-from]')) {
+      row.tabIndex = 0
+      row.onclick = () => {
+        const from = Number(row.dataset.from)
+        const to = Number(row.dataset.to)
+        const room = Math.max(10000, (to - from) * 0.3)
+        this.show({ min: from - room, max: to + room })
+      }
+      row.onkeydown = ({ key }) => key === 'Enter' && row.click()
+    }
     for (const [index, row] of document.querySelectorAll('tr[data-begin]').entries()) {
       row.tabIndex = 0
       row.onclick = () => {

@@ -1,0 +1,200 @@
+"""The steps that concern clients: a test's own operations, and the load in the background."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+
+from splitbrain.controller.clients.event_interpreter import EventInterpreter, Request, Worker
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.faults.pacer import Pacer, Waiting
+from splitbrain.controller.script.setting import KeyNames
+from splitbrain.core.errors import UsageError
+from splitbrain.core.generator import Invocation
+from splitbrain.core.journal import Complete, FaultState
+from splitbrain.core.names import did_you_mean
+from splitbrain.core.script import Answer, AwaitOperations, AwaitReply, Send, StepStatus
+from splitbrain.core.value import Value, canonical
+from splitbrain.values.shapes import ARGUMENT, LISTS, walks
+
+
+@dataclass(slots=True)
+class _OperationCounter:
+    """Counts the operations that a wait is about. The clients' threads call `add`."""
+
+    step: AwaitOperations
+    older: frozenset[int]
+    """The operations that were in flight when the wait began, by their index in the journal."""
+    outcomes: Counter[str] = field(default_factory=Counter)
+    last_error: str | None = None
+
+    def add(self, worker: Worker, operation: Invocation, record: Complete) -> None:
+        if record.invoke in self.older or self.step.f not in (None, operation.f):
+            return
+        node = record.served_by or worker.node
+        if self.step.node not in (None, node):
+            return
+        self.outcomes[record.outcome] += 1
+        if record.outcome != "ok":
+            self.last_error = f"{node}: {record.error}"
+
+    def describe(self, waited_s: float) -> str:
+        what = f"{self.step.f} operations" if self.step.f else "operations"
+        where = f" at {self.step.node}" if self.step.node else ""
+        counts = f"{self.outcomes['ok']} of {self.step.count}"
+        text = f"only {counts} {what}{where} succeeded in {waited_s:.1f} s"
+        if self.last_error is None:
+            return f"{text}, and none failed"
+        failures = self.outcomes["fail"] + self.outcomes["info"]
+        return f"{text}; {failures} did not, the last at {self.last_error}"
+
+
+@dataclass(kw_only=True)
+class ClientSteps:
+    """Takes these steps. Its methods raise UsageError for one that makes no sense."""
+
+    pacer: Pacer
+    workers: EventInterpreter
+    experiment: Experiment
+    key_names: KeyNames | None
+    held_until_ns: list[int] = field(default_factory=list)
+    """The ends of the pauses after which the recovery bound begins anew."""
+    _paused_s: float = 0.0
+    _requests: dict[int, Request] = field(default_factory=dict)
+
+    def send(self, step: Send) -> Waiting[Answer]:
+        self._require_function(step.f)
+        self._require_integer_values(step)
+        workers = self.workers.reserved_workers(step.node)
+        if not workers:
+            nodes = ", ".join(self.experiment.cluster.topology.client_nodes)
+            raise UsageError(f"clients do not connect to {step.node}", advice=f"use one of {nodes}")
+
+        worker = workers[step.session]
+        while worker.request is not None:  # a client does one operation at a time
+            yield
+
+        operation = Invocation(step.f, step.key, step.argument)
+        if self.key_names is not None:
+            operation = self.key_names.rename_operation(operation)
+        request = self.workers.send(worker, operation)
+        self._requests[step.id] = request
+        return Answer(invoke_index=request.invoke_index)
+
+    def await_reply(self, step: AwaitReply) -> Waiting[Answer]:
+        request = self._requests.get(step.operation)
+        if request is None:
+            raise UsageError(f"the operation {step.operation} was never sent")
+        while request.completion is None:
+            yield
+
+        record = request.completion
+        result = record.result
+        if self.key_names is not None:
+            result = self.key_names.restore_result(request.operation.f, result)
+        completion = {
+            "outcome": record.outcome,
+            "result": result,
+            "applied": record.applied,
+            "error": record.error,
+        }
+        is_read = self.workers.meanings[request.operation.f].only_reads
+        return Answer(_describe_completion(record, is_read=is_read), value=completion)
+
+    def await_operations(self, step: AwaitOperations) -> Waiting[Answer]:
+        self.require_load()
+        if step.f is not None:
+            self._require_function(step.f)
+
+        pacer = self.pacer
+        counter = _OperationCounter(step, older=self.workers.load_in_flight())
+        began_s = pacer.now_s()
+        self.workers.steering.on_completion = counter.add
+        if step.timeout_s is None:
+            yield from self._wait_while_progressing(counter)
+        else:
+            yield from pacer.until(lambda: counter.outcomes["ok"] >= step.count, step.timeout_s)
+        self.workers.steering.on_completion = None
+
+        if counter.outcomes["ok"] < step.count:
+            return Answer(counter.describe(pacer.now_s() - began_s), StepStatus.TIMED_OUT)
+        return Answer(f"{step.count} succeeded")
+
+    def pause_load(self) -> Waiting[Answer]:
+        if not self.workers.steering.is_paused:
+            self._paused_s = self.pacer.now_s()
+        self.workers.steering.is_paused = True
+        while self.workers.load_in_flight():
+            yield
+        return Answer("the load was paused")
+
+    def resume_load(self) -> Answer:
+        if self.workers.steering.is_paused and self._has_paused_within_bound():
+            self.held_until_ns.append(self.pacer.scheduler.now_ns())
+        self.workers.steering.is_paused = False
+        return Answer("the load went on")
+
+    def require_load(self) -> None:
+        """Refuse a wait that only the workload's operations can end."""
+        if self.workers.steering.is_paused:
+            raise UsageError("this wait needs the load", advice="call resume_load() first")
+
+    def _has_paused_within_bound(self) -> bool:
+        """Return whether the pause took some of the time in which the system may recover.
+
+        A later pause must not excuse a recovery that was already too late.
+        """
+        scheduler = self.pacer.scheduler
+        healings_ns = [
+            event.time_ns for event in scheduler.events if event.state == FaultState.HEALED
+        ]
+        healed_s = 0.0
+        if healings_ns:
+            healed_s = self.pacer.now_s() - (scheduler.now_ns() - healings_ns[-1]) / 1e9
+        return self._paused_s < healed_s + self.pacer.recovery_bound_s
+
+    def _wait_while_progressing(self, counter: _OperationCounter) -> Waiting[None]:
+        pacer = self.pacer
+        successes = 0
+        deadline_s = pacer.now_s() + pacer.outage_proof_s
+        while successes < counter.step.count and pacer.now_s() < deadline_s:
+            yield
+            if counter.outcomes["ok"] > successes:
+                successes = counter.outcomes["ok"]
+                deadline_s = pacer.now_s() + pacer.outage_proof_s
+
+    def _require_function(self, f: str) -> None:
+        functions = self.experiment.vocabulary.functions
+        if functions and f not in functions:
+            workload = self.experiment.workload.name
+            hint = did_you_mean(f, sorted(functions))
+            raise UsageError(f"the workload {workload} has no operation {f!r} here; {hint}")
+
+    def _require_integer_values(self, step: Send) -> None:
+        """Refuse a value that would come back as corrupt, since the run verifies all texts."""
+        settings = self.experiment.values
+        if settings is None:
+            return
+        walk = walks(settings.opaque, ARGUMENT, _refuse_other_values).get(step.f)
+        if walk is not None:
+            walk(step.key, step.argument, None)
+
+
+def _refuse_other_values(kind: str, key: Value, value: object, state: None) -> None:
+    if isinstance(value, LISTS):
+        for item in value:
+            _refuse_other_values(kind, key, item, state)
+    elif value is not None and type(value) is not int:
+        raise UsageError(f"this workload cannot check the {kind} {value!r}", advice="use integers")
+
+
+def _describe_completion(record: Complete, *, is_read: bool) -> str:
+    if record.outcome == "fail":
+        return f"refused: {record.error}"
+    if record.outcome == "info":
+        return f"outcome unknown: {record.error}"
+    if not record.applied:
+        return "not applied"
+    if is_read or record.result is not None:
+        return f"returned {canonical(record.result)}"
+    return "acknowledged"

@@ -1,0 +1,127 @@
+"""The steps that inject and heal faults. The player of scenarios takes them; this tells the test.
+
+A scenario goes on or ends quietly when a fault does not come about. A test has to learn why.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from msgspec import structs
+
+from splitbrain.controller.faults.fault_scheduler import ScheduledFault
+from splitbrain.controller.faults.pacer import OVER, Pacer, Waiting
+from splitbrain.controller.faults.scenario_player import ScenarioPlayer
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.errors import UsageError
+from splitbrain.core.facets import Testbed
+from splitbrain.core.fault import NO_PROOF, Fault
+from splitbrain.core.journal import FaultState
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.scenario import AwaitFault, AwaitQuorum, Heal, Inject
+from splitbrain.core.script import Answer, StepStatus
+
+BLOCKED_S = 2.0
+"""How long a test waits for a healing that its other faults may be blocking."""
+
+
+@dataclass(kw_only=True)
+class FaultSteps:
+    """Takes these steps. Its methods raise UsageError for one that makes no sense."""
+
+    pacer: Pacer
+    player: ScenarioPlayer
+    cluster: Cluster
+    find_nemesis: Callable[[Fault, Testbed, Cluster], Nemesis]
+    on_new_nemesis: Callable[[Nemesis], None]
+    new_nemeses: list[str] = field(default_factory=list)
+    """The names of the nemeses that the test has used, and the plan does not have."""
+    _entries: dict[str, ScheduledFault] = field(default_factory=dict)
+
+    def prepare(self, step: Inject) -> Inject:
+        """Give the scheduler the nemesis that a step names; return the step with its kind."""
+        if step.id in self._entries:
+            raise UsageError(f"two faults have the id {step.id!r}")
+        scheduler = self.pacer.scheduler
+        nemesis = self.find_nemesis(step.fault(), scheduler.testbed, self.cluster)
+        if nemesis.kind not in scheduler.nemeses:
+            scheduler.nemeses = {**scheduler.nemeses, nemesis.kind: nemesis}
+            self.new_nemeses.append(step.kind)
+            self.on_new_nemesis(nemesis)
+        return structs.replace(step, kind=nemesis.kind)
+
+    def inject(self, step: Inject) -> Waiting[Answer]:
+        yield from self.player.take(step)
+        self._entries[step.id] = self.pacer.scheduler.entry(step.id)
+        return Answer()
+
+    def await_fault(self, step: AwaitFault) -> Waiting[Answer]:
+        entry = self._get_entry(step.fault)
+        is_active = yield from self.player.take(step)
+        if not is_active:
+            scheduler = self.pacer.scheduler
+            scheduler.heal_now(step.fault)  # or it might still hit, at a time that nobody chose
+            errors = [event.error for event in scheduler.events if event.fault == step.fault]
+            reason = [*filter(None, errors)][-1]
+            return Answer(f"{step.fault} did not take hold: {reason}", StepStatus.FAILED)
+
+        assert entry.injection is not None
+        proof = entry.injection.proof or NO_PROOF
+        return Answer(f"{step.fault} hit {', '.join(entry.nodes)}", nodes=entry.nodes, value=proof)
+
+    def heal(self, step: Heal) -> Waiting[Answer]:
+        entry = self._get_entry(step.fault)
+        yield from self.player.take(Heal(step.fault, min(step.within_s, BLOCKED_S)))
+
+        def is_blocked() -> bool:
+            return not entry.is_starting and bool(self.pacer.scheduler.active())
+
+        def is_decided() -> bool:
+            return entry.state in OVER or entry.heal_error is not None or is_blocked()
+
+        yield from self.pacer.until(is_decided, step.within_s - BLOCKED_S)
+        if entry.state in OVER:
+            yield from self._await_blocked_healings(step.within_s)
+            return Answer(f"{step.fault} was healed")
+        if entry.heal_error is not None:
+            return Answer(f"{step.fault} was not healed: {entry.heal_error}", StepStatus.FAILED)
+        if step.within_s == 0 or is_blocked():  # the scheduler keeps trying
+            return Answer(f"{step.fault} began to heal")
+
+        text = f"{step.fault} was not healed within {step.within_s * self.pacer.pace:g} s"
+        if entry.is_starting:
+            text += f": the daemons of {', '.join(entry.nodes)} were not ready"
+        if self.pacer.scheduler.active():
+            text += "; if they need nodes that other faults hold, use heal(wait=False)"
+        return Answer(text, StepStatus.TIMED_OUT)
+
+    def await_failover(self, step: AwaitQuorum) -> Waiting[Answer]:
+        service = self.pacer.service
+        yield from self.player.take(step)
+
+        absence = service.absence()
+        if absence is None:
+            message = "the system does not promise to fail over under the active faults"
+            advice = "declare `tolerates`, or use wait_for_operations()"
+            raise UsageError(message, advice=advice)
+        if service.rest_serves(absence):
+            return Answer("the other nodes served")
+        faults = " and ".join(self.pacer.scheduler.active())
+        bound = f"the recovery bound of {self.pacer.recovery_bound_s:g} s"
+        text = f"the other nodes did not serve within {bound}, under {faults}"
+        return Answer(text, StepStatus.TIMED_OUT)
+
+    def _await_blocked_healings(self, within_s: float) -> Waiting[None]:
+        """After the last fault, wait for the healings that it has held up."""
+        if self.pacer.scheduler.active():
+            return
+        healing = [entry for entry in self._entries.values() if entry.state == FaultState.HEALING]
+        yield from self.pacer.until(
+            lambda: all(entry.state in OVER or entry.heal_error for entry in healing), within_s
+        )
+
+    def _get_entry(self, fault_id: str) -> ScheduledFault:
+        if fault_id not in self._entries:
+            raise UsageError(f"the fault {fault_id!r} was never injected")
+        return self._entries[fault_id]

@@ -1,0 +1,88 @@
+"""The steps of a test that is running now."""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.controller.script.channel import Channel
+from splitbrain.core.script import Answer, Call, ClusterDescription
+
+SOCKET = "socket"
+SCRIPT = "script.json"
+"""The two files in the folder that a test shares with its run. The script has no steps yet."""
+
+_CURRENT: ContextVar[LiveTest | None] = ContextVar("live_test", default=None)
+
+
+class LiveTest:
+    """The `CallSource` at the run's end of the channel."""
+
+    is_live = True
+
+    def __init__(self, folder: Path) -> None:
+        self.is_awaited = False
+        self._address = str(folder / SOCKET)
+        self._channel: Channel | None = None
+        self._lock = threading.Lock()
+
+    def begin(self, cluster: ClusterDescription) -> None:
+        self._connect().send(cluster)
+
+    def next_call(self, timeout_s: float | None) -> Call | None:
+        self.is_awaited = True
+        try:
+            message = self._connect().receive(timeout_s)
+        finally:
+            self.is_awaited = False
+        return None if message is None else msgspec.json.decode(message, type=Call)
+
+    def answer(self, answer: Answer) -> None:
+        self._connect().send(answer)
+
+    def is_gone(self) -> bool:
+        """Return whether the test was interrupted or killed. Any thread may ask."""
+        try:
+            return self._connect().is_abandoned()
+        except EOFError:
+            return True
+
+    def close(self) -> None:
+        if self._channel is not None:
+            self._channel.close()
+
+    def _connect(self) -> Channel:
+        """Connect at the first use, since the program may execute itself again before that."""
+        with self._lock:
+            if self._channel is None:
+                connection = socket.socket(socket.AF_UNIX)
+                try:
+                    connection.connect(self._address)
+                except OSError as error:
+                    connection.close()
+                    raise EOFError from error
+                self._channel = Channel(connection)
+            return self._channel
+
+
+@contextmanager
+def follow_test(folder: Path) -> Iterator[LiveTest]:
+    """Let the run that this thread prepares take its steps from the test that owns a folder."""
+    test = LiveTest(folder)
+    token = _CURRENT.set(test)
+    try:
+        yield test
+    finally:
+        _CURRENT.reset(token)
+        test.close()
+
+
+def get_live_test() -> LiveTest | None:
+    """Return the test of `follow_test`, if there is one."""
+    return _CURRENT.get()

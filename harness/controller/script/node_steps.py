@@ -1,0 +1,147 @@
+"""The steps that ask the nodes something: who leads, what they log, what a command prints."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TypeVar
+
+from splitbrain.controller.background import in_background
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.faults.conditions import Watch
+from splitbrain.controller.faults.pacer import Pacer, Waiting
+from splitbrain.core.errors import PluginError, UsageError
+from splitbrain.core.fault import Condition, When
+from splitbrain.core.script import (
+    Answer,
+    AwaitLeader,
+    AwaitLog,
+    AwaitSettled,
+    RunCommand,
+    StepStatus,
+    WatchLog,
+)
+from splitbrain.plugins.role_systems import reports_settling
+from splitbrain.plugins.tracebacks import error_text
+
+T = TypeVar("T")
+
+POLL_S = 0.05
+"""The pause between two questions to the nodes."""
+
+
+@dataclass(kw_only=True)
+class NodeSteps:
+    """Takes these steps. Its methods raise UsageError for one that makes no sense."""
+
+    pacer: Pacer
+    experiment: Experiment
+    ask_leaders: Callable[[], Sequence[str]] | None
+    """None if the system cannot tell who leads."""
+    _watches: dict[int, tuple[WatchLog, Watch]] = field(default_factory=dict)
+
+    def await_leader(self, step: AwaitLeader) -> Waiting[Answer]:
+        if self.ask_leaders is None:
+            message = f"the system {self.experiment.system.name} cannot tell who leads"
+            raise UsageError(message, advice="give it a method `primaries`")
+
+        limit_s = step.timeout_s * self.pacer.pace
+        deadline_s = self.pacer.now_s() + limit_s
+        while True:
+            try:
+                leaders = self.ask_leaders()
+                last_seen = f"{' and '.join(leaders) or 'no node'} claimed to lead"
+            except PluginError:
+                raise
+            except Exception as error:  # noqa: BLE001 - the system's own code, during a fault
+                leaders = ()
+                last_seen = f"`primaries` raised {error_text(error)}"
+
+            for node in leaders:
+                if node not in step.other_than:
+                    return Answer(f"{node} was leader", nodes=(node,))
+            if self.pacer.now_s() >= deadline_s:
+                break
+            yield from self.pacer.sleep(POLL_S)
+
+        others = f" other than {' or '.join(step.other_than)}" if step.other_than else ""
+        text = f"there was no leader{others} within {limit_s:g} s; at the end, {last_seen}"
+        return Answer(text, StepStatus.TIMED_OUT)
+
+    def await_settled(self, step: AwaitSettled) -> Waiting[Answer]:
+        system = self.experiment.system
+        if not reports_settling(system):
+            message = f"the system {system.name} cannot tell whether it has settled"
+            raise UsageError(message, advice="give it a method `unsettled`")
+
+        limit_s = step.timeout_s * self.pacer.pace
+        deadline_s = self.pacer.now_s() + limit_s
+        while True:
+            pending_work = yield from self._call(self._ask_unsettled)
+            if not pending_work:
+                return Answer("the system had settled")
+            if self.pacer.now_s() >= deadline_s:
+                text = f"the system did not settle within {limit_s:g} s: {pending_work}"
+                return Answer(text, StepStatus.TIMED_OUT)
+            yield from self.pacer.sleep(POLL_S)
+
+    def watch_log(self, step: WatchLog) -> Waiting[Answer]:
+        if not step.text.strip():
+            raise UsageError("the text to look for is empty", advice="give a part of a log line")
+        condition = Condition("log", step.text, step.node, step.count)
+        # A condition that follows something else skips what was logged before.
+        start = When(condition, within_s=0, after="now" if step.skips_old_lines else None)
+        watch = yield from self._call(partial(self.pacer.scheduler.watch_for, start))
+        self._watches[step.id] = (step, watch)
+        return Answer()
+
+    def await_log(self, step: AwaitLog) -> Waiting[Answer]:
+        if step.watch not in self._watches:
+            raise UsageError(f"the log watch {step.watch} was never begun")
+        wanted, watch = self._watches[step.watch]
+
+        limit_s = step.timeout_s * self.pacer.pace
+        deadline_s = self.pacer.now_s() + limit_s
+        while not watch.look():
+            if self.pacer.now_s() >= deadline_s:
+                who = wanted.node or "the nodes"
+                text = f"{who} did not log {wanted.text!r} within {limit_s:g} s"
+                return Answer(f"{text}; {watch.describe()}", StepStatus.TIMED_OUT)
+            yield from self.pacer.sleep(POLL_S)
+
+        node = str(watch.matched())
+        return Answer(f"{node} logged it", nodes=(node,))
+
+    def run_command(self, step: RunCommand) -> Waiting[Answer]:
+        cluster = self.experiment.cluster
+        if cluster.cluster_kind.is_simulated:
+            raise UsageError("simulated nodes run no commands", advice="use --cluster embedded")
+
+        timeout_s = step.timeout_s * self.pacer.pace
+        run = partial(cluster.host(step.node).run, step.argv, timeout_s=timeout_s, check=step.check)
+        completed = yield from self._call(run)
+        output = {
+            "returncode": completed.exit_status,
+            "stdout": completed.stdout.decode(errors="replace"),
+            "stderr": completed.stderr.decode(errors="replace"),
+        }
+        return Answer(f"exited with {completed.exit_status} on {step.node}", value=output)
+
+    def _ask_unsettled(self) -> str | None:
+        try:
+            return self.experiment.system.unsettled(self.experiment.cluster.topology)
+        except PluginError:
+            raise
+        except Exception as error:  # noqa: BLE001 - the system's own code, during a fault
+            return one_line(error_text(error))
+
+    def _call(self, ask: Callable[[], T]) -> Waiting[T]:
+        """Call something slow without blocking the scheduler, which must go on healing."""
+        if self.experiment.cluster.cluster_kind.is_simulated:
+            return ask()
+        future = in_background(ask, "step of a test")
+        while not future.done():
+            yield
+        return future.result()

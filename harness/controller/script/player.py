@@ -1,0 +1,284 @@
+"""Plays a script: takes each step that a test asks for, and records it.
+
+The problem: a test is ordinary code that blocks in each call, while the load must go on and faults
+must be healed whatever that code does.
+
+The method: the test is not part of the run. It only sends steps, and this `Player` takes them
+within the usual scheduler, as a scenario whose next step is not known yet. The load lasts until the
+step `End`. On real hosts, the player yields while it waits for the test. In the simulator it blocks
+instead, so virtual time stands still, and a seed repeats the run exactly.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import assert_never
+
+from msgspec import structs
+
+from splitbrain.controller.clients.completion import one_line
+from splitbrain.controller.clients.event_interpreter import GOES_ON_NS, EventInterpreter
+from splitbrain.controller.experiment import Experiment
+from splitbrain.controller.faults.pacer import Waiting
+from splitbrain.controller.faults.scenario_player import ScenarioPlayer
+from splitbrain.controller.script.client_steps import ClientSteps
+from splitbrain.controller.script.fault_steps import FaultSteps
+from splitbrain.controller.script.node_steps import NodeSteps
+from splitbrain.core.errors import HarnessError, InterruptedRunError, StoreError, UsageError
+from splitbrain.core.fault import Fault
+from splitbrain.core.journal import FaultState
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.run import Plan
+from splitbrain.core.scenario import AwaitFault, AwaitQuorum, Heal, Inject, Sleep
+from splitbrain.core.script import (
+    TRANSCRIPT,
+    Answer,
+    AwaitLeader,
+    AwaitLog,
+    AwaitOperations,
+    AwaitReply,
+    AwaitSettled,
+    Call,
+    ClusterDescription,
+    End,
+    PauseLoad,
+    ResumeLoad,
+    RunCommand,
+    ScriptStep,
+    Send,
+    StepStatus,
+    TakenStep,
+    Transcript,
+    WatchLog,
+)
+from splitbrain.core.value import Value
+from splitbrain.service.record import FinalRecord
+
+POLL_S = 0.01
+"""How often the scheduler resumes the player. Each operation of a test takes at least this long."""
+RECEIVE_S = 0.04
+"""How long the player blocks the scheduler on real hosts, so that a prompt step starts at once."""
+SHORTEST_DELAY_S = 0.1
+LONGEST_DELAY_S = 30.0
+"""A replay repeats the test's own pauses within these limits. A longer one was a breakpoint."""
+TEXT_LIMIT = 300
+"""The characters of a step's result that are stored for reports."""
+
+
+class ScriptPlayer:
+    """The `Player` of a run with a script.
+
+    scenario_player: takes the steps that scripts share with scenarios.
+    on_new_nemesis: is told of each nemesis that the plan did not name.
+    """
+
+    def __init__(
+        self,
+        experiment: Experiment,
+        scenario_player: ScenarioPlayer,
+        workers: EventInterpreter,
+        *,
+        ask_leaders: Callable[[], Sequence[str]] | None,
+        on_new_nemesis: Callable[[Nemesis], None],
+    ) -> None:
+        setting = experiment.script
+        assert setting is not None
+        assert experiment.plan.script is not None
+        pacer = scenario_player.pacer
+
+        self._transcript = Transcript()
+        self._experiment = experiment
+        self._script = experiment.plan.script
+        self._source = setting.source
+        self._scenario_player = scenario_player
+        self._pacer = pacer
+        self._workers = workers
+        self._calls: list[Call] = []
+        self._has_begun = False
+        self._is_over = False
+        self._faults = FaultSteps(
+            pacer=pacer,
+            player=scenario_player,
+            cluster=experiment.cluster,
+            find_nemesis=setting.find_nemesis,
+            on_new_nemesis=on_new_nemesis,
+        )
+        self._clients = ClientSteps(
+            pacer=pacer, workers=workers, experiment=experiment, key_names=setting.key_names
+        )
+        self._nodes = NodeSteps(pacer=pacer, experiment=experiment, ask_leaders=ask_leaders)
+
+        workers.steering.takes_requests = True
+        workers.steering.is_paused = not self._script.starts_load
+
+    def changed(self, fault: Fault, state: FaultState) -> None:
+        """Do nothing: the player asks the scheduler for the faults that it waits for."""
+
+    def unfinished(self) -> str | None:
+        return None if self._is_over else "the test had more steps"
+
+    def latest_end_s(self) -> float:
+        return math.inf
+
+    def play(self) -> Waiting[None]:
+        """Take steps until the block is left, or the test is gone."""
+        self._has_begun = True
+        self._pacer.scheduler.rest_s = POLL_S
+        while not self._workers.is_in_phase:
+            yield
+        if self._script.starts_load:
+            yield from self._scenario_player.await_service()
+
+        try:
+            self._source.begin(self._describe_cluster())
+            while not self._is_over:
+                call = yield from self._receive()
+                answer = yield from self._perform(call)
+                now_s = self._pacer.now_s() / self._pacer.pace
+                self._source.answer(structs.replace(answer, now_s=now_s))
+        except EOFError:
+            self._is_over = True
+
+    def finish(self) -> Plan:
+        """Give the clients back to the run after the load; return the plan that repeats the run."""
+        self._workers.steering.takes_requests = False
+        self._workers.steering.on_completion = None
+        if self._has_begun:
+            self._clients.resume_load()
+
+        self._transcript.duration_s = round(self._pacer.overtime_s + GOES_ON_NS / 1e9, 1)
+        if not (self._calls and isinstance(self._calls[-1].step, End)):
+            self._note_problem("the test did not reach the end of its block")
+
+        plan = self._experiment.plan
+        if not self._source.is_live:
+            return plan
+        script = structs.replace(self._script, calls=tuple(self._calls))
+        return replace(plan, script=script, nemeses=(*plan.nemeses, *self._faults.new_nemeses))
+
+    def collect_facts(self) -> dict[str, Value]:
+        """Return what reports and checkers need to know about the steps. Call `finish` first."""
+        pauses = FinalRecord(clients_held_until_ns=tuple(self._clients.held_until_ns))
+        return {TRANSCRIPT: self._transcript.to_value(), **pauses.to_facts()}
+
+    def _describe_cluster(self) -> ClusterDescription:
+        topology = self._experiment.cluster.topology
+        return ClusterDescription(
+            nodes=topology.nodes,
+            client_nodes=topology.client_nodes,
+            roles={name: tuple(role.nodes) for name, role in topology.roles.items()},
+            recovery_bound_s=self._pacer.recovery_bound_s / topology.pace,
+            pace=topology.pace,
+        )
+
+    def _receive(self) -> Waiting[Call]:
+        """Wait for the next step. Raises: EOFError."""
+        pacer = self._pacer
+        is_simulated = self._experiment.cluster.cluster_kind.is_simulated
+        began_s = pacer.now_s()
+        while (call := self._source.next_call(None if is_simulated else RECEIVE_S)) is None:
+            yield
+        yield from pacer.sleep(call.delay_s)
+
+        delay_s = (pacer.now_s() - began_s) / pacer.pace
+        if delay_s < SHORTEST_DELAY_S:
+            return call
+        return structs.replace(call, delay_s=round(min(delay_s, LONGEST_DELAY_S), 2))
+
+    def _perform(self, call: Call) -> Waiting[Answer]:
+        """Take a step and record it. A step that fails is an answer, and not the end of the run."""
+        begin_ns = self._pacer.scheduler.now_ns()
+        try:
+            self._require_nodes(call.step)
+            if isinstance(call.step, Inject):
+                call = structs.replace(call, step=self._faults.prepare(call.step))
+            answer = yield from self._take(call.step)
+        except (StoreError, InterruptedRunError):
+            raise
+        except UsageError as error:
+            answer = Answer(one_line(error), StepStatus.REFUSED)
+        except HarnessError as error:
+            answer = Answer(one_line(error), StepStatus.FAILED)
+
+        self._record(call, answer, begin_ns)
+        return answer
+
+    def _take(self, step: ScriptStep) -> Waiting[Answer]:  # noqa: C901, PLR0911, PLR0912 - a table
+        match step:
+            case Inject():
+                return (yield from self._faults.inject(step))
+            case AwaitFault():
+                return (yield from self._faults.await_fault(step))
+            case Heal():
+                return (yield from self._faults.heal(step))
+            case AwaitQuorum():
+                self._clients.require_load()
+                return (yield from self._faults.await_failover(step))
+            case Sleep():
+                yield from self._scenario_player.take(step)
+                return Answer()
+            case AwaitLeader():
+                return (yield from self._nodes.await_leader(step))
+            case AwaitSettled():
+                return (yield from self._nodes.await_settled(step))
+            case WatchLog():
+                return (yield from self._nodes.watch_log(step))
+            case AwaitLog():
+                return (yield from self._nodes.await_log(step))
+            case RunCommand():
+                return (yield from self._nodes.run_command(step))
+            case Send():
+                return (yield from self._clients.send(step))
+            case AwaitReply():
+                return (yield from self._clients.await_reply(step))
+            case AwaitOperations():
+                return (yield from self._clients.await_operations(step))
+            case PauseLoad():
+                return (yield from self._clients.pause_load())
+            case ResumeLoad():
+                return self._clients.resume_load()
+            case End():
+                self._is_over = True
+                return Answer() if step.error is None else Answer(step.error, StepStatus.FAILED)
+            case _:
+                assert_never(step)
+
+    def _require_nodes(self, step: ScriptStep) -> None:
+        """Refuse a step for a node that does not exist. Nemeses check their own targets."""
+        nodes = self._experiment.cluster.topology.nodes
+        named = step.other_than if isinstance(step, AwaitLeader) else [getattr(step, "node", None)]
+        for node in named:
+            if node is not None and node not in nodes:
+                raise UsageError(f"there is no node {node!r}; there are {', '.join(nodes)}")
+
+    def _record(self, call: Call, answer: Answer, begin_ns: int) -> None:
+        step = call.step
+        has_failed = answer.status is not StepStatus.DONE
+        if answer.status is not StepStatus.REFUSED:
+            self._calls.append(structs.replace(call, nodes=answer.nodes, may_fail=has_failed))
+
+        if isinstance(step, End):
+            if not has_failed:
+                return
+            which = "the test" if self._source.is_live else "the original test"
+            self._note_problem(f"{which} failed at {call.line}: {answer.text}")
+        elif has_failed and not (self._source.is_live or call.may_fail):
+            self._note_problem(f"the step at {call.line} failed in this replay: {answer.text}")
+
+        taken = TakenStep(
+            line=call.line,
+            begin_ns=begin_ns,
+            end_ns=self._pacer.scheduler.now_ns(),
+            text=answer.text[:TEXT_LIMIT],
+            has_failed=has_failed,
+            injected=step.id if isinstance(step, Inject) else None,
+            healed=step.fault if isinstance(step, Heal) else None,
+            invoke_index=answer.invoke_index,
+        )
+        self._transcript.steps.append(taken)
+
+    def _note_problem(self, text: str) -> None:
+        if self._transcript.problem is None:
+            self._transcript.problem = text

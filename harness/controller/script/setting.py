@@ -1,0 +1,56 @@
+"""What the player of a script needs from the preparation of its run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Protocol
+
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.facets import Testbed
+from splitbrain.core.fault import Fault
+from splitbrain.core.generator import Invocation
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.script import Answer, Call, ClusterDescription
+from splitbrain.core.value import Value
+
+
+class CallSource(Protocol):
+    """Where the steps come from: a running test, or a stored script.
+
+    Its methods raise EOFError if there will be no more steps, although `End` has not come.
+    """
+
+    is_live: bool
+    """Whether a test sees each answer, and so can react to a step that has failed."""
+    is_awaited: bool
+    """Whether the run is waiting in `next_call` just now."""
+
+    def begin(self, cluster: ClusterDescription) -> None:
+        """Announce that the system is ready for the first step."""
+
+    def next_call(self, timeout_s: float | None) -> Call | None:
+        """Return the next step, or None if it has not come in time."""
+
+    def answer(self, answer: Answer) -> None:
+        """Pass on what came of the last step."""
+
+
+class KeyNames(Protocol):
+    """Gives a test unused keys on a system that has data of earlier runs."""
+
+    def rename_operation(self, operation: Invocation) -> Invocation:
+        """Return an operation with the keys that the system sees."""
+
+    def restore_result(self, f: str, result: Value) -> Value:
+        """Return a result with the keys that the test knows."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScriptSetting:
+    """The part of an `Experiment` that only runs with a script have."""
+
+    source: CallSource
+    find_nemesis: Callable[[Fault, Testbed, Cluster], Nemesis]
+    """Returns the nemesis for a fault. Raises: UsageError if the fault cannot be injected here."""
+    key_names: KeyNames | None = None

@@ -1,0 +1,244 @@
+"""Scripts: the steps that a test took in a `splitbrain.start` block, as data.
+
+Each call in the block becomes one or two steps. The run takes a step, and sends the test an
+`Answer`. The plan stores the steps as a `Script`, so that the run can be replayed and shrunk
+without the test file. What came of them is the fact `Transcript`, which reports show.
+
+Faults use the steps of scenarios. As there, times are for plain hardware.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Annotated, Any
+
+import msgspec
+
+from splitbrain.core.fault import Seconds
+from splitbrain.core.scenario import AwaitFault, AwaitQuorum, Heal, Inject, Sleep
+from splitbrain.core.value import Value
+
+TRANSCRIPT = "transcript"
+"""The name of the fact that holds the `Transcript`."""
+SESSIONS_PER_NODE = 4
+"""How many clients a test has at each node, besides those of the workload."""
+STEP_LIMIT = 100_000
+
+Count = Annotated[int, msgspec.Meta(ge=1)]
+Session = Annotated[int, msgspec.Meta(ge=0, lt=SESSIONS_PER_NODE)]
+
+
+class AwaitLeader(msgspec.Struct, frozen=True, tag="await-leader"):
+    """Wait until a node reports that it is the leader."""
+
+    timeout_s: Seconds
+    other_than: tuple[str, ...] = ()
+
+
+class AwaitOperations(msgspec.Struct, frozen=True, tag="await-operations"):
+    """Wait until a number of new operations have succeeded."""
+
+    count: Count
+    f: str | None = None
+    node: str | None = None
+    timeout_s: Seconds | None = None
+    """With None, the wait goes on until no such operation has succeeded for the recovery bound."""
+
+
+class AwaitSettled(msgspec.Struct, frozen=True, tag="await-settled"):
+    """Wait until the system's `unsettled` reports no pending work."""
+
+    timeout_s: Seconds
+
+
+class WatchLog(msgspec.Struct, frozen=True, tag="watch-log"):
+    """Begin to look for log lines that contain a text."""
+
+    id: int
+    text: str
+    node: str | None = None
+    count: Count = 1
+    skips_old_lines: bool = True
+
+
+class AwaitLog(msgspec.Struct, frozen=True, tag="await-log"):
+    """Wait until an earlier `WatchLog` has found its lines."""
+
+    watch: int
+    timeout_s: Seconds
+
+
+class Send(msgspec.Struct, frozen=True, tag="send"):
+    """Begin an operation with one of the test's clients."""
+
+    id: int
+    node: str
+    session: Session
+    f: str
+    key: Any = None
+    argument: Any = None
+
+
+class AwaitReply(msgspec.Struct, frozen=True, tag="await-reply"):
+    """Wait until the operation of an earlier `Send` has ended, at the latest by its timeout."""
+
+    operation: int
+
+
+class RunCommand(msgspec.Struct, frozen=True, tag="run-command"):
+    """Run a command on a node, and wait for it."""
+
+    node: str
+    argv: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+    timeout_s: Seconds
+    check: bool = True
+
+
+class PauseLoad(msgspec.Struct, frozen=True, tag="pause-load"):
+    """Let the workload begin no more operations, and wait for those that are in flight."""
+
+
+class ResumeLoad(msgspec.Struct, frozen=True, tag="resume-load"):
+    """Let the workload go on."""
+
+
+class End(msgspec.Struct, frozen=True, tag="end"):
+    """Leave the block. A script without this step was interrupted."""
+
+    error: str | None = None
+    """The exception that ended the block, such as a failed assertion."""
+
+
+ScriptStep = (
+    Inject
+    | AwaitFault
+    | Heal
+    | AwaitQuorum
+    | Sleep
+    | AwaitLeader
+    | AwaitOperations
+    | AwaitSettled
+    | WatchLog
+    | AwaitLog
+    | Send
+    | AwaitReply
+    | RunCommand
+    | PauseLoad
+    | ResumeLoad
+    | End
+)
+
+
+class SourceLine(msgspec.Struct, frozen=True):
+    """A line of a test."""
+
+    file: str
+    number: int
+    code: str
+
+    def __str__(self) -> str:
+        return f"{self.file}:{self.number}"
+
+
+class Call(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A step, the line that asked for it, and what a replay must know about how it went."""
+
+    step: ScriptStep
+    line: SourceLine
+    delay_s: Seconds = 0.0
+    """The time that the test's own code took before the step."""
+    nodes: tuple[str, ...] = ()
+    """The nodes that the step told the test, such as the leader."""
+    may_fail: bool = False
+    """Whether a replay can be valid if the step fails, for example because it failed before."""
+
+
+class Script(msgspec.Struct, frozen=True, kw_only=True):
+    """The steps of one block. The plan of a test that is still running has none yet."""
+
+    test: str
+    """pytest's id of the test."""
+    starts_load: bool = True
+    calls: tuple[Call, ...] = ()
+
+    @property
+    def injects(self) -> list[Inject]:
+        return [call.step for call in self.calls if isinstance(call.step, Inject)]
+
+    @property
+    def commands(self) -> list[RunCommand]:
+        return [call.step for call in self.calls if isinstance(call.step, RunCommand)]
+
+
+class StepStatus(StrEnum):
+    """How a step ended."""
+
+    DONE = "done"
+    TIMED_OUT = "timed-out"
+    FAILED = "failed"
+    REFUSED = "refused"
+    """The step made no sense, such as a fault of a node that does not exist. Nothing was done."""
+
+
+class Answer(msgspec.Struct, frozen=True):
+    """What came of a step."""
+
+    text: str = ""
+    """The result or the error, in a few words for people."""
+    status: StepStatus = StepStatus.DONE
+    nodes: tuple[str, ...] = ()
+    value: Any = None
+    """What the call returns besides nodes, as JSON."""
+    invoke_index: int | None = None
+    """For an operation, its position in the journal."""
+    now_s: float = 0.0
+    """The time since the load began, divided by the cluster's pace."""
+
+
+class ClusterDescription(msgspec.Struct, frozen=True, kw_only=True):
+    """What a run tells its test once the block can begin."""
+
+    nodes: tuple[str, ...]
+    client_nodes: tuple[str, ...]
+    roles: dict[str, tuple[str, ...]]
+    recovery_bound_s: float
+    pace: float
+
+
+class TakenStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One step as reports show it. Its times are those of the journal."""
+
+    line: SourceLine
+    begin_ns: int
+    end_ns: int
+    text: str = ""
+    has_failed: bool = False
+    injected: str | None = None
+    """The id of the fault that the step injected."""
+    healed: str | None = None
+    """The id of the fault that the step healed."""
+    invoke_index: int | None = None
+
+
+class Transcript(msgspec.Struct, kw_only=True):
+    """What came of a script."""
+
+    steps: list[TakenStep] = []
+    duration_s: float = 0.0
+    problem: str | None = None
+    """Why the run did not test what the script describes. It cannot be valid then."""
+
+    def to_value(self) -> Value:
+        value: Value = msgspec.to_builtins(self)
+        return value
+
+
+def read_transcript(facts: Mapping[str, Value]) -> Transcript | None:
+    """Return the transcript in the facts of a run; None if the run had no script."""
+    if TRANSCRIPT not in facts:
+        return None
+    try:
+        return msgspec.convert(facts[TRANSCRIPT], Transcript)
+    except msgspec.ValidationError as error:
+        return Transcript(problem=f"the steps of the test in facts.json cannot be read: {error}")

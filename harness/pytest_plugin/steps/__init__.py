@@ -1,0 +1,1 @@
+"""`splitbrain.start`: the objects with which a test drives its run, step by step."""

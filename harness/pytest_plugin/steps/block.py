@@ -1,0 +1,133 @@
+"""The `with` block of `splitbrain.start`: begins a run, and judges it when the block is left.
+
+The run is an ordinary one, and a background thread waits for it. The test keeps pytest's main
+thread, so its assertions, breakpoints and Ctrl-C work as in any other test.
+
+    how the block ends       the run                       the test
+    normally                 final phase and checkers      fails unless the verdict is as expected
+    with an exception        the same, but never valid     fails with it, and shows the report
+    Ctrl-C, or pytest dies   heals and stops               is interrupted
+"""
+
+from __future__ import annotations
+
+import inspect
+import tempfile
+from collections.abc import Callable, Collection
+from concurrent.futures import Future, wait
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from traceback import walk_stack, walk_tb
+from typing import TYPE_CHECKING
+
+import msgspec
+import pytest
+
+from splitbrain.controller.background import in_background
+from splitbrain.controller.script.live_test import SCRIPT
+from splitbrain.core.errors import WaitTimeoutError
+from splitbrain.core.script import Script
+from splitbrain.plugins.references import passing, share_objects
+from splitbrain.pytest_plugin.steps.cluster import LiveCluster
+from splitbrain.pytest_plugin.steps.connection import Connection, RunEndedError, find_line
+from splitbrain.report.terminal.brief import describe_last_steps
+
+if TYPE_CHECKING:
+    from splitbrain.pytest_plugin import Checked
+
+__tracebackhide__ = True
+
+
+class Block:
+    """The context manager that `splitbrain.start` returns.
+
+    run: performs the run that gets its steps through a folder.
+    expected: the anomalies that the run must show; if there are none, it must be valid.
+    """
+
+    def __init__(
+        self, script: Script, run: Callable[[Path], Checked], expected: Collection[str]
+    ) -> None:
+        self._script = script
+        self._perform_run = run
+        self._expected = expected
+
+    def __enter__(self) -> LiveCluster:
+        with ExitStack() as cleanup:
+            folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="splitbrain-")))
+            (folder / SCRIPT).write_bytes(msgspec.json.encode(self._script))
+            cleanup.enter_context(share_objects())
+            name_plugin = cleanup.enter_context(passing())
+
+            self._connection = Connection(folder)
+            self._run: Future[Checked] = in_background(partial(self._perform_run, folder), "test")
+            cleanup.callback(self._stop_run)
+
+            with suppress(RunEndedError):
+                description = self._connection.wait_for_cluster(self._run.done)
+                self._cluster = LiveCluster(self._connection, description, name_plugin)
+                self._cleanup = cleanup.pop_all()
+                return self._cluster
+            explanation = self._run.result().explanation
+        pytest.fail(f"the run ended before the first step: {explanation}", pytrace=False)
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        with self._cleanup:
+            if self._was_interrupted(error):
+                return False
+            self._end_script(error)
+            wait([self._run])
+
+        if error is None or isinstance(error, RunEndedError):
+            self._cluster.result = self._run.result()
+            self._require_expected_verdict(self._cluster.result)
+            return False
+
+        if (failure := self._run.exception()) is not None:
+            error.add_note(f"the run failed too: {failure}")
+            return False
+        result = self._run.result()
+        self._cluster.result = result
+        if isinstance(error, WaitTimeoutError) and self._has_expected_anomalies(result):
+            return True  # the expected defect kept the system from getting there
+        if result.anomalies:
+            error.add_note(f"\nthe run is {result.explanation}")
+        else:
+            error.add_note(f"\n{describe_last_steps(result.result, result.width)}")
+        return False
+
+    def _was_interrupted(self, error: BaseException | None) -> bool:
+        """Return whether the user wants out, or a signal came in the middle of a step."""
+        if isinstance(error, KeyboardInterrupt | SystemExit | pytest.exit.Exception):
+            return True
+        is_in_step = not self._connection.is_usable
+        return is_in_step and error is not None and not isinstance(error, RunEndedError)
+
+    def _end_script(self, error: BaseException | None) -> None:
+        if not self._connection.is_usable:
+            if not isinstance(error, RunEndedError):  # the test has swallowed an interruption
+                self._connection.close()
+            return
+        with suppress(RunEndedError):
+            if error is None:
+                self._connection.end(None, find_line(walk_stack(inspect.currentframe())))
+            else:
+                first_line = str(error).partition("\n")[0].encode(errors="replace").decode()
+                line = find_line(walk_tb(error.__traceback__))
+                self._connection.end(f"{type(error).__name__}: {first_line}", line)
+
+    def _stop_run(self) -> None:
+        """Make sure that the run is over, and so that no fault is left."""
+        self._connection.close()
+        wait([self._run])
+
+    def _has_expected_anomalies(self, result: Checked) -> bool:
+        return bool(self._expected) and all(name in result.anomalies for name in self._expected)
+
+    def _require_expected_verdict(self, result: Checked) -> None:
+        if not self._expected and not result.valid:
+            raise AssertionError(result.explanation)
+        if self._expected and not self._has_expected_anomalies(result):
+            expected = " and ".join(self._expected)
+            pytest.fail(f"expected {expected}, but the run is {result.explanation}", pytrace=False)

@@ -1,0 +1,235 @@
+"""The cluster as a test sees it within `splitbrain.start`."""
+
+from __future__ import annotations
+
+import reprlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from subprocess import CompletedProcess
+from typing import TYPE_CHECKING, TypeVar
+
+from splitbrain.core.errors import UsageError, WaitTimeoutError
+from splitbrain.core.scenario import AwaitQuorum, Sleep
+from splitbrain.core.script import (
+    SESSIONS_PER_NODE,
+    AwaitLeader,
+    AwaitLog,
+    AwaitOperations,
+    AwaitSettled,
+    PauseLoad,
+    ResumeLoad,
+    RunCommand,
+    WatchLog,
+)
+from splitbrain.pytest_plugin.steps.client import LiveClient
+from splitbrain.pytest_plugin.steps.connection import Connection
+from splitbrain.pytest_plugin.steps.faults import FaultCalls
+
+if TYPE_CHECKING:
+    from splitbrain.pytest_plugin import Checked
+
+__tracebackhide__ = True
+
+T = TypeVar("T")
+
+RETRY_S = 0.1
+"""The pause between two calls of a test's own condition."""
+COMMAND_TIMEOUT_S = 30.0
+_SHORT = reprlib.Repr()
+_SHORT.maxother = 200
+
+
+@dataclass(frozen=True, slots=True)
+class LogWatch:
+    """Looks for a text in what the nodes log from its creation on."""
+
+    _connection: Connection
+    _id: int
+    _timeout_s: float
+
+    def wait(self, *, timeout_s: float | None = None) -> str:
+        """Wait for the line, and return the node that logged it. Raises: WaitTimeoutError."""
+        if timeout_s is None:
+            timeout_s = self._timeout_s
+        return self._connection.take(AwaitLog(self._id, timeout_s)).nodes[0]
+
+
+@dataclass(frozen=True, slots=True)
+class PausedLoad:
+    """Resumes the load at the end of a `with` block."""
+
+    _connection: Connection
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, *_error: object) -> None:
+        if self._connection.is_usable:
+            self._connection.take(ResumeLoad())
+
+
+class LiveCluster(FaultCalls):
+    """A running system, which a test drives step by step.
+
+    Times are for plain hardware, and are multiplied by `pace`. A wait lasts up to the system's
+    recovery bound unless it has a `timeout_s`, and then raises WaitTimeoutError.
+    """
+
+    _result: Checked | None = None
+
+    def __repr__(self) -> str:
+        return f"<LiveCluster {', '.join(self.nodes)}>"
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The names of all nodes."""
+        return self._description.nodes
+
+    @property
+    def roles(self) -> Mapping[str, tuple[str, ...]]:
+        """The nodes of each role; empty if all nodes are alike."""
+        return self._description.roles
+
+    @property
+    def pace(self) -> float:
+        """How many times slower than plain hardware this cluster is."""
+        return self._description.pace
+
+    @property
+    def result(self) -> Checked:
+        """The verdicts and the history, once the block is left; as from `splitbrain.run`."""
+        if self._result is None:
+            raise UsageError("the run has no result yet", advice="use it after the `with` block")
+        return self._result
+
+    @result.setter
+    def result(self, result: Checked) -> None:
+        self._result = result
+
+    def leader(self) -> str:
+        """Return the leader. If there is none just now, wait for one."""
+        return self.wait_for_leader()
+
+    def others(self, *nodes: str) -> tuple[str, ...]:
+        """Return all nodes except these, such as the followers of a leader."""
+        for node in nodes:
+            if node not in self.nodes:
+                raise UsageError(f"there is no node {node!r}; there are {', '.join(self.nodes)}")
+        return tuple(node for node in self.nodes if node not in nodes)
+
+    def client(self, node: str | None = None, session: int = 0) -> LiveClient:
+        """Return a client at a node, by default at the first one that serves clients.
+
+        session: each node has four clients, from 0 to 3, with a connection each.
+        """
+        if session not in range(SESSIONS_PER_NODE):
+            raise UsageError(f"session must be from 0 to {SESSIONS_PER_NODE - 1}, not {session!r}")
+        if node is None:
+            node = self._description.client_nodes[0]
+        return LiveClient(self._connection, node, session)
+
+    def run(
+        self,
+        node: str,
+        command: str | Sequence[str],
+        *,
+        check: bool = True,
+        timeout_s: float = COMMAND_TIMEOUT_S,
+    ) -> CompletedProcess[str]:
+        """Run a command on a node: a line for its shell, or a list of words.
+
+        Raises: StepError if it times out, or fails and `check` is set.
+        """
+        argv = ("sh", "-c", command) if isinstance(command, str) else tuple(command)
+        answer = self._connection.take(RunCommand(node, argv, timeout_s, check))
+        return CompletedProcess(command, **answer.value)
+
+    def pause_load(self) -> PausedLoad:
+        """Pause the workload until `resume_load`, or the end of a `with` block.
+
+        It returns once the workload's operations in flight have ended.
+        """
+        self._connection.take(PauseLoad())
+        return PausedLoad(self._connection)
+
+    def resume_load(self) -> None:
+        """Let the workload go on, or begin if the test started with `load=False`."""
+        self._connection.take(ResumeLoad())
+
+    def wait_for_leader(
+        self, *, other_than: str | Sequence[str] = (), timeout_s: float | None = None
+    ) -> str:
+        """Wait until a node reports that it leads, and return it. It needs `System.primaries`."""
+        excluded = (other_than,) if isinstance(other_than, str) else tuple(other_than)
+        step = AwaitLeader(self._choose_timeout(timeout_s), excluded)
+        return self._connection.take(step).nodes[0]
+
+    def wait_for_operations(
+        self,
+        count: int = 1,
+        f: str | None = None,
+        *,
+        node: str | None = None,
+        timeout_s: float | None = None,
+    ) -> None:
+        """Wait until the workload has begun and successfully ended this many more operations.
+
+        f, node: count only operations of this name, or at this node. Without `timeout_s`, it gives
+        up once none has succeeded for the recovery bound.
+        """
+        self._connection.take(AwaitOperations(count, f, node, timeout_s))
+
+    def wait_for_failover(self) -> None:
+        """Wait until the nodes without a fault serve the workload, as `tolerates` promises.
+
+        If they do not, the wait lasts long enough for the checker to report `no-failover`.
+        """
+        self._connection.take(AwaitQuorum())
+
+    def wait_until_settled(self, *, timeout_s: float | None = None) -> None:
+        """Wait until `System.unsettled` reports no pending work, such as a lagging follower."""
+        self._connection.take(AwaitSettled(self._choose_timeout(timeout_s)))
+
+    def wait_for_log(
+        self, text: str, *, node: str | None = None, count: int = 1, timeout_s: float | None = None
+    ) -> str:
+        """Wait until the logs have `count` lines with a text; return the node of the last one.
+
+        Earlier lines count too. Use `watch_log` for a line that a step of the test causes.
+        """
+        step = WatchLog(next(self._connection.ids), text, node, count, skips_old_lines=False)
+        return self._watch(step).wait(timeout_s=timeout_s)
+
+    def watch_log(self, text: str, *, node: str | None = None, count: int = 1) -> LogWatch:
+        """Begin to look for new log lines with a text. Cause them, and then call `wait`."""
+        return self._watch(WatchLog(next(self._connection.ids), text, node, count))
+
+    def wait_until(self, condition: Callable[[], T | None], *, timeout_s: float | None = None) -> T:
+        """Call a function until it returns something true, and return that."""
+        timeout_s = self._choose_timeout(timeout_s)
+        self.sleep(0)  # brings the time up to date
+        deadline_s = self._connection.now_s + timeout_s
+        while True:
+            self._connection.last_text = ""
+            value = condition()
+            if value:
+                return value
+            if self._connection.now_s >= deadline_s:
+                break
+            self.sleep(RETRY_S)
+
+        message = f"the condition still gave {_SHORT.repr(value)} after {timeout_s * self.pace:g} s"
+        if self._connection.last_text:
+            message += f"; its last step: {self._connection.last_text}"
+        raise WaitTimeoutError(message)
+
+    def sleep(self, seconds: float) -> None:
+        """Let time pass, also in the simulator. Use it for a lease, not to wait for the system."""
+        self._connection.take(Sleep(seconds))
+
+    def _watch(self, step: WatchLog) -> LogWatch:
+        self._connection.take(step)
+        return LogWatch(self._connection, step.id, self._description.recovery_bound_s)
+
+    def _choose_timeout(self, timeout_s: float | None) -> float:
+        return self._description.recovery_bound_s if timeout_s is None else timeout_s

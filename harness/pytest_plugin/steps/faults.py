@@ -1,0 +1,237 @@
+"""The calls with which a test injects faults, and the objects with which it heals them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Self, Unpack
+
+from splitbrain.core import fault_targets
+from splitbrain.core.errors import StepError, UsageError
+from splitbrain.core.fault import unproved
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.scenario import AwaitFault, Heal, Inject
+from splitbrain.core.script import ClusterDescription
+from splitbrain.core.value import Value
+from splitbrain.pytest_plugin.steps import fault_parameters as parameters
+from splitbrain.pytest_plugin.steps.connection import Connection
+
+__tracebackhide__ = True
+
+INJECT_TIMEOUT_S = 60.0
+"""Longer than the scheduler's own patience, whose end has the better explanation."""
+LEAST_HEAL_TIMEOUT_S = 30.0
+
+
+@dataclass(slots=True, eq=False)
+class ActiveFault:
+    """A fault that has taken hold. It lasts until `heal`, or the end of its `with` block."""
+
+    id: str
+    nodes: tuple[str, ...]
+    """The nodes that it has hit."""
+    proof: Value = field(repr=False)
+    """What showed that it took hold."""
+    _connection: Connection = field(repr=False)
+    _timeout_s: float = field(repr=False)
+    _is_healed: bool = field(default=False, repr=False)
+
+    def heal(self, *, wait: bool = True, timeout_s: float | None = None) -> None:
+        """Undo the fault, and wait until the daemons that it stopped are ready again.
+
+        wait: False returns while they are still starting. Call it again to wait after all.
+        Raises: StepError if healing fails, WaitTimeoutError if it takes too long.
+        """
+        if timeout_s is None:
+            timeout_s = self._timeout_s
+        self._is_healed = True
+        self._connection.take(Heal(self.id, timeout_s if wait else 0.0))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        if self._is_healed:
+            return
+        if error is None:
+            self.heal()
+        elif self._connection.is_usable and not isinstance(error, KeyboardInterrupt):
+            with suppress(StepError):  # the first error matters, and the run heals the rest
+                self.heal()
+
+
+class FaultCalls:
+    """One method for each kind of fault, which returns once the fault is proved.
+
+    Each takes the nodes to hit, or one target such as "leader", "majority" or "all", or one role.
+    They raise StepError if the fault does not take hold, and UsageError if it cannot work here.
+    """
+
+    def __init__(
+        self,
+        connection: Connection,
+        description: ClusterDescription,
+        name_plugin: Callable[[object], str],
+    ) -> None:
+        self._connection = connection
+        self._description = description
+        self._name_plugin = name_plugin
+        self._fault_counts = Counter[str]()
+
+    def inject(
+        self,
+        nemesis: type[Nemesis] | Nemesis | str,
+        /,
+        *nodes: str,
+        require_proof: bool = True,
+        **params: object,
+    ) -> ActiveFault:
+        """Inject a fault of your own nemesis, or of any other by its name.
+
+        require_proof: False accepts a fault whose `inject` returns no proof.
+        """
+        name = self._name_plugin(nemesis)
+        return self._inject(name, nodes, params, require_proof=require_proof)
+
+    def partition(self, *nodes: str, **params: Unpack[parameters.Partition]) -> ActiveFault:
+        """Cut nodes off from all others, or from `peers`. Clients still reach them."""
+        return self._inject("partition", nodes, params)
+
+    def packets(self, *nodes: str, **params: Unpack[parameters.Packets]) -> ActiveFault:
+        """Delay, lose, duplicate, corrupt or reorder the packets of nodes."""
+        return self._inject("packets", nodes, params)
+
+    def kill(self, *nodes: str, **params: Unpack[parameters.Daemon]) -> ActiveFault:
+        """Kill daemons with SIGKILL. Healing starts them again."""
+        return self._inject("kill", nodes, params)
+
+    def stop(self, *nodes: str, **params: Unpack[parameters.Daemon]) -> ActiveFault:
+        """Stop daemons with SIGTERM. Healing starts them again."""
+        return self._inject("stop", nodes, params)
+
+    def pause(self, *nodes: str, **params: Unpack[parameters.Daemon]) -> ActiveFault:
+        """Suspend daemons with SIGSTOP. Healing resumes them."""
+        return self._inject("pause", nodes, params)
+
+    def restart(self, *nodes: str, **params: Unpack[parameters.Restart]) -> ActiveFault:
+        """Kill and start daemons again and again. For one restart, use `kill(node).heal()`."""
+        return self._inject("restart", nodes, params)
+
+    def reboot(self, *nodes: str) -> ActiveFault:
+        """Restart machines. Healing waits until their daemons are ready."""
+        return self._inject("reboot", nodes, {})
+
+    def power(self, *nodes: str) -> ActiveFault:
+        """Cut the power of machines, which lose unsynced data and start again."""
+        return self._inject("power", nodes, {})
+
+    def pod_delete(self, *nodes: str, **params: Unpack[parameters.Pod]) -> ActiveFault:
+        """Delete pods, which their owner then replaces."""
+        return self._inject("pod-delete", nodes, params)
+
+    def pod_evict(self, *nodes: str, **params: Unpack[parameters.Pod]) -> ActiveFault:
+        """Evict pods, as far as their disruption budget allows."""
+        return self._inject("pod-evict", nodes, params)
+
+    def stress(self, *nodes: str, **params: Unpack[parameters.Stress]) -> ActiveFault:
+        """Keep processors, memory or disks busy."""
+        return self._inject("stress", nodes, params)
+
+    def disk(self, *nodes: str, **params: Unpack[parameters.Disk]) -> ActiveFault:
+        """Make the disks under the data directories full, read-only, slow or failing."""
+        return self._inject("disk", nodes, params)
+
+    def fsync(self, *nodes: str, **params: Unpack[parameters.Fsync]) -> ActiveFault:
+        """Let `fsync` fail, and drop the unsynced writes."""
+        return self._inject("fsync", nodes, params)
+
+    def corruption(self, *nodes: str, **params: Unpack[parameters.Corruption]) -> ActiveFault:
+        """Change a data file. Healing does not restore it."""
+        return self._inject("corruption", nodes, params)
+
+    def upgrade(self, *nodes: str, **params: Unpack[parameters.Upgrade]) -> ActiveFault:
+        """Restart one node after the other with another release. Healing does not undo it."""
+        return self._inject("upgrade", nodes, params)
+
+    def membership(self, *nodes: str, **params: Unpack[parameters.Membership]) -> ActiveFault:
+        """Remove or add members, or transfer leadership, through the system's own API."""
+        return self._inject("membership", nodes, params)
+
+    def clock(self, *nodes: str, **params: Unpack[parameters.Clock]) -> ActiveFault:
+        """Let wall clocks jump, or run fast or slow."""
+        return self._inject("clock", nodes, params)
+
+    def dns(self, *nodes: str, **params: Unpack[parameters.Dns]) -> ActiveFault:
+        """Let name lookups get no answer, a slow one, or a wrong address."""
+        return self._inject("dns", nodes, params)
+
+    def admin(self, *nodes: str, **params: Unpack[parameters.Admin]) -> ActiveFault:
+        """Carry out one of the system's `admin_commands`."""
+        return self._inject("admin", nodes, params)
+
+    def file_crash(self, *nodes: str, **params: Unpack[parameters.FileCrash]) -> ActiveFault:
+        """Kill daemons at a file operation."""
+        return self._inject("file-crash", nodes, params)
+
+    def file_power(self, *nodes: str, **params: Unpack[parameters.FileCrash]) -> ActiveFault:
+        """Cut the power at a file operation, which tears and reorders unsynced writes."""
+        return self._inject("file-power", nodes, params)
+
+    def thread_pause(self, *nodes: str, **params: Unpack[parameters.ThreadPause]) -> ActiveFault:
+        """Pause single threads at source lines or system calls."""
+        return self._inject("thread-pause", nodes, params)
+
+    def reset(self, *nodes: str, **params: Unpack[parameters.Reset]) -> ActiveFault:
+        """Replace some replies of nodes by TCP resets."""
+        return self._inject("reset", nodes, params)
+
+    def cancel(self, *nodes: str, **params: Unpack[parameters.Cancel]) -> ActiveFault:
+        """Let clients give up some requests while the system is working on them."""
+        return self._inject("cancel", nodes, params)
+
+    def failpoint(self, *nodes: str, **params: Unpack[parameters.Failpoint]) -> ActiveFault:
+        """Delay or kill a Go program at a failpoint."""
+        return self._inject("failpoint", nodes, params)
+
+    def wipe(self, *nodes: str) -> ActiveFault:
+        """Kill one node, and start it again with an empty disk."""
+        return self._inject("wipe", nodes, {})
+
+    def _inject(
+        self,
+        nemesis: str,
+        nodes: Sequence[str],
+        params: Mapping[str, object],
+        *,
+        require_proof: bool = True,
+    ) -> ActiveFault:
+        short_name = Path(nemesis.rpartition(":")[2]).stem
+        self._fault_counts[short_name] += 1
+        fault_id = f"{short_name}-{self._fault_counts[short_name]}"
+
+        self._connection.take(Inject(fault_id, nemesis, self._make_target(nodes), params))
+        answer = self._connection.take(AwaitFault(fault_id, INJECT_TIMEOUT_S))
+        heal_timeout_s = max(LEAST_HEAL_TIMEOUT_S, self._description.recovery_bound_s)
+        fault = ActiveFault(fault_id, answer.nodes, answer.value, self._connection, heal_timeout_s)
+
+        reason = unproved(fault.proof)
+        if reason is not None and require_proof:
+            fault.heal()
+            advice = "to go on without a proof, use inject(..., require_proof=False)"
+            raise StepError(f"{fault_id} was not proved ({reason})", advice=advice)
+        return fault
+
+    def _make_target(self, nodes: Sequence[object]) -> object:
+        if not all(isinstance(node, str) for node in nodes):
+            raise UsageError(
+                "each node is an argument of its own", advice="write *nodes for a list"
+            )
+        if not nodes:
+            return None
+        groups = {*fault_targets.NAMES, *self._description.roles} - {*self._description.nodes}
+        if len(nodes) == 1 and nodes[0] in groups:
+            return nodes[0]
+        return list(nodes)

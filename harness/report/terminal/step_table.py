@@ -1,0 +1,52 @@
+"""The steps of a test in a terminal, one line of the test in each row."""
+
+from __future__ import annotations
+
+from rich.cells import cell_len, set_cell_size
+from rich.console import RenderableType
+from rich.text import Text
+
+from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.script_steps import list_step_rows
+from splitbrain.report.glyphs import Glyphs
+from splitbrain.report.terminal.indented import table_of
+from splitbrain.report.terminal.screen import Screen
+
+ROW_LIMIT = 200
+LOCATION_LIMIT = 40
+CODE_LIMIT = 100
+
+
+def draw_last_steps(account: Account, screen: Screen, height: int) -> list[Text]:
+    """Draw as many of the last steps as fit, each with its result, or else its code."""
+    rows = list_step_rows(account)
+    lines = []
+    if len(rows) > height:
+        hidden = len(rows) - height + 1
+        rows = rows[hidden:]
+        lines.append(Text(f"  {hidden:,} earlier steps not shown; see --verbose", "dim"))
+
+    times = [account.seconds(row.begin_ns) for row in rows]
+    locations = [screen.glyphs.text(str(row.line), LOCATION_LIMIT) for row in rows]
+    time_width = max(map(len, times), default=0)
+    location_width = max(map(cell_len, locations), default=0)
+    for row, time, location in zip(rows, times, locations, strict=True):
+        label = Text(f"  {time:>{time_width}}  {set_cell_size(location, location_width)}  ", "dim")
+        style = "red" if row.has_failed else ""
+        lines += screen.paragraph(row.result or row.line.code, 1, label=label, style=style)
+    return lines
+
+
+def draw_step_table(account: Account, glyphs: Glyphs) -> RenderableType:
+    """Draw the steps with their code and their results."""
+    rows = list_step_rows(account)
+    table = table_of(glyphs, ["right", "left", "wrapped"])
+    if len(rows) > ROW_LIMIT:
+        table.add_row("", "", Text(f"{len(rows) - ROW_LIMIT:,} earlier steps are in facts.json"))
+    for row in rows[-ROW_LIMIT:]:
+        text = Text(glyphs.text(row.line.code, CODE_LIMIT))
+        if row.result:
+            text.append(f"\n  {glyphs.text(row.result)}", "red" if row.has_failed else "dim")
+        location = glyphs.text(str(row.line), LOCATION_LIMIT)
+        table.add_row(Text(account.seconds(row.begin_ns), "dim"), Text(location, "dim"), text)
+    return table

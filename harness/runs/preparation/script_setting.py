@@ -1,0 +1,79 @@
+"""Prepares a run for a script, whose faults are not known before it starts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import structs
+
+from splitbrain import catalog
+from splitbrain.controller.faults.testbed import left_out
+from splitbrain.controller.script.live_test import get_live_test
+from splitbrain.controller.script.setting import ScriptSetting
+from splitbrain.controller.script.stored_script import StoredScript
+from splitbrain.core.cluster import Cluster
+from splitbrain.core.errors import UsageError
+from splitbrain.core.facets import Testbed
+from splitbrain.core.fault import Fault
+from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.plugin import implemented
+from splitbrain.core.run import Plan
+from splitbrain.core.system import System
+from splitbrain.nemeses.upgrade import Upgrade
+from splitbrain.runs.preparation.fault_validation import require_fault
+from splitbrain.workloads.derived import NewKeys
+from splitbrain.workloads.workload import Workload
+
+
+def prepare_script(
+    plan: Plan, system: System, workload: Workload, nemeses: Mapping[str, Nemesis]
+) -> ScriptSetting | None:
+    """Return what the player of a plan's script needs; None if the plan has no script.
+
+    nemeses: those that the plan names, by kind.
+    """
+    if plan.script is None:
+        return None
+    live_test = get_live_test()
+    if live_test is not None and catalog.cluster_kind(plan.cluster).emulated:
+        message = "a test cannot take steps inside an emulated machine"
+        raise UsageError(message, advice="use --cluster embedded or --cluster sim")
+    return ScriptSetting(
+        source=live_test or StoredScript(plan.script),
+        find_nemesis=_NemesisFinder(plan, system, nemeses).find,
+        key_names=workload if isinstance(workload, NewKeys) else None,
+    )
+
+
+class _NemesisFinder:
+    """Loads each nemesis when a test first uses it, and checks its faults as for a schedule."""
+
+    def __init__(self, plan: Plan, system: System, named: Mapping[str, Nemesis]) -> None:
+        self._plan = plan
+        self._system = system
+        self._by_kind = dict(named)
+        self._usable_kinds: set[str] = set()
+
+    def find(self, fault: Fault, testbed: Testbed, cluster: Cluster) -> Nemesis:
+        nemesis = self._by_kind.get(fault.kind) or self._load(fault.kind, cluster)
+        if nemesis.kind not in self._usable_kinds:
+            left_out({nemesis.kind: nemesis}, (), testbed, cluster)  # raises if it cannot work
+            self._usable_kinds.add(nemesis.kind)
+
+        fault = structs.replace(fault, kind=nemesis.kind)
+        require_fault(fault, nemesis, self._system, cluster, self._plan.seed, testbed.daemon_names)
+        return nemesis
+
+    def _load(self, name: str, cluster: Cluster) -> Nemesis:
+        nemesis = catalog.nemesis(name)
+        if nemesis.kind not in self._by_kind and self._needs_preparation(nemesis, cluster):
+            argument = f'"{name}"' if name == nemesis.kind else name.rpartition(":")[2]
+            message = f"the fault {nemesis.kind} must be prepared before the nodes start"
+            raise UsageError(message, advice=f"add nemeses=[{argument}] to splitbrain.start")
+        return self._by_kind.setdefault(nemesis.kind, nemesis)
+
+    def _needs_preparation(self, nemesis: Nemesis, cluster: Cluster) -> bool:
+        if implemented(nemesis.prepare) or isinstance(nemesis, Upgrade):
+            return True
+        needed_options = cluster.cluster_kind.options_for(nemesis.kind)
+        return not needed_options.keys() <= self._plan.cluster_options.keys()
