@@ -63,6 +63,10 @@ def judge_time(service: Service) -> Iterator[Verdict]:
     ):
         text = f"no {' or '.join(kinds)} was tried after healing, so that may still be broken"
         yield Rule.OUTAGE_AT_END.apply(figures(), text)
+    if service.record.unread_servers is not None:
+        servers = ", ".join(service.record.unread_servers)
+        text = f"the final reads could not reach {servers} through the load balancer"
+        yield Rule.UNREAD_SERVER.apply(figures(), f"{text}, so the replicas may differ")
     if service.record.unread_keys is not None:
         unread, written = service.record.unread_keys
         rule = Rule.UNPROVED_OUTAGE if unread == written else Rule.OUTAGE_AT_END

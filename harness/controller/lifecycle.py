@@ -646,6 +646,7 @@ class Lifecycle:
                 workers=self._interpreter,
                 reader=self._replica_reader,
                 settle_limit_s=self._settler().settle_limit_s(),
+                declared_limit_s=self._settler().declared_limit_s(),
                 keep=keep,
                 record=self._record_final,
             ).perform
@@ -782,6 +783,7 @@ class Lifecycle:
     def _replica_reader(self) -> ReplicaReader:
         return ReplicaReader(
             has_users_system=is_users(self._system),
+            settled_by_s=self._healed_s + self._settler().declared_limit_s(),
             system=self._system,
             topology=self._cluster.topology,
             bound_s=self._recovery_bound_s(),

@@ -130,6 +130,11 @@ class Rule(Enum):
         "read at least {operations} times, but only keys that nobody wrote.",
         operations=20,
     )
+    UNREAD_SERVER = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "Several servers took turns in answering reads, and the final reads could not reach one.",
+    )
     UNCONFIRMED_WRITES = Row(
         Stage.CHECKER,
         Action.WARN,
@@ -343,8 +348,14 @@ class Rule(Enum):
         Stage.VERDICT,
         Action.WITHDRAW,
         "A checker rejects the final reads, but the system was still working off a backlog after "
-        "{bounds} more recovery bounds.",
+        "{bounds} more recovery bounds, or when the run was stopped.",
         bounds=4,
+    )
+    SHORTENED_WAIT = Row(
+        Stage.VERDICT,
+        Action.WITHDRAW,
+        "A checker rejects the final state, but the system had not settled, and a hunt stopped "
+        "waiting before its `settle_limit_s`.",
     )
     UNFIT_CLIENT = Row(
         Stage.VERDICT,

@@ -283,8 +283,8 @@ class System(Plugin):
 
     # Faults, evidence and hunts.
     settle_limit_s: float | None = None
-    """How long to wait for `unsettled` to return None. Default: `recovery_bound_s`. Increasing it
-    does not give the system more time to serve requests again."""
+    """How long to wait for `unsettled` to return None, and for replicas to catch up. Default:
+    `recovery_bound_s`. Increasing it does not give the system more time to serve requests again."""
     log_lines: LogLines | None = None
     """Patterns for log lines that indicate a bug, and for harmless lines that look like a crash."""
     admin_commands: Annotated[Mapping[str, AdminCommand], _ANY_MAPPING] = {}

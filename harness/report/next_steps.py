@@ -32,6 +32,8 @@ _CHANGES: Mapping[Rule, str] = {
     Rule.MISSED_FAULTS: "raise --time-limit, or remove from --nemesis what cannot take hold",
     Rule.TOO_LITTLE_LOAD: "raise --time-limit or --rate, so that more operations succeed",
     Rule.UNREAD_WRITES: "let the workload read the keys that it writes",
+    Rule.UNREAD_SERVER: "let the load balancer send new connections to every server",
+    Rule.SHORTENED_WAIT: "replay the run, which then waits for the whole settle_limit_s",
     Rule.UNPROVED_OUTAGE: "raise --time-limit or --rate, to see whether the outage lasts",
     Rule.STILL_DRAINING: "lower --rate, or raise the system's recovery_bound_s",
     Rule.SKIPPED_COMMAND: "raise --time-limit, so that every command runs to its end",

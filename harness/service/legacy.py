@@ -62,6 +62,11 @@ def skips_keys_in_arguments(plan: Plan) -> bool:
     return not plan.retries
 
 
+def ignores_balancers(plan: Plan) -> bool:
+    """Return whether the final reads take whichever servers a load balancer gives them."""
+    return plan.load_edition < 4 or skips_retries(plan)
+
+
 def judges_all_rounds(plan: Plan) -> bool:
     """Return whether users' checkers also see the final reads that a later round has repeated."""
     return not plan.retries

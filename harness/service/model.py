@@ -380,6 +380,7 @@ class Service:
             return {}
         grave = [life for life in self.faults if not {*life.effects} <= MILD]
         since_ns = max((life.healed_ns or 0 for life in grave), default=0)
+        since_ns = max([since_ns, *self.record.clients_held_until_ns])  # nobody asked until then
         until_ns, served_ns = int(self.started.max()), int(self.started[self.ok].max())
         if any(life.took_hold and life.at_ns > served_ns for life in grave):
             # The run may have awaited its system without operations.

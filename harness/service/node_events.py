@@ -25,8 +25,12 @@ class NodeEvents:
     @cached_property
     def expected(self) -> Collection[str]:
         """The nodes with clients that must serve after healing."""
-        exempt = {*self.ended, *self.down, *self.damaged, *self.removed, *self.left}
-        return [node for node in self._service.nodes if node not in exempt]
+        return [node for node in self._service.nodes if node not in self.exempt]
+
+    @cached_property
+    def exempt(self) -> set[str | None]:
+        """The nodes that need not serve after healing."""
+        return {*self.ended, *self.down, *self.damaged, *self.removed, *self.left}
 
     @cached_property
     def damaged(self) -> Collection[str]:

@@ -5,7 +5,8 @@ the recovery bound. But a run cannot wait for ever for work that will never be d
 
 The method: whoever waits tells a `Progress` about each sign of work, and asks `is_draining`. The
 signs are that `unsettled` reports a lower number, a checker finds fewer anomalies, a final read has
-a new answer, or a lagging replica advances. They only add time, and never make a checker pass.
+a new answer, or a lagging replica advances. They only add time, and never make a checker pass. So
+whatever may be a sign counts: at worst, a loss is then reported as unknown.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from __future__ import annotations
 import math
 import re
 from collections import defaultdict
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from splitbrain.core.rules import Rule
@@ -25,6 +26,12 @@ if TYPE_CHECKING:
 DRAINING_BOUNDS = Rule.STILL_DRAINING["bounds"]
 """For how many further recovery bounds a run waits while a backlog is draining."""
 
+_NUMBER = re.compile(r"(?<![\w.])[0-9]+(?:,[0-9]{3}(?![0-9]))*(?:\.[0-9]+)?")
+"""Matches in "5,400", "0.25" and "81ms", but not in a name such as "n1"."""
+_TIMESTAMP = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?")
+_UNITS_PER_SECOND = (1, 10**3, 10**6, 10**9)
+_CLOCK_ERROR_S = 60
+
 
 @dataclass(slots=True)
 class Progress:
@@ -34,7 +41,10 @@ class Progress:
     """For how long a backlog may show no sign of work."""
     advanced_s: float = -math.inf
     """When it last showed one."""
-    _lowest_reported: float = math.inf
+    has_changed: bool = False
+    """Whether an answer has changed or less is missing, so that there really is a backlog."""
+    _lowest_reported: dict[tuple[str, int] | None, float] = field(default_factory=dict)
+    """By the wording of a report and the place of a number in it; None stands for their sum."""
     _fewest_missing: float = math.inf
 
     @property
@@ -50,16 +60,27 @@ class Progress:
         self.advanced_s = max(self.advanced_s, at_s)
 
     def note_report(self, report: str, at_s: float) -> None:
-        """Note what `unsettled` has returned, such as "5,400 jobs are waiting"."""
-        total = sum(map(float, re.findall(r"\b[0-9]+\b", report.replace(",", ""))))
-        if total < self._lowest_reported < math.inf:
-            self.note_advance(at_s)
-        self._lowest_reported = min(self._lowest_reported, total)
+        """Note what `unsettled` has returned, such as "81 jobs are waiting, 43 are done".
+
+        Any number that is lower than ever is a sign of work. So is their sum, since a report may
+        change its wording. A rising number is not: it may count seconds or failed elections.
+        """
+        report = _TIMESTAMP.sub("", report)
+        numbers = [float(text.replace(",", "")) for text in _NUMBER.findall(report)]
+        wording = _NUMBER.sub("#", report)
+        gauges = [((wording, place), number) for place, number in enumerate(numbers)]
+
+        for gauge, number in [*gauges, (None, sum(numbers))]:
+            if number < self._lowest_reported.setdefault(gauge, number):
+                self._lowest_reported[gauge] = number
+                self.note_advance(at_s)
 
     def note_missing(self, count: int, at_s: float) -> bool:
         """Note how many things are still missing; return whether they are fewer than ever."""
         if count >= self._fewest_missing:
             return False
+        if self._fewest_missing < math.inf:
+            self.has_changed = True
         self._fewest_missing = count
         self.note_advance(at_s)
         return True
@@ -67,18 +88,44 @@ class Progress:
     def note_answers(self, service: Service) -> None:
         """Note each repeated final read that had a new answer.
 
-        Nodes may differ for good, so each is compared with itself. Of a list or a map only the
-        size counts, since it may come in any order, or have the time in it.
+        Nodes may differ for good, so each is compared with itself.
         """
-        answers: dict[str, set[object]] = defaultdict(set)
+        epoch_ns = service.evidence.epoch_ns
+        answers: dict[str, set[str]] = defaultdict(set)
         for read in service.history.take(service.is_final & service.ok):
             earlier = answers[canonical([read.f, read.key, read.argument, read.node])]
-            answer = _size(read.result) if isinstance(read.result, list | dict) else read.result
+            wall_s = None if epoch_ns is None else (epoch_ns + read.start_ns) / 1e9
+            answer = normalize_answer(read.result, wall_s)
             if earlier and answer not in earlier:
+                self.has_changed = True
                 self.note_advance(read.start_ns / 1e9)
             earlier.add(answer)
 
 
-def _size(value: Value) -> int:
-    parts = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    return 1 + sum(map(_size, parts))
+def normalize_answer(answer: Value, wall_s: float | None) -> str:
+    """Return an answer without what changes on an idle system too: orders, and the time.
+
+    wall_s: the Unix time at which the answer was given. An answer that is nothing but a time is
+    kept, because then the time is the data.
+    """
+
+    def normalize(value: Value) -> str:
+        if isinstance(value, dict):
+            fields = (f"{name!r}:{normalize(item)}" for name, item in value.items())
+            return "{" + ",".join(sorted(fields)) + "}"
+        if isinstance(value, list):
+            return "[" + ",".join(sorted(map(normalize, value))) + "]"
+        if isinstance(value, str):
+            return repr(_TIMESTAMP.sub("time", value))
+        return "time" if _is_unix_time(value, wall_s) else repr(value)
+
+    return normalize(answer) if isinstance(answer, dict | list) else repr(answer)
+
+
+def _is_unix_time(value: Value, wall_s: float | None) -> bool:
+    if wall_s is None or not isinstance(value, int | float) or value < wall_s - _CLOCK_ERROR_S:
+        return False
+    return any(
+        (wall_s - _CLOCK_ERROR_S) * units <= value <= (wall_s + _CLOCK_ERROR_S) * units
+        for units in _UNITS_PER_SECOND
+    )

@@ -24,10 +24,14 @@ class FinalRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The last report of `unsettled`, if the system settled late because of a backlog."""
     draining: str | None = None
     """What showed that a backlog was still draining when the run stopped waiting."""
+    shortened_wait_s: tuple[float, float] | None = None
+    """After how long a hunt stopped waiting for `unsettled`, and how long the system may take."""
     last_reads_ns: int | None = None
     """When the final reads were last repeated, before any retry."""
     unread_keys: tuple[int, int] | None = None
     """How many keys the final reads had no time for, and how many keys were written."""
+    unread_servers: tuple[str, ...] | None = None
+    """The servers behind a load balancer that the final reads of some key could not reach."""
     last_retries_ns: int | None = None
     """When the last round of retries began."""
     sure_retries: tuple[str, ...] | None = None

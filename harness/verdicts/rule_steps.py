@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, MissingEvidence
+from splitbrain.core.evidence import DISTURBED, LEFTOVER, Evidence, MissingEvidence, Need
 from splitbrain.core.guarantee import UNPROMISED
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Verdict, valid
@@ -78,20 +78,45 @@ def _overload(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
 
 
 def _draining(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
-    evidence = checked.evidence
-    backlog = FinalRecord.from_facts(evidence.facts).draining
+    backlog = FinalRecord.from_facts(checked.evidence.facts).draining
     if backlog is None:
         return verdicts
-    from splitbrain.verdicts.missing_data import of_final_reads  # noqa: PLC0415 - slow to import
 
     why = (
-        f"the system was still working off a backlog ({backlog}): lower --rate, "
-        "or raise recovery_bound_s"
+        f"the system was still working off a backlog ({backlog}): lower --rate, or raise "
+        "recovery_bound_s; if it has none, leave request ids and the like out of the results"
     )
-    return {
-        name: rule.withdraw(verdict, why, of_final_reads(checked.checkers[name], verdict, evidence))
-        for name, verdict in verdicts.items()
-    }
+    return _withdraw_final_state(rule, why, verdicts, checked, with_dumps=False)
+
+
+def _withdraw_after_short_wait(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    record = FinalRecord.from_facts(checked.evidence.facts)
+    if record.shortened_wait_s is None:
+        return verdicts
+
+    waited_s, limit_s = record.shortened_wait_s
+    why = (
+        f"the system may take {limit_s:g} s to settle, and the hunt waited only {waited_s:g} s: "
+        "replay the run, or raise --for"
+    )
+    with_dumps = record.compared_in_load_ns is None  # that comparison waits for the whole limit
+    return _withdraw_final_state(rule, why, verdicts, checked, with_dumps=with_dumps)
+
+
+def _withdraw_final_state(
+    rule: Rule, why: str, verdicts: Verdicts, checked: Checked, *, with_dumps: bool
+) -> Verdicts:
+    """Withdraw the anomalies that a longer wait might have cured."""
+    from splitbrain.verdicts.missing_data import of_final_reads  # noqa: PLC0415 - slow to import
+
+    remaining = {}
+    for name, verdict in verdicts.items():
+        checker = checked.checkers[name]
+        curable = list(of_final_reads(checker, verdict, checked.evidence))
+        if with_dumps or Need.DUMPS not in checker.needs:
+            curable += [item for item in verdict.anomalies if item.name == "diverged-replicas"]
+        remaining[name] = rule.withdraw(verdict, why, curable)
+    return remaining
 
 
 def _unfit_client(_: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
@@ -111,6 +136,7 @@ VERDICT_STEPS: Mapping[Rule, Callable[[Rule, Verdicts, Checked], Verdicts]] = {
     Rule.NOT_PROMISED: _not_promised,
     **dict.fromkeys(overload.RULES, _overload),
     Rule.STILL_DRAINING: _draining,
+    Rule.SHORTENED_WAIT: _withdraw_after_short_wait,
     Rule.UNFIT_CLIENT: _unfit_client,
 }
 

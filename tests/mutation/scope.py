@@ -4,6 +4,7 @@ SOURCES = (
     "checkers/every_run/*.py",
     "harness/service/*.py",
     "harness/controller/final/*.py",
+    "harness/controller/evidence/replica_*.py",
     "checkers/shared/final_view.py",
     "harness/verdicts/missing_data.py",
     # What combines verdicts.
@@ -59,6 +60,8 @@ TESTS = (
     "tests/core/test_verdict_laws.py",
     "tests/findings/test_*.py",
     "tests/runs/test_known_findings.py",
+    "tests/controller/test_checks_during_load.py",
+    "tests/controller/test_replica_reader.py",
     "tests/controller/test_every_node_serves.py",
     "tests/controller/test_waiting_for_*.py",
     "tests/recovery/test_*.py",

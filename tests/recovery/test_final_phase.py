@@ -148,8 +148,10 @@ def test_a_reported_backlog_may_drain_for_long_once_the_load_has_seen_the_system
     assert (run.status, run.evidence.settled) == ("valid", True), why(run)
 
 
-def test_answers_that_always_differ_are_no_backlog():
-    assert "lost-order" in names(run_of("ForgetfulWithStamps", "Orders"))
+def test_answers_that_always_differ_prove_no_loss():
+    run = run_of("ForgetfulWithStamps", "Orders")
+    assert run.status == "unknown"
+    assert "leave request ids" in run.verdicts["audited"].reasons[0]
 
 
 # Retries.

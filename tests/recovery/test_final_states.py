@@ -38,6 +38,7 @@ def choose_round(situation):
         ({"has_pending_reads": True, "data": Data.LATE}, State.AWAIT_KEYS),
         ({"has_pending_reads": True, "is_decided": True}, State.DONE),
         ({"are_reads_complete": False}, State.DONE),
+        ({"awaits_server": True, "data": Data.OVERDUE}, State.READ_OTHER_SERVERS),
         ({"has_node_returned": True}, State.READ_RETURNED_NODE),
         ({"data": Data.LATE, "is_decided": True}, State.AWAIT_DATA),
         ({"data": Data.OVERDUE}, State.DONE),

@@ -5,6 +5,7 @@ difference counts only if each node had the same content before and after it gav
 
 A replica that stands still behind the others is watched until it moves, or for the recovery bound.
 Then it is stuck. That needs a whole cluster: while a member is away, it may have nobody to follow.
+And the system must have had its time: it says that it has settled, or its `settle_limit_s` is over.
 
 Nodes that were wiped, or are not among the system's `members`, are left out. No replica counts as
 stuck after a `corruption` fault, or while a daemon is down, a member does not answer, or a fault is
@@ -13,6 +14,7 @@ not healed.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -29,6 +31,7 @@ from splitbrain.core.replica import NodeReadings, Reading, Replica, by_part, con
 from splitbrain.core.system import System
 from splitbrain.core.value import Value, require_value
 from splitbrain.plugins.calls import call_plugin
+from splitbrain.plugins.role_systems import reports_settling
 from splitbrain.plugins.tracebacks import client_error_text
 
 LAG_S = 2.0
@@ -48,6 +51,8 @@ class ReplicaReader:
     now_s: Callable[[], float]
     wait: Callable[[float], object]
     stopped: Callable[[], bool]
+    settled_by_s: float = -math.inf
+    """When the system's own limit for settling ends. A hunt never shortens this."""
     has_users_system: bool = False
     faults: Sequence[FaultLife] = ()
     has_down_daemon: Callable[[], bool] = lambda: False
@@ -88,7 +93,11 @@ class ReplicaReader:
         lag, first_s = ReplicaLag(), None
         while not self.stopped():
             waited_s = self.now_s() - began_s
-            is_due = waited_s > self.bound_s and self.has_settled()
+            # The system is asked first, since a replica may catch up right after it was read.
+            has_settled = waited_s > self.bound_s and self.has_settled()
+            is_limit_over = self.now_s() >= self.settled_by_s
+            has_had_time = is_limit_over or (has_settled and reports_settling(self.system))
+            is_due = has_settled and has_had_time
             nodes = {node: self._read(node, nodes[node], suspects, is_due=is_due) for node in nodes}
             parts = by_part(nodes)
             unequal = {part: own for part, own in parts.items() if differ(own)}
@@ -102,9 +111,10 @@ class ReplicaReader:
                 break
             lag.note(self._bound_to_catch_up(nodes), self.now_s())
             first_s = self.now_s() if first_s is None else first_s
-            stuck = lag.still_since(began_s + waited_s - self.bound_s)
+            stuck = lag.still_since(began_s + waited_s - self.bound_s) if has_had_time else []
             self._mark_stuck(nodes, stuck)
-            is_late = waited_s > limit_s
+            awaits_limit = bool(suspects) and has_settled and not has_had_time
+            is_late = waited_s > limit_s and not awaits_limit
             if is_late and (stuck or not lag.still_since(first_s + max(catch_up_s, LAG_S * pace))):
                 break
             yield (CONFIRMING_PAUSE_S if is_lasting or is_late else FIRST_PAUSE_S) * pace

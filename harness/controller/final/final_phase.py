@@ -14,7 +14,8 @@ performs it and updates the `Situation`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
 from splitbrain.controller.evidence.replica_reader import ReplicaReader
@@ -22,7 +23,8 @@ from splitbrain.controller.experiment import MissingData
 from splitbrain.controller.final.deadline import Deadline
 from splitbrain.controller.final.prober import Prober
 from splitbrain.controller.final.reader import ALL_KEYS, Reader, list_failed_reads
-from splitbrain.controller.final.settler import DOWN_PATIENCE_S, Settler
+from splitbrain.controller.final.server_sweep import ServerSweep
+from splitbrain.controller.final.settler import DOWN_PATIENCE_S, Settled, Settler
 from splitbrain.controller.final.states import Data, Situation, State, next_step
 from splitbrain.controller.timing import Workers
 from splitbrain.core.evidence import Evidence
@@ -49,6 +51,7 @@ UNSETTLED_FINAL_S = 15.0
 """The time for reading all keys in a hunt, if the system has not settled."""
 QUICK_ROUNDS = 2
 """The rounds of retries that need no pause: the first may only have found a stale connection."""
+STILL_CHANGING = "the final reads or the replicas were still changing"
 
 
 @dataclass(kw_only=True)
@@ -88,6 +91,8 @@ class FinalPhase:
 
         # What a state leaves for later ones.
         self._checklist: Checklist
+        self._sweep: ServerSweep | None = None
+        self._reads_each_server = not legacy.ignores_balancers(plan)
         self._missing_keys = ALL_KEYS
         self._probes: Sequence[Probe] = ()
         self._holds_writes_for_node = False
@@ -104,6 +109,7 @@ class FinalPhase:
             State.REPLAY_RETRIES: self._replay_retries,
             State.CHECK_SERVICE: self._check_service,
             State.AWAIT_ANSWER: self._await_answer,
+            State.READ_OTHER_SERVERS: self._read_other_servers,
             State.AWAIT_KEYS: self._await_keys,
             State.READ_RETURNED_NODE: self._read_returned_node,
             State.CHECK_DATA: self._check_data,
@@ -130,6 +136,7 @@ class FinalPhase:
             self.record(FinalRecord(drained=settled.reason))
         elif settled.is_draining:
             self.record(FinalRecord(draining=settled.reason))
+        self._record_shortened_wait(settled)
 
         if not settled.has_settled and self._experiment.patience_s is not None:
             self._round_limit_s = UNSETTLED_FINAL_S
@@ -139,7 +146,8 @@ class FinalPhase:
 
     def _read(self) -> None:
         began_s = self._now_s()
-        self._reader.read(ALL_KEYS)
+        with self._round_of_reads():
+            self._reader.read(ALL_KEYS)
         if not self._situation.has_fixed_operations:
             self._was_read_cut_short = self._now_s() - began_s >= self._round_limit_s
         self._deadline = Deadline(self._now_s(), self._bound_s)
@@ -163,6 +171,7 @@ class FinalPhase:
             has_answered=service.has_answered,
             has_lost_key=self._reader.has_lost_key,
             has_time_to_answer=self._has_time_to_answer(service),
+            awaits_server=self._check_servers(service),
         )
         if self._situation.tests_recovery:
             self._note_checklist(Checklist(service))
@@ -171,6 +180,12 @@ class FinalPhase:
         self._announce_wait("the system to answer")
         if self._pause():
             self._repeat_reads(ALL_KEYS)
+
+    def _read_other_servers(self) -> None:
+        assert self._sweep is not None
+        self._announce_wait(f"a read to reach {', '.join(self._sweep.unread_servers)}")
+        if self._pause(self._sweep.pause_s):
+            self._reader.read(self._sweep.choose_keys())
 
     def _await_keys(self) -> None:
         self._announce_wait("keys to be readable again")
@@ -232,11 +247,17 @@ class FinalPhase:
         )
 
     def _read_back(self) -> None:
-        self._reader.read_back()
+        with self._round_of_reads():
+            self._reader.read_back()
         self._situation = replace(self._situation, has_unread_writes=False)
 
     def _finish(self) -> bool:
         """Complete the evidence; return whether the system is fit for another run."""
+        self._end_sweep()
+        was_wait_cut_off = self._situation.must_end and self._situation.data is Data.LATE
+        if was_wait_cut_off and self._progress.has_changed:
+            self.record(FinalRecord(draining=STILL_CHANGING))
+
         if self._reader.has_unread_writes and not self.settler.control.stopped:
             self._read_back()
 
@@ -261,6 +282,19 @@ class FinalPhase:
             return False  # by its own account, the system has nothing left to load
         asked_s = self._reader.repeated_s if self._reader.has_repeated else self._now_s()
         return self._progress.is_draining(asked_s)
+
+    def _check_servers(self, service: Service) -> bool:
+        """Return whether to read again for a server that the last round has missed."""
+        if self._sweep is not None and self._sweep.needs_attempt(service, self._now_s()):
+            return True
+        self._end_sweep()
+        return False
+
+    def _end_sweep(self) -> None:
+        if self._sweep is not None and self._sweep.unread_servers:
+            self.record(FinalRecord(unread_servers=self._sweep.unread_servers))
+            self._reads_each_server = False  # the run can no longer be valid
+        self._sweep = None
 
     def _note_checklist(self, checklist: Checklist) -> None:
         failed_reads = list_failed_reads(checklist)
@@ -291,7 +325,7 @@ class FinalPhase:
         if not self._progress.is_draining(read_s):
             return False
         if read_s > self._deadline.at_s + DRAINING_BOUNDS * self._bound_s:
-            self.record(FinalRecord(draining="the final reads or the replicas were still changing"))
+            self.record(FinalRecord(draining=STILL_CHANGING))
             return False
         return True
 
@@ -312,10 +346,13 @@ class FinalPhase:
     def _must_end(self) -> bool:
         return self.settler.control.stopped or self.settler.has_down_daemon()
 
-    def _pause(self) -> bool:
+    def _pause(self, pause_s: float | None = None) -> bool:
         """Wait for the next round, and get new clients; return False if the run must end."""
         now_s = self._now_s()
-        until_s = now_s + self._deadline.take_pause_s(now_s, self._progress.stalls_at_s)
+        if pause_s is None:
+            pause_s = self._deadline.take_pause_s(now_s, self._progress.stalls_at_s)
+
+        until_s = now_s + pause_s
         while (left_s := until_s - self._now_s()) > 0.001:
             if self._must_end():
                 self._situation = replace(self._situation, must_end=True)
@@ -333,16 +370,31 @@ class FinalPhase:
             return True
 
         settled = self.settler.settle("it did not settle after the retries")
+        self._record_shortened_wait(settled)
         if not settled.has_settled:
             self.enter("settle", settled=False, reason=settled.reason)
         return settled.has_settled
+
+    def _record_shortened_wait(self, settled: Settled) -> None:
+        if settled.shortened_to_s is not None:
+            waits_s = (settled.shortened_to_s, self.settler.declared_limit_s())
+            self.record(FinalRecord(shortened_wait_s=waits_s))
 
     # Operations.
 
     def _repeat_reads(self, keys: Sequence[Value]) -> None:
         if not self._is_retrying and not legacy.judges_all_rounds(self._experiment.plan):
             self.record(FinalRecord(last_reads_ns=self.settler.timing.now_ns()))
-        self._reader.repeat(keys, self._now_s())
+        with self._round_of_reads():
+            self._reader.repeat(keys, self._now_s())
+
+    @contextmanager
+    def _round_of_reads(self) -> Iterator[None]:
+        """Have the next checks make sure that the reads in this block reach each server."""
+        from_ns = self.settler.timing.now_ns()
+        yield
+        if self._reads_each_server:
+            self._sweep = ServerSweep(from_ns, self.settler.timing.now_ns(), self._bound_s)
 
     def _begin_retries(self) -> None:
         self._is_retrying = True

@@ -39,6 +39,9 @@ class ReplicaCheck:
     workers: Workers
     reader: Callable[[], ReplicaReader]
     settle_limit_s: float
+    """How long this run waits even for the replicas of a system that says that it has settled."""
+    declared_limit_s: float
+    """How long the system may take to settle; in a hunt, this can be longer."""
     keep: Callable[[Mapping[str, Value]], None]
     """Stores readings as the dumps of the run."""
     record: Callable[[FinalRecord], None]
@@ -52,15 +55,20 @@ class ReplicaCheck:
             yield from healing
             return
         self.workers.is_held = True
-        has_anomaly = (yield from healing) and (yield from self._compare())
         self._held_until_ns.append(pacer.scheduler.now_ns())
-        self.record(FinalRecord(clients_held_until_ns=tuple(self._held_until_ns)))
+        has_anomaly = (yield from healing) and (yield from self._compare())
+        self._record_hold()
         self.workers.is_held = False
         if has_anomaly:
             # Without a success since the pause, `recovery` could not judge the run.
             pacer.service.restart()
             yield from pacer.until(pacer.service.serves_all_kinds, TRICKLE_S)
             pacer.has_given_up = True
+
+    def _record_hold(self) -> None:
+        """Store that the clients were held until now. A hunt may stop the run during any wait."""
+        self._held_until_ns[-1] = self.pacer.scheduler.now_ns()
+        self.record(FinalRecord(clients_held_until_ns=tuple(self._held_until_ns)))
 
     def _compare(self) -> Waiting[bool]:
         """Return whether a replica has diverged or is stuck."""
@@ -89,14 +97,17 @@ class ReplicaCheck:
         yield from self.pacer.until(lambda: not self.pacer.service.open_requests(), DRAIN_S)
         bound_s = self.pacer.recovery_bound_s
         reader = replace(self.reader(), bound_s=max(bound_s, self.settle_limit_s))
+        reader.settled_by_s = reader.now_s() + self.declared_limit_s
         for pause_s in reader.rounds(catch_up_s=bound_s):
             yield from self.pacer.sleep(pause_s / self.pacer.pace)
+            self._record_hold()
         return reader
 
     def _settle(self, reader: ReplicaReader) -> Waiting[None]:
-        deadline_s = self.pacer.now_s() + self.settle_limit_s
+        deadline_s = self.pacer.now_s() + self.declared_limit_s
         while self.pacer.now_s() < deadline_s:
             yield from self.pacer.sleep(ASK_EVERY_S)
-            with allowing(self.settle_limit_s):
+            self._record_hold()
+            with allowing(self.declared_limit_s):
                 if reader.has_settled():
                     return

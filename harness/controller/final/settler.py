@@ -31,6 +31,8 @@ class Settled:
     """What the system last reported; None if it settled within its recovery bound."""
     is_draining: bool = False
     """Whether it was still working off a backlog after its recovery bound."""
+    shortened_to_s: float | None = None
+    """How long a hunt has waited, if it gave up before the system's own limit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,7 +88,12 @@ class Settler:
                 allowed_s += DRAINING_BOUNDS * self.bound_s
             if self._running_s() > from_s + allowed_s:
                 self.warn(f"{why} within {allowed_s:g} s: {reason}")
-                return Settled(has_settled=False, reason=reason, is_draining=is_draining)
+                return Settled(
+                    has_settled=False,
+                    reason=reason,
+                    is_draining=is_draining,
+                    shortened_to_s=allowed_s if allowed_s < self.declared_limit_s() else None,
+                )
 
             if began_s > from_s + self.bound_s:
                 outcome_once_settled = Settled(
@@ -97,9 +104,15 @@ class Settler:
     def _running_s(self) -> float:
         return self.now_s() - self.timing.stopped_s()
 
-    def settle_limit_s(self) -> float:
-        bound_s, patience_s = self.bound_s, self.experiment.patience_s
+    def declared_limit_s(self) -> float:
+        """Return how long the system may take to settle. Only this wait can prove anything."""
         if self.system.settle_limit_s is None:
-            return bound_s
-        limit_s = self.system.settle_limit_s * self._topology.pace
-        return limit_s if patience_s is None else min(limit_s, max(bound_s, patience_s))
+            return self.bound_s
+        return self.system.settle_limit_s * self._topology.pace
+
+    def settle_limit_s(self) -> float:
+        """Return how long this run waits. A hunt has less time for a system that never settles."""
+        patience_s = self.experiment.patience_s
+        if patience_s is None:
+            return self.declared_limit_s()
+        return min(self.declared_limit_s(), max(self.bound_s, patience_s))

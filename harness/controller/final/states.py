@@ -4,7 +4,7 @@ A healthy run goes straight down, and then through the checks once more:
 
     SETTLE
     READ
-    CHECK_SERVICE -> AWAIT_ANSWER, AWAIT_KEYS or READ_RETURNED_NODE
+    CHECK_SERVICE -> AWAIT_ANSWER, READ_OTHER_SERVERS, AWAIT_KEYS or READ_RETURNED_NODE
     CHECK_DATA    -> AWAIT_DATA
     PLAN_RETRIES  -> DONE, if nothing is left to retry
     RETRY
@@ -36,6 +36,8 @@ class State(Enum):
     """Ask the checklist what has not worked since healing."""
     AWAIT_ANSWER = auto()
     """Read all keys again, because no read was answered, or all nodes deny that a key exists."""
+    READ_OTHER_SERVERS = auto()
+    """Read the keys again that a server behind a load balancer has not answered."""
     AWAIT_KEYS = auto()
     """Read the keys again whose reads have failed."""
     READ_RETURNED_NODE = auto()
@@ -82,6 +84,8 @@ class Situation:
     has_lost_key: bool = False
     """Whether all nodes said that a key does not exist, which ends a round of reads."""
     has_time_to_answer: bool = True
+    awaits_server: bool = False
+    """Whether the last round of reads has missed a server that may still be reached."""
     has_pending_reads: bool = False
     """Whether a key could not be read, and further attempts can still decide about it."""
     are_reads_complete: bool = True
@@ -136,6 +140,8 @@ def _choose_after_service_check(situation: Situation) -> State:
     if is_down or situation.has_lost_key or not situation.tests_recovery:
         return State.DONE
 
+    if situation.awaits_server:
+        return State.READ_OTHER_SERVERS
     if situation.has_pending_reads and not situation.is_decided:
         return State.AWAIT_KEYS
     if situation.has_node_returned:

@@ -1,0 +1,143 @@
+"""Finds the servers behind a load balancer that the final reads have not reached.
+
+The problem: to see that replicas agree, a workload reads a key through the clients of every node.
+A load balancer may send all these reads to one server. But not every server that has ever answered
+can be asked again: a former leader cannot, nor one that holds another shard.
+
+The method: clients name the server in `served_by`. Reads are balanced if those of one key often
+return to a server that they had left, which neither shards nor a failover cause. The servers that
+took turns on a key are a pool. A key must be answered by as many servers as the largest pool has
+that it was read from. Only the number counts, because a failover may exchange a pool's members.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.value import Value, from_canonical
+from splitbrain.service.model import Service
+from splitbrain.service.node_events import NodeEvents
+
+ELSEWHERE_SHARE = 0.25
+"""If fewer reads are served by another node than their client's, clients connect directly."""
+LEAST_RETURNS = 3
+HEALTHY_RETURN_SHARE = 0.05
+"""The share of returns that shows balancing in the reads of all clients, on a healthy system."""
+CLIENT_RETURN_SHARE = 0.15
+"""The same in the reads of single clients, also under faults that make leaders change often."""
+
+Pool = frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
+class PartlyReadKey:
+    """A key that too few servers have answered."""
+
+    key: Value
+    unread_servers: frozenset[str]
+
+
+def find_partly_read_keys(service: Service, from_ns: int, until_ns: int) -> list[PartlyReadKey]:
+    """Return the keys of a round of final reads that some server has not answered since it began.
+
+    A key that the round read only once is left out: the workload does not compare its replicas.
+    """
+    if not service.evidence.knows_servers:
+        return []
+
+    history = service.history
+    reads = service.ok & service.meanings.rows(history, lambda function: function.only_reads)
+    reads &= np.isin(service.keys, _list_named_keys(service))
+    pools = _find_pools(service, reads)
+    if not pools:
+        return []
+
+    rows_by_key: dict[int, list[int]] = defaultdict(list)
+    for row in np.flatnonzero(reads & (service.started >= from_ns)).tolist():
+        rows_by_key[int(service.keys[row])].append(row)
+
+    partly_read = []
+    for rows in rows_by_key.values():
+        functions = [history.f.value(row) for row in rows if service.started[row] < until_ns]
+        is_compared = len(functions) > len(set(map(str, functions)))
+        servers = {str(history.node.value(row)) for row in rows}
+        pool = next((pool for pool in pools if pool & servers), Pool())
+        if is_compared and len(servers) < len(pool):
+            partly_read.append(PartlyReadKey(history.key.value(rows[0]), pool - servers))
+    return partly_read
+
+
+def _list_named_keys(service: Service) -> list[int]:
+    """Return the numbers of all keys but None, under which transactions read any data."""
+    numbers, rows = np.unique(service.keys, return_index=True)
+    keys = service.history.key
+    pairs = zip(numbers.tolist(), rows.tolist(), strict=True)
+    return [number for number, row in pairs if keys.value(row) is not None]
+
+
+def _find_pools(service: Service, reads: Booleans) -> list[Pool]:
+    """Return the pools, the largest first, without the servers that need not serve again."""
+    if _count_served_elsewhere(service, reads) <= ELSEWHERE_SHARE * reads.sum():
+        return []
+
+    fault_times_ns = sorted(event.time_ns for _, event in service.evidence.faults or ())
+    intervals = np.searchsorted(fault_times_ns, service.started)
+    by_key = [service.keys, intervals]
+    by_client = [*by_key, service.history.process]
+    pools = _find_turns(service, reads & _select_healthy(service), by_key, HEALTHY_RETURN_SHARE)
+    pools |= _find_turns(service, reads, by_client, CLIENT_RETURN_SHARE)
+
+    exempt = NodeEvents(service).exempt
+    return sorted((pool - exempt for pool in pools), key=lambda pool: (-len(pool), sorted(pool)))
+
+
+def _count_served_elsewhere(service: Service, reads: Booleans) -> int:
+    servers = service.history.node
+    names = np.array([*(str(from_canonical(text)) for text in servers.dictionary), ""])
+    count = 0
+    for node, rows in service.nodes.items():
+        count += int((names != node)[servers.items[reads & rows]].sum())
+    return count
+
+
+def _select_healthy(service: Service) -> Booleans:
+    """Return the operations at times when no deposed leader is expected to answer any more."""
+    is_healthy: Booleans = service.is_final | (service.ended <= service.periods[0].until_ns)
+    for period in service.periods[1:]:
+        has_recovered = service.started >= period.from_ns + service.bound_ns
+        is_healthy |= has_recovered & (service.ended <= period.until_ns)
+    return is_healthy
+
+
+def _find_turns(
+    service: Service, reads: Booleans, columns: Sequence[Integers], least_share: float
+) -> set[Pool]:
+    """Return the sets of servers that took turns; none if too few reads returned to a server.
+
+    Reads that agree in all `columns` form a series, and only turns within a series count.
+    """
+    rows = np.flatnonzero(reads)
+    rows = rows[np.lexsort([column[rows] for column in columns])]
+    begins_series = np.zeros(len(rows), np.bool_)
+    for column in columns:
+        begins_series[1:] |= np.diff(column[rows]) != 0
+    series = np.cumsum(begins_series)
+
+    servers = service.history.node
+    places = series * (len(servers.dictionary) + 1) + servers.items[rows]
+    first_visits = np.unique(places, return_index=True)[1]
+    is_return = np.diff(places, prepend=0) != 0
+    is_return[first_visits] = False
+    could_return = series[2:] == series[:-2]  # the first two reads of a series cannot
+    if is_return.sum() < LEAST_RETURNS + least_share * could_return.sum():
+        return set()
+
+    pools: dict[int, set[str]] = defaultdict(set)
+    for visit in first_visits[np.isin(series[first_visits], series[is_return])].tolist():
+        pools[int(series[visit])].add(str(servers.value(int(rows[visit]))))
+    return {frozenset(pool) for pool in pools.values()}
