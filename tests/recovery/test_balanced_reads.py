@@ -60,10 +60,12 @@ def test_a_failover_may_change_who_answers(before, routes):
     assert run.verdicts["eventual"].valid
 
 
+@pytest.mark.thorough
 def test_an_older_plan_replays_without_these_reads():
     plan = make_plan("BalancedStore", "register", {"routes": "12"}, schedule=Schedule((KILL,)))
     assert simulate(replace(plan, load_edition=3)).valid
 
 
+@pytest.mark.thorough
 def test_a_server_need_not_answer_for_another_shard():
     assert run_store("ShardedStore").valid

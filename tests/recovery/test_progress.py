@@ -63,6 +63,7 @@ def test_an_answer_is_new_unless_only_its_order_or_time_differs(earlier, later, 
     assert (normalize_answer(earlier, NOW_S) != normalize_answer(later, NOW_S)) == is_new
 
 
+@pytest.mark.thorough
 def test_the_time_in_an_answer_hides_no_loss():
     assert simulate(make_plan("ForgetfulWithClock", "Orders")).verdicts["audited"].anomalies
 

@@ -59,6 +59,7 @@ def test_a_replica_may_stand_still_for_the_declared_limit(store, anomaly, change
     assert list_anomalies(stuck) == [anomaly]
 
 
+@pytest.mark.thorough
 def test_a_system_that_says_it_has_settled_gets_only_the_recovery_bound():
     plan = make_standby_plan("DriftingStore", "stuck", LIMIT_S - 2, admits=False)
     assert list_anomalies(simulate(plan)) == ["stuck-replica"]
