@@ -11,9 +11,10 @@ from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import READ, Function, Kind, Vocabulary
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Floor, Load
 from splitbrain.generators.base import Numbered
-from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
+from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate, make_final_state_checker
 
 TRANSFER = Function(
     name="transfer",
@@ -78,3 +79,6 @@ class Accounts(KeyedWorkload[AccountsParameters]):
         banks = dict.fromkeys(str(key).partition(".")[0] for key in keys)
         indexes = range(self.read_parameters(load).accounts)
         return super().final(load, [f"{bank}.{index}" for bank in banks for index in indexes])
+
+    def make_final_checker(self, load: Load) -> Checker | None:
+        return make_final_state_checker("account")

@@ -14,8 +14,7 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
-from splitbrain.workloads.final_reads import final_reads
-from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
+from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate, read_at_every_node
 
 
 class BankParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,7 +62,7 @@ class Bank(KeyedWorkload[BankParameters]):
         return at_rate(Numbered(operation), load, rng)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
-        return final_reads(load, [Invocation("read")])
+        return read_at_every_node(load, [Invocation("read")])
 
     def judges(self, parameters: BankParameters) -> Sequence[Checker]:
         from splitbrain.checkers.transactions.bank import Bank as Judge  # noqa: PLC0415 - slow import

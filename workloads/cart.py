@@ -9,9 +9,16 @@ import msgspec
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import ADD, READ, REMOVE, Vocabulary
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
-from splitbrain.workloads.keyed import Count, KeyedWorkload, Positive, key_by_key
+from splitbrain.workloads.keyed import (
+    Count,
+    KeyedWorkload,
+    Positive,
+    key_by_key,
+    make_final_state_checker,
+)
 
 WORKER_RATE_HZ = 40.0
 """Default operations per second and worker; each operation is a read and a write."""
@@ -73,3 +80,6 @@ class ShoppingCart(KeyedWorkload[CartParameters]):
             unknown_limit=None,
             worker_rate_hz=WORKER_RATE_HZ,
         )
+
+    def make_final_checker(self, load: Load) -> Checker | None:
+        return make_final_state_checker("set", only_divergence=True)

@@ -8,6 +8,7 @@ from typing import Literal
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import COUNTER
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.workloads.keyed import (
     Count,
@@ -15,6 +16,7 @@ from splitbrain.workloads.keyed import (
     KeyParameters,
     Positive,
     key_by_key,
+    make_final_state_checker,
     weighted,
 )
 
@@ -65,3 +67,8 @@ class Counters(KeyedWorkload[CounterParameters]):
         self, load: Load, operation: Invocation, number: int
     ) -> Sequence[Invocation] | None:
         return [operation]
+
+    def make_final_checker(self, load: Load) -> Checker | None:
+        if self.level(load) != "eventual":
+            return None
+        return make_final_state_checker("counter", only_divergence=True)

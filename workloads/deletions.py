@@ -8,10 +8,17 @@ from typing import Literal
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import DELETE, READ, WRITE, Vocabulary
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.values.shapes import OF_REGISTERS
 from splitbrain.workloads.final_reads import EVERYWHERE
-from splitbrain.workloads.keyed import KeyedWorkload, KeyParameters, Positive, key_by_key
+from splitbrain.workloads.keyed import (
+    KeyedWorkload,
+    KeyParameters,
+    Positive,
+    key_by_key,
+    make_eventual_checker,
+)
 from splitbrain.workloads.retry_steps import of_register
 
 
@@ -60,3 +67,6 @@ class Deletions(KeyedWorkload[DeletionsParameters]):
         self, load: Load, operation: Invocation, number: int
     ) -> Sequence[Invocation] | None:
         return of_register(operation, number)
+
+    def make_final_checker(self, load: Load) -> Checker | None:
+        return make_eventual_checker("regular")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from bisect import bisect_right
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from importlib import import_module
 from itertools import accumulate
 from typing import Annotated, Any, ClassVar, Generic, TypeVar
@@ -16,6 +16,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.guarantee import ANY_VERSION
 from splitbrain.core.options import options_of
+from splitbrain.core.plugin import own_names
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
@@ -25,7 +26,7 @@ from splitbrain.generators.keys import independent_keys
 from splitbrain.generators.limits import time_limit
 from splitbrain.generators.old_keys import KeySets
 from splitbrain.generators.timing import in_bursts, rate
-from splitbrain.workloads.final_reads import final_reads
+from splitbrain.workloads.final_reads import EVERYWHERE, final_reads
 from splitbrain.workloads.workload import Workload
 
 P = TypeVar("P", bound=msgspec.Struct)
@@ -52,6 +53,9 @@ WITH_LINEARIZABLE_WRITES = {"linearizable-writes": "eventual", "ordered-sequenti
 """Levels at which writes are linearizable, each with the level of its reads."""
 
 _EVENTUAL = "splitbrain.checkers.registers.eventual:Eventual"
+_FINAL_STATE = "splitbrain.checkers.data_types.final_state:FinalState"
+_DEFINING_MEMBERS = frozenset({"checker", "judges", "vocabulary", "final"})
+"""A user's subclass that replaces one of these may have another data type than its parent."""
 _SESSION_GUARANTEES = (
     "splitbrain.checkers.registers.session_guarantees:ReadYourWrites",
     "splitbrain.checkers.registers.session_guarantees:MonotonicReads",
@@ -72,6 +76,25 @@ def level_checkers(level: str, *, sessions: bool = True) -> Sequence[Checker]:
         writes = imported("splitbrain.checkers.registers.linearizable_writes:LinearizableWrites")
         return [imported(*_OF_LEVEL[WITH_LINEARIZABLE_WRITES[level]]), writes, *guarantees]
     return [imported(*_OF_LEVEL[level]), *guarantees]
+
+
+def make_eventual_checker(level: str | None) -> Checker:
+    """Return the checker of how registers end, for a level that is weaker than linearizability."""
+    parameters = {
+        "linearizable_writes": level in WITH_LINEARIZABLE_WRITES,
+        "partial_writes": level == "regular",
+    }
+    return imported(_EVENTUAL, parameters)
+
+
+def make_final_state_checker(data_type: str, *, only_divergence: bool = False) -> Checker:
+    """Return the checker of how another data type ends."""
+    return imported(_FINAL_STATE, {"data_type": data_type, "only_divergence": only_divergence})
+
+
+def read_at_every_node(load: Load, reads: Iterable[Invocation]) -> Generator:
+    """Return final reads, of which the first go to every node unless the load is an older one."""
+    return final_reads(load, reads, everywhere=EVERYWHERE if load.checks_final_state else 0)
 
 
 def imported(path: str, parameters: Mapping[str, Any] | None = None) -> Checker:
@@ -112,7 +135,7 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
     checker_parameters: ClassVar[tuple[str, ...]] = ()
     """The parameters that the checker gets."""
     read_everywhere: ClassVar[int] = 0
-    """The number of keys that are read at every node at the end."""
+    """The number of keys that are read at every node at the end; with 0, the load decides."""
     floor = Floor(during=10, after=1)
     needs_contention = True
 
@@ -127,6 +150,14 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
             return level_checkers(level, sessions=self.checks_sessions)
         values = {name: getattr(parameters, name) for name in self.checker_parameters}
         return [imported(self.checker, values)]
+
+    def make_final_checker(self, load: Load) -> Checker | None:
+        """Return a checker of lost and diverged data, if those of `judges` would accept that."""
+        level = self.level(load)
+        has_registers = self.checker is None and level in (*_OF_LEVEL, *WITH_LINEARIZABLE_WRITES)
+        if not has_registers or level in ("linearizable", "strong"):
+            return None
+        return make_eventual_checker(level)
 
     def setup(self, load: Load) -> Generator | None:
         """Check the parameters; nothing needs to be written first.
@@ -145,7 +176,9 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         """Return a read of every key, the last used first."""
         reads = (Invocation("read", key) for key in reversed(keys))
-        is_all = self.read_everywhere and (load.reads_all_everywhere or self._must_converge(load))
+        if not self.read_everywhere:
+            return read_at_every_node(load, reads)
+        is_all = load.reads_all_everywhere or self._choose_final_checkers(load)
         return final_reads(load, reads, everywhere=len(keys) if is_all else self.read_everywhere)
 
     def checkers(self, load: Load) -> Sequence[Checker]:
@@ -155,13 +188,17 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
         floor = self.floor
         return [
             *self.judges(self.read_parameters(load)),
-            *([imported(_EVENTUAL)] if self._must_converge(load) else []),
+            *self._choose_final_checkers(load),
             Stats(floor_during=floor.during, floor_after=floor.after),
         ]
 
-    def _must_converge(self, load: Load) -> bool:
-        """Return whether the keys are eventual registers."""
-        return load.checks_convergence and self.checker is None and self.level(load) == "eventual"
+    def _choose_final_checkers(self, load: Load) -> Sequence[Checker]:
+        if self.checker is None and self.level(load) == "eventual":
+            is_checked = load.checks_convergence
+        else:
+            is_checked = load.checks_final_state and _DEFINING_MEMBERS.isdisjoint(own_names(self))
+        checker = self.make_final_checker(load) if is_checked else None
+        return [] if checker is None else [checker]
 
     def level(self, load: Load) -> str | None:
         if self.level_parameter is None:

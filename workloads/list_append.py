@@ -13,11 +13,19 @@ from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import TRANSACTIONS
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
 from splitbrain.values.shapes import OF_LIST_TRANSACTIONS
-from splitbrain.workloads.final_reads import final_reads
-from splitbrain.workloads.keyed import WORKER_RATE_HZ, KeyedWorkload, Positive, at_rate, key_sets
+from splitbrain.workloads.keyed import (
+    WORKER_RATE_HZ,
+    KeyedWorkload,
+    Positive,
+    at_rate,
+    key_sets,
+    make_final_state_checker,
+    read_at_every_node,
+)
 
 SPARE = 1.5
 """Margin for random intervals: the final reads cover this many times the expected number of keys.
@@ -60,6 +68,8 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
     opaque_values = OF_LIST_TRANSACTIONS
     checker = "splitbrain.checkers.transactions.list_append:ListAppend"
     checker_parameters = ("consistency",)
+    data_type = "list-append"
+    """For the checker `final-state`."""
     level_parameter = "consistency"
     drawable_parameters = {
         "keys": (1, 20),
@@ -99,7 +109,9 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
         reads: list[Any] = [
             [["r", key, None] for key in keys_of(number, parameters)] for number in sorted(sets)
         ]
-        return final_reads(load, (Invocation("txn", None, micro) for micro in reversed(reads)))
+        return read_at_every_node(
+            load, (Invocation("txn", None, micro) for micro in reversed(reads))
+        )
 
     def retry_steps(
         self, load: Load, operation: Invocation, number: int
@@ -110,3 +122,10 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
             [f, key, first + index] for index, (f, key, _) in enumerate(steps) if f != "r"
         ]
         return [Invocation(operation.f, None, writes) if writes else operation]
+
+    def make_final_checker(self, load: Load) -> Checker | None:
+        from splitbrain.checkers.transactions.levels import TIMED  # noqa: PLC0415 - slow import
+
+        if self.level(load) in TIMED:  # a final read that misses a write closes a cycle
+            return None
+        return make_final_state_checker(self.data_type)

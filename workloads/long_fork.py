@@ -11,12 +11,19 @@ from splitbrain.core.generator import Context, Generator, Invocation
 from splitbrain.core.operation import TRANSACTIONS
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Steady, Step
 from splitbrain.generators.old_keys import KeySets
 from splitbrain.values.shapes import OF_REGISTER_TRANSACTIONS
-from splitbrain.workloads.final_reads import final_reads
-from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate, key_sets
+from splitbrain.workloads.keyed import (
+    KeyedWorkload,
+    Positive,
+    at_rate,
+    key_sets,
+    make_final_state_checker,
+    read_at_every_node,
+)
 
 
 class LongForkParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,6 +84,15 @@ class LongFork(KeyedWorkload[LongForkParameters]):
         return at_rate(Groups(rng.child("groups"), parameters, groups), load, rng)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
-        """Return a read of the first group, which shows that the system works again."""
-        read = read_of(0, self.read_parameters(load), Keyed.of(load.seed, self.name))
-        return final_reads(load, [Invocation("txn", None, read)])
+        """Return a read of each group, the last one first; in older loads only of the first."""
+        parameters = self.read_parameters(load)
+        groups = {key // parameters.group_size for key in keys if isinstance(key, int)}
+        if not groups or not load.checks_final_state:
+            groups = {0}
+
+        rng = Keyed.of(load.seed, self.name)
+        reads = (read_of(group, parameters, rng) for group in sorted(groups, reverse=True))
+        return read_at_every_node(load, (Invocation("txn", None, read) for read in reads))
+
+    def make_final_checker(self, load: Load) -> Checker | None:
+        return make_final_state_checker("rw-register")

@@ -16,7 +16,13 @@ from splitbrain.core.workload import Floor, Load
 from splitbrain.generators import changed, each_worker, limit, once, repeat, until_ok
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.final_reads import FINAL_TRIES, final_reads
-from splitbrain.workloads.keyed import KeyedWorkload, at_rate, imported, key_sets
+from splitbrain.workloads.keyed import (
+    KeyedWorkload,
+    at_rate,
+    imported,
+    key_sets,
+    make_final_state_checker,
+)
 from splitbrain.workloads.list_append import ListAppend, ListAppendParameters
 from splitbrain.workloads.log import LogParameters, Logs
 
@@ -65,6 +71,8 @@ class GSet(KeyedWorkload[ConvergingParameters]):
     checker_parameters = ("consistency",)
     level_parameter = "consistency"
     floor = _FLOOR
+    data_type = "set"
+    """For the checker `final-state`."""
     further_checkers: ClassVar[Sequence[str]] = (f"{_CHECKERS}.data_types.propagation:Propagation",)
 
     def change(self, number: int, rng: Keyed) -> Invocation:
@@ -83,6 +91,11 @@ class GSet(KeyedWorkload[ConvergingParameters]):
     def judges(self, parameters: ConvergingParameters) -> Sequence[Checker]:
         return [*super().judges(parameters), *map(imported, self.further_checkers)]
 
+    def make_final_checker(self, load: Load) -> Checker | None:
+        if self.level(load) != "eventual":
+            return None
+        return make_final_state_checker(self.data_type, only_divergence=True)
+
 
 class Broadcast(GSet):
     """Messages that must reach every node, and reads of those that a node has."""
@@ -97,6 +110,7 @@ class GCounter(GSet):
     name = "g-counter"
     vocabulary = Vocabulary.of(*COUNTER, keyed=False)
     checker = f"{_CHECKERS}.data_types.counter:Counter"
+    data_type = "counter"
     further_checkers = ()
 
     def change(self, number: int, rng: Keyed) -> Invocation:
@@ -139,6 +153,7 @@ class TxnRwRegister(ListAppend):
     """Transactions that write and read registers; each value is written once."""
 
     name = "txn-rw-register"
+    data_type = "rw-register"
 
     def operations(self, load: Load, parameters: ListAppendParameters, rng: Keyed) -> Generator:
         return changed(_with_writes, super().operations(load, parameters, rng))

@@ -9,9 +9,10 @@ import msgspec
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import COUNTER
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
-from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
+from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate, make_final_state_checker
 
 
 class MonotonicParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,3 +49,6 @@ class MonotonicCounters(KeyedWorkload[MonotonicParameters]):
             return Invocation(f, f"counter/{own.integer(parameters.keys, 1)}")
 
         return at_rate(Numbered(operation), load, rng)
+
+    def make_final_checker(self, load: Load) -> Checker | None:
+        return make_final_state_checker("counter")

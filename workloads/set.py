@@ -8,9 +8,17 @@ from typing import Literal
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import SET
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.values.shapes import OF_SETS
-from splitbrain.workloads.keyed import Count, KeyedWorkload, KeyParameters, Positive, key_by_key
+from splitbrain.workloads.keyed import (
+    Count,
+    KeyedWorkload,
+    KeyParameters,
+    Positive,
+    key_by_key,
+    make_final_state_checker,
+)
 from splitbrain.workloads.retry_steps import with_new_value
 
 
@@ -51,3 +59,8 @@ class Sets(KeyedWorkload[SetParameters]):
         self, load: Load, operation: Invocation, number: int
     ) -> Sequence[Invocation] | None:
         return with_new_value(operation, number)
+
+    def make_final_checker(self, load: Load) -> Checker | None:
+        if self.level(load) != "eventual":
+            return None
+        return make_final_state_checker("set", only_divergence=True)

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 import msgspec
 
 from splitbrain.core.errors import UsageError
-from splitbrain.core.generator import Context, Generator, Invocation
-from splitbrain.core.operation import WATCHES
+from splitbrain.core.generator import Context, Event, Generator, Invocation
+from splitbrain.core.operation import WATCHES, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
-from splitbrain.generators import each_process, rate, reserve
-from splitbrain.generators.base import Numbered, Steady, Step
+from splitbrain.generators import each_process, each_worker, phases, rate, reserve, time_limit
+from splitbrain.generators.base import DONE, Numbered, Steady, Step
 from splitbrain.workloads.final_reads import final_reads
 from splitbrain.workloads.keyed import Count, KeyedWorkload, Positive, at_rate
 
@@ -30,6 +30,7 @@ STREAMS = 6
 _REPLACED = tuple(stream for stream in range(STREAMS) for _ in range(3**stream))
 """Each stream lives three times as long as the next, so that some outlast a fault."""
 WORKER_RATE_HZ = 200.0
+_RECEIVE_PAUSE_NS = 200_000_000
 
 
 class Watcher(Steady, frozen=True):
@@ -66,6 +67,35 @@ class Watcher(Steady, frozen=True):
         return Invocation("watch", KEY, request), after
 
 
+class AwaitOwnUpdate(msgspec.Struct, frozen=True):
+    """Watches an item, changes it, and receives until an event arrives or an operation fails."""
+
+    completed: int = 0
+
+    def step(self, context: Context) -> Step:
+        item = context.worker
+        request: Value
+        match self.completed:
+            case 0 | 2:  # the first update lets the node catch up, past all compactions
+                return Invocation("update", KEY, [[item, self.completed]]), self
+            case 1:
+                items: Value = [item, item + 1]
+                request = {"stream": 0, "items": items, "width": 1, "start": 1, "progress": False}
+                return Invocation("watch", KEY, request), self
+            case _:
+                request = {"stream": 0, "progress": False}
+                at_ns = context.time_ns + _RECEIVE_PAUSE_NS
+                return Invocation("receive", KEY, request, at_ns=at_ns), self
+
+    def update(self, context: Context, event: Event) -> Generator:
+        if event.outcome is not Outcome.OK:
+            return DONE
+        responses = event.result if isinstance(event.result, list) else []
+        if any(isinstance(response, dict) and response.get("events") for response in responses):
+            return DONE
+        return AwaitOwnUpdate(self.completed + 1)
+
+
 class WatchParameters(msgspec.Struct, frozen=True, kw_only=True):
     """Parameters of the watch workload."""
 
@@ -73,6 +103,8 @@ class WatchParameters(msgspec.Struct, frozen=True, kw_only=True):
     """Updates between two compactions by writers, on average; 0: no client compacts."""
     receives_hz: Positive = 30
     """Operations per second of each watcher; few make it a slow reader."""
+    delivery_s: Positive = 30
+    """Within how many seconds a new watch must deliver a change, once the system has settled."""
 
 
 class Watches(KeyedWorkload[WatchParameters]):
@@ -82,6 +114,7 @@ class Watches(KeyedWorkload[WatchParameters]):
     vocabulary = WATCHES
     parameters = WatchParameters
     checker = "splitbrain.checkers.data_types.watch:Watch"
+    checker_parameters = ("delivery_s",)
     drawable_parameters = {
         "updates_per_compaction": (0,),
         "receives_hz": (2, 10),
@@ -107,8 +140,14 @@ class Watches(KeyedWorkload[WatchParameters]):
         return reserve((watchers, watching), rest=changing)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
-        """Delete an item, which shows that the system serves again."""
-        return final_reads(load, [Invocation("update", KEY, [[0, None]])])
+        """Delete an item, to show that the system serves again. Then try each node's watches."""
+        deletion = final_reads(load, [Invocation("update", KEY, [[0, None]])])
+        if not load.checks_final_state:
+            return deletion
+
+        watchers = min(load.concurrency, len(load.nodes))
+        watching = reserve((watchers, each_worker(AwaitOwnUpdate())), rest=DONE)
+        return phases(deletion, time_limit(watching, self.read_parameters(load).delivery_s + 5))
 
     def retry_steps(
         self, load: Load, operation: Invocation, number: int

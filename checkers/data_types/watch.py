@@ -5,7 +5,8 @@ https://etcd.io/docs/v3.5/learning/api_guarantees/#watch-apis
 
 What a watch must deliver is known from the revisions that updates were answered with, so a missing
 event of an update of unknown outcome is not reported. Nor is a silent watch, which may lag, or may
-have been cancelled because its next revision is compacted.
+have been cancelled because its next revision is compacted. Only a watch that a run opens in its
+final phase, when there are no faults and no compactions, must deliver something in time.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from typing import Any, cast
 import msgspec
 
 from splitbrain.checkers.shared.checker import HistoryChecker, UnsupportedHistoryError
-from splitbrain.checkers.shared.findings import AnomalyCollector
+from splitbrain.checkers.shared.findings import AnomalyCollector, final_phase, has_settled
 from splitbrain.checkers.shared.phrases import counted, shown
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
@@ -47,6 +48,9 @@ class Response(msgspec.Struct, frozen=True):
 class Watch(HistoryChecker):
     """Checker for `update`, `compact`, `watch` and `receive`."""
 
+    delivery_s: float = 30
+    """Within how many seconds a watch of the final phase must deliver its client's own update."""
+
     name = "watch"
     functions = frozenset({"update", "compact", "watch", "receive"})
     unchecked = "lost events of updates of unknown outcome, and watches that fall silent"
@@ -63,7 +67,51 @@ class Watch(HistoryChecker):
                     for response in _read(receive.result, list[Response], receive):
                         store.follow(response, receive)
                         events += len(response.events)
+        self._check_final_watches(history, evidence, found)
         return found.verdict(events, "no watch delivered an event", events=events)
+
+    def _check_final_watches(
+        self, history: History, evidence: Evidence, findings: AnomalyCollector
+    ) -> None:
+        """Report each client whose last watch stayed silent after it changed a watched item."""
+        final = final_phase(evidence)
+        if final is None:
+            return
+        since_watch = defaultdict[int, list[Operation]](list)
+        for operation in history.take(history.invoke_index > final[0]):
+            if operation.f == "watch":
+                since_watch[operation.process].clear()
+            since_watch[operation.process].append(operation)
+
+        for operations in filter(_is_silent_watch, since_watch.values()):
+            watch, update, *_, receive = operations
+            waited_s = (receive.start_ns - (update.end_ns or update.start_ns)) / 1e9
+            text = f"a new watch on {watch.node} did not deliver a change within {waited_s:.0f} s"
+            if has_settled(evidence) and waited_s >= self.delivery_s:
+                findings.add("lost-event", f"{text} without faults", (), (watch, update, receive))
+            else:
+                findings.reasons.append(f"{text}, and may still do so")
+
+
+def _is_silent_watch(operations: Sequence[Operation]) -> bool:
+    """Return whether these are a watch, an update that it must deliver, and empty receives."""
+    if not all(operation.took_effect for operation in operations):
+        return False
+    match operations:
+        case [
+            Operation(f="watch", argument={"items": [int(first), int(end)], "start": 1}),
+            Operation(f="update", result=[[int(item), _]]),
+            *receives,
+        ] if receives and first <= item < end:
+            return all(map(_is_empty_receive, receives))
+    return False
+
+
+def _is_empty_receive(operation: Operation) -> bool:
+    if operation.f != "receive":
+        return False
+    responses = _read(operation.result, list[Response], operation)
+    return not any(response.events for response in responses)
 
 
 class _Store:

@@ -1,7 +1,9 @@
 """Eventual registers: in the end all nodes agree, and a key that was written is not empty.
 
-Which write wins is not checked. With last-write-wins and skewed clocks it may be any of them, and
-any delete may win over a later write.
+Every level with stale reads needs this check, since reads that miss a write for ever satisfy it.
+
+With last-write-wins and skewed clocks any write may win, and any delete may win over a later write.
+Only if writes are linearizable must the winner be one that no acknowledged write has followed.
 
 A node's *answer* for a key is its last successful final read that began after all writes of the
 key had ended. A wrong answer may only be late, so it proves something only once it is *due*: the
@@ -13,6 +15,7 @@ bound therefore starts no earlier than the first read of that value.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 import numpy as np
 
@@ -29,11 +32,12 @@ from splitbrain.checkers.shared.findings import (
 )
 from splitbrain.checkers.shared.numbering import number
 from splitbrain.checkers.shared.phrases import Phrases, counted, listed
+from splitbrain.checkers.shared.weaknesses import find_weakness, warn_of_weakness
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.core.guarantee import KEEPS_WRITES
+from splitbrain.core.guarantee import KEEPS_WRITES, MENDS
 from splitbrain.core.history import INFO_CODE, OPEN, History
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import Value
@@ -45,8 +49,14 @@ _NULL = 0
 _BEFORE_ALL = np.iinfo(np.int64).min
 
 
+@dataclass(frozen=True)
 class Eventual(DataclassChecker):
     """Checker for the final reads of registers that may be stale until then."""
+
+    linearizable_writes: bool = False
+    """Whether a key must not end with a value that an acknowledged write has replaced."""
+    partial_writes: bool = False
+    """Whether a write of unknown outcome may stay on only some nodes, as regularity allows."""
 
     name = "eventual"
     relies_on_final_reads = True
@@ -54,9 +64,10 @@ class Eventual(DataclassChecker):
     needs = frozenset({Need.HISTORY})
 
     def check(self, evidence: Evidence) -> Verdict:
-        if not _promises_convergence(evidence):
-            return figures()
-        ending = _Ending(evidence)
+        ending = _Ending(evidence, self)
+        if find_weakness(evidence, MENDS):
+            excused = ending.keys_without_writes() | ending.wrong_keys()
+            return warn_of_weakness(figures(), MENDS, int(excused.sum()))
         if not len(ending.answers) and not ending.unchecked:
             return nothing_seen(evidence, "no key was read at the end, after its last write")
         due = ending.due_answers()
@@ -65,31 +76,30 @@ class Eventual(DataclassChecker):
         reasons = [*ending.unchecked]
         if unproved := int((ending.wrong_keys() & ~lost & ~diverged).sum()):
             reasons.append(
-                f"the last reads of {counted(unproved, 'key')} differ between nodes or miss all "
+                f"the last reads of {counted(unproved, 'key')} differ between nodes or miss "
                 "writes, but the system may not have had the time to converge"
             )
         violations = [
             Violations("lost-write", np.flatnonzero(lost), ending.describe_loss),
             Violations("diverged-replicas", np.flatnonzero(diverged), ending.describe_divergence),
         ]
-        return verdict_of(violations, {"keys": int(ending.has(ending.answers).sum())}, reasons)
+        verdict = verdict_of(violations, {"keys": int(ending.has(ending.answers).sum())}, reasons)
+        excused = ending.keys_without_writes() & ~ending.lost_keys()
+        return warn_of_weakness(verdict, KEEPS_WRITES, int(excused.sum()))
 
     def keys_to_read_again(self, evidence: Evidence) -> Sequence[Value]:
         """Return the keys whose answers are wrong so far, whether or not they are due."""
-        if not _promises_convergence(evidence):
+        if find_weakness(evidence, MENDS):
             return []
-        ending = _Ending(evidence)
+        ending = _Ending(evidence, self)
         return ending.names_of(ending.wrong_keys())
-
-
-def _promises_convergence(evidence: Evidence) -> bool:
-    return evidence.facts.get("mends") is not False
 
 
 class _Ending:
     """How the registers of a history end. Operations are rows, and sets of keys are masks."""
 
-    def __init__(self, evidence: Evidence) -> None:
+    def __init__(self, evidence: Evidence, checker: Eventual) -> None:
+        self._checker = checker
         initial = evidence.facts.get("initial")
         registers = select_registers(
             evidence.history, _FUNCTIONS, initial, needs_pairs=True, why="registers have no"
@@ -101,6 +111,7 @@ class _Ending:
         self._reads = np.flatnonzero(history.is_f("read") & history.took_effect)
         self._writes = np.flatnonzero(~history.is_f("read") & history.may_take_effect)
         self._value, self._is_empty = _values(history, self._reads, self._writes, initial)
+        self._version = self._with_key(np.arange(len(self._value)), self._value)
         self.unchecked = registers.reasons
         """Why some keys are left out."""
         self.answers = self._last_reads()
@@ -119,15 +130,43 @@ class _Ending:
         return self.lost_keys() | self.diverged_keys(self.answers)
 
     def diverged_keys(self, answers: Integers) -> Booleans:
+        if self._checker.partial_writes:
+            unknown = self._writes[self._history.outcome[self._writes] == INFO_CODE]
+            answers = answers[~np.isin(self._version[answers], self._version[unknown])]
         values = self._value[answers]
         return self.has(answers[values != self._greatest(answers, values)[self._key[answers]]])
 
     def lost_keys(self) -> Booleans:
-        """Return the keys that are empty in all answers, although they must have a value."""
-        answers, writes = self.answers, self._writes
-        is_empty = self.has(answers) & ~self.has(answers[~self._is_empty[answers]])
-        may_be_deleted = self.has(writes[self._is_empty[writes]])
-        return is_empty & ~may_be_deleted & self.has(self._durable_writes())
+        """Return the keys that have lost a write, unless the system allows that."""
+        if find_weakness(self._evidence, KEEPS_WRITES):
+            return np.zeros(self._key_count, np.bool_)
+        return self.keys_without_writes()
+
+    def keys_without_writes(self) -> Booleans:
+        """Return the keys whose answers all show a state from before an acknowledged write."""
+        answers = self.answers
+        winners = self._find_possible_winners()
+        versions = self._version[answers]
+        was_written = np.isin(versions, self._version[self._writes])
+        was_replaced = was_written & ~np.isin(versions, self._version[winners])
+        may_be_deleted = self.has(winners[self._is_empty[winners]])[self._key[answers]]
+
+        is_outdated = np.where(self._is_empty[answers], ~may_be_deleted, was_replaced)
+        all_outdated = self.has(answers) & ~self.has(answers[~is_outdated])
+        return all_outdated & self.has(self._durable_writes())
+
+    def _find_possible_winners(self) -> Integers:
+        """Return the writes whose value a key may have in the end."""
+        history = self._history
+        writes = self._writes
+        if not self._checker.linearizable_writes:
+            return writes
+
+        acknowledged = writes[history.took_effect[writes]]
+        last_begun = self._greatest(acknowledged, history.invoke_index[acknowledged])
+        is_followed = history.complete_index[writes] < last_begun[self._key[writes]]
+        winners: Integers = writes[~(is_followed & history.took_effect[writes])]
+        return winners
 
     def due_answers(self) -> Integers:
         history, answers, writes = self._history, self.answers, self._writes
@@ -144,7 +183,9 @@ class _Ending:
         write = self._history[int(self._of_key(self._durable_writes(), key)[-1])]
         answers, reads = self._describe_answers(key)
         written = self._phrases.describe(write) + self._phrases.at(write)
-        return f"{written} and nothing deleted the key, but in the end {answers}", [write, *reads]
+        if not self._checker.linearizable_writes:
+            written += " and nothing deleted the key"
+        return f"{written}, but in the end {answers}", [write, *reads]
 
     def describe_divergence(self, key: int) -> Description:
         answers, reads = self._describe_answers(key)
@@ -182,9 +223,9 @@ class _Ending:
 
     def _durable_writes(self) -> Integers:
         """Return the acknowledged writes, unless a fault may have erased their only copy."""
-        if self._evidence.facts.get(KEEPS_WRITES) is False:
-            return self._writes[:0]
         writes = self._writes[self._history.took_effect[self._writes]]
+        if self._checker.linearizable_writes:  # no fault excuses a loss, as for `linearizable`
+            return writes
         for fault in fault_lives(self._evidence.faults):
             if fault.hit(Effect.LOSES_ALL_DATA, Effect.DAMAGES_FILES):
                 writes = writes[self._history.start_ns[writes] > (fault.healed_ns or fault.at_ns)]
@@ -197,7 +238,7 @@ class _Ending:
         earlier reads show nothing, and it is the answer itself.
         """
         answers, reads, writes = self.answers, self._reads, self._writes
-        version = self._with_key(np.arange(len(self._value)), self._value)
+        version = self._version
         unknown = writes[self._history.outcome[writes] == INFO_CODE]
         answers = answers[np.isin(version[answers], version[unknown])]
         reads = reads[np.isin(version[reads], version[answers])]

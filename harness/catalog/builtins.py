@@ -290,6 +290,8 @@ CHECKERS = _entries(
      "every read of a set returns all elements that were added before it"),
     ("counter", "data_types.counter:Counter",
      "reads of a counter return a value that its increments and decrements allow"),
+    ("final-state", "data_types.final_state:FinalState",
+     "in the end every node has all acknowledged changes of sets, counters and transactions"),
     ("bank", "transactions.bank:Bank",
      "every read of all accounts has the same total; no account is overdrawn (Jepsen's bank)"),
     ("unique-ids", "data_types.unique_ids:UniqueIds",

@@ -11,7 +11,11 @@ from splitbrain.core.value import Value
 FACT = "guarantee"
 """The name of the fact that stores it with a run."""
 KEEPS_WRITES = "keeps_writes"
-"""The fact that is false if eventual registers may lose acknowledged writes."""
+"""The fact that is false if acknowledged writes may be lost, at a level with stale reads."""
+MENDS = "mends"
+"""The fact that is false if nothing repairs a replica that has missed a write."""
+REPLICATES_TRANSACTIONS = "replicates_transactions"
+"""The fact that is false if transactions are only isolated, and need never become visible."""
 
 ANY_VERSION = 10**9
 """Staleness bound with which a read may return any value that was written before."""

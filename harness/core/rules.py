@@ -273,6 +273,11 @@ class Rule(Enum):
     DOWN_DAEMON = Row(Stage.CHECKER, Action.DOUBT, "A daemon stays down, and may not be to blame.")
 
     # Any checker:
+    DECLARED_WEAKNESS = Row(
+        Stage.CHECKER,
+        Action.WARN,
+        "Writes were lost or nodes disagree in the end, and a fact of the system allows that.",
+    )
     NOT_CHECKED = Row(
         Stage.CHECKER,
         Action.DOUBT,

@@ -58,17 +58,23 @@ class Load:
         return self.edition >= 3
 
     @property
+    def checks_final_state(self) -> bool:
+        """Whether that holds for all data types and levels."""
+        return self.edition >= 4
+
+    @property
     def accepts_fencing(self) -> bool:
         """Whether fencing tokens make up for an expired lease, unless a level says otherwise."""
         return self.edition >= 3
 
 
-LOAD_EDITION = 3
+LOAD_EDITION = 4
 """The edition of the load in new runs. Raise it when a seed would give other operations.
 
 1: integers, on keys that are used once. 2: values of all sizes, and old keys are used again.
 3: eventual registers are read at every node until they agree, clients avoid roles without a port,
-and hunts stall the holders of locks."""
+and hunts stall the holders of locks. 4: all data types are read at every node in the end, and at
+every level the nodes must then agree and have the acknowledged changes."""
 
 MOST_CONTENDERS = 18
 """Contention puts no more workers on one key: the search for a linearization grows exponentially

@@ -16,9 +16,11 @@ import msgspec
 from splitbrain.core.client import ClientFactory
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Trace
+from splitbrain.core.guarantee import REPLICATES_TRANSACTIONS
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.options import options_of
+from splitbrain.core.plugin import promises_of
 from splitbrain.core.system import DaemonSpec, LogLines, System
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.connected_client import client_for
@@ -102,6 +104,11 @@ class Maelstrom(System):
         self._controller: Controller | None = None
         self._has_load = False
         self._healed_s: float | None = None
+
+    @property
+    def facts(self) -> Mapping[str, Value]:  # type: ignore[override]
+        """Maelstrom asks only for isolation, so nodes that pass there may stay diverged."""
+        return {**promises_of(self), REPLICATES_TRANSACTIONS: False}
 
     @classmethod
     def option_classes(cls) -> list[type]:

@@ -92,6 +92,7 @@ def test_specimens(name):
 def test_only_promises_are_checked(fact, values, expected):
     evidence = run_of([*WRITES, *reads(50, *values)], **{fact: False})
     assert found(evidence) == expected
+    assert (fact in str(Eventual().check(evidence).warnings)) == (expected == "valid")
     assert Eventual().keys_to_read_again(evidence) == ([] if expected == "valid" else ["x"])
 
 
@@ -129,7 +130,12 @@ def written(item: Operation):
     return item.argument[1] if item.f == "cas" else item.argument
 
 
-def by_definition(operations, initial) -> str:
+def is_replaced(write, acknowledged) -> bool:
+    is_followed = any(write.complete_index < other.invoke_index for other in acknowledged)
+    return write.took_effect and is_followed
+
+
+def by_definition(operations, initial, checker) -> str:
     """Return how one key ends."""
     empty = {None, initial}
     writes = [item for item in operations if item.f != "read" and item.may_take_effect]
@@ -144,12 +150,23 @@ def by_definition(operations, initial) -> str:
                 changes.append(read.complete_index)
     values = {item.result for item in last.values()}
     due = {item.result for item in last.values() if item.invoke_index >= max(changes) + BOUND}
-    must_exist = any(item.took_effect for item in writes) and empty.isdisjoint(map(written, writes))
-    if values and values <= empty and must_exist:
+    acknowledged = [item for item in writes if item.took_effect]
+    winners = writes
+    if checker.linearizable_writes:
+        winners = [item for item in writes if not is_replaced(item, acknowledged)]
+    allowed = {*map(written, winners)}
+    if allowed & empty:
+        allowed |= empty
+    outdated = {*empty, *map(written, writes)} - allowed
+    if values and values <= outdated and acknowledged:
         return "lost-write" if due else "unproved"
+    if checker.partial_writes:
+        partial = {written(item) for item in writes if item.outcome is Outcome.INFO}
+        values -= partial
+        due -= partial
     if len(values) > 1:
         return "diverged-replicas" if len(due) > 1 else "unproved"
-    return "right" if values else "unread"
+    return "right" if last else "unread"
 
 
 def random_operation(rng: Random, begin: int) -> Operation:
@@ -162,20 +179,25 @@ def random_operation(rng: Random, begin: int) -> Operation:
 
 
 @pytest.mark.thorough
-def test_agrees_with_the_definition():
+@pytest.mark.parametrize(
+    "checker", [Eventual(), Eventual(linearizable_writes=True), Eventual(partial_writes=True)]
+)
+def test_agrees_with_the_definition(checker):
     covered = set()
     for seed in range(200):
         rng = Random(seed)
         operations = [random_operation(rng, begin) for begin in range(0, 80, 2)]
         initial = rng.choice([None, 0])
         evidence = run_of(operations, initial=initial)
-        ends = {key: by_definition([*own], initial) for key, own in evidence.history.by_key()}
+        ends = {
+            key: by_definition([*own], initial, checker) for key, own in evidence.history.by_key()
+        }
         wrong = {key: end for key, end in ends.items() if end not in ("right", "unread")}
-        verdict = Eventual().check(evidence)
+        verdict = checker.check(evidence)
         accused = {item.operations[0].key: item.name for item in verdict.anomalies}
         assert accused == {key: end for key, end in wrong.items() if end != "unproved"}, seed
         assert verdict.valid == (not wrong and "right" in ends.values()), seed
-        assert {*Eventual().keys_to_read_again(evidence)} == {*wrong}, seed
+        assert {*checker.keys_to_read_again(evidence)} == {*wrong}, seed
         covered.update(ends.values())
     assert len(covered) == 5
 

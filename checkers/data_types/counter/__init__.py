@@ -46,6 +46,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Verdict, unknown
+from splitbrain.service.record import FinalRecord
 
 VOLATILE = (
     "counters that restart after a crash may have lost any number of changes: only values that no "
@@ -226,17 +227,32 @@ def _are_last(
     reads, changes = found.reads, found.changes
     final = final_phase(evidence)
     if final:
-        return history.invoke_index[reads.row] > final[0]
+        is_in_phase = history.invoke_index[reads.row] > final[0]
+        return is_in_phase & ~_are_repeated(evidence, history, found)
     settled = np.zeros(int(found.windows.key.max()) + 1, np.int64)
     np.maximum.at(settled, changes.key[changes.sure], changes.ended[changes.sure])
     if is_final is not None:
         return is_final[reads.row] & (reads.begun > settled[reads.key])
-    session = history.session[reads.row]
-    order = order_by((reads.begun, session, reads.key))
-    ends = (np.diff(session[order]) != 0) | (np.diff(reads.key[order]) != 0)
+    is_last = _are_last_of_reader(found, history.session[reads.row])
+    return is_last & (reads.begun > settled[reads.key])
+
+
+def _are_repeated(evidence: Evidence, history: History, found: Tally) -> Booleans:
+    """Return the reads that the run has repeated at their node, to let that node catch up."""
+    reads = found.reads
+    if FinalRecord.from_facts(evidence.facts).last_reads_ns is None:
+        return np.zeros(len(reads.row), np.bool_)
+    return ~_are_last_of_reader(found, history.node.items[reads.row].astype(np.int64))
+
+
+def _are_last_of_reader(found: Tally, reader: Integers) -> Booleans:
+    """Return each reader's last read of each counter. reader: by read, its session or node."""
+    reads = found.reads
+    order = order_by((reads.begun, reader, reads.key))
+    ends = (np.diff(reader[order]) != 0) | (np.diff(reads.key[order]) != 0)
     is_last = np.zeros(len(order), np.bool_)
     is_last[order[np.append(ends, True)[: len(order)]]] = True
-    return is_last & (reads.begun > settled[reads.key])
+    return is_last
 
 
 def _are_volatile(history: History, persisted: Value) -> Booleans:

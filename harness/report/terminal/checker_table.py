@@ -35,6 +35,7 @@ FIGURES_FOR_ALL: Mapping[str, Sequence[str]] = {
     "convergence": ("keys", "replicas"),
     **dict.fromkeys(("quorum", "ring", "faults", "logs", "values"), ()),
     "staleness": ("stale_reads", "delta_ms"),
+    "final-state": ("keys",),
     "cart": ("carts",),
     "raft": ("elections",),
     "membership": ("detection_ms", "mistakes", "query_accuracy"),

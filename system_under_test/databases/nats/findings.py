@@ -123,7 +123,8 @@ FINDINGS = (
         "it is checked before the servers agree on the messages",
         "register",
         "linearizable: lost-update",
-        consequences=("linearizable-writes: lost-update",),  # the level that NATS promises
+        # At the level that NATS promises:
+        consequences=("linearizable-writes: lost-update", "linearizable-writes: broken-cas-chain"),
         repaired_in=("2.9.21",),
         parameters={"consistency": "linearizable"},
         time_limit_s=8.0,

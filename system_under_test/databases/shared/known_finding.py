@@ -17,6 +17,8 @@ def _failures(checker: str, anomalies: str) -> tuple[str, ...]:
 MISSING = (
     *_failures("log", "lost-write unseen poll-skip int-poll-skip inconsistent-offsets"),
     *("set: lost-element", "queue: lost-message", "cart: lost-item", "linearizable: lost-write"),
+    *_failures("eventual", "lost-write diverged-replicas"),
+    *_failures("final-state", "lost-write out-of-bounds diverged-replicas"),
 )
 """What clients observe when single acknowledged writes are gone."""
 
@@ -29,6 +31,7 @@ LOST_OR_STALE = (
     "monotonic-reads: monotonic-reads-violation",
     "monotonic-writes: monotonic-writes-violation",
     "writes-follow-reads: writes-follow-reads-violation",
+    *_failures("linearizable-writes", "lost-update nonlinearizable broken-cas-chain"),
     "regular: stale-read",
     *_failures("causal", _CAUSAL),
     *_failures("sequential", f"no-sequential-order {_CAUSAL}"),

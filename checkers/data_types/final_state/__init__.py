@@ -1,0 +1,245 @@
+"""The final state: in the end, every node has every acknowledged change.
+
+The problem: many guarantees only say how reads relate to each other. A store that always returns
+empty lists is serializable, a counter that stays 0 is monotonic, and a bank that forgets all
+transfers keeps its total.
+
+The method: a node's *answer* for a key is its last final read that began after all changes of the
+key had ended. `states.py` says which answers these changes allow. A wrong answer may only be late,
+so the run reads the key again, and the answer counts once it is *due*: the recovery bound has
+passed since the last fault and the key's last change. If all answers are wrong, the data is lost.
+If one is wrong after another node was right, the replicas have diverged.
+
+`registers/eventual.py` does the same for registers outside of transactions.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import combinations
+from typing import ClassVar, NamedTuple
+
+from splitbrain.checkers.data_types.final_state.states import (
+    AllowedStates,
+    CollectionStates,
+    CounterStates,
+    ListStates,
+    Mismatch,
+    RegisterStates,
+)
+from splitbrain.checkers.data_types.final_state.steps import split_operation
+from splitbrain.checkers.shared.checker import DataclassChecker, UnsupportedHistoryError
+from splitbrain.checkers.shared.findings import AnomalyCollector, final_phase
+from splitbrain.checkers.shared.phrases import counted, shown
+from splitbrain.checkers.shared.weaknesses import find_weakness, warn_of_weakness
+from splitbrain.core.evidence import Evidence, Need
+from splitbrain.core.guarantee import KEEPS_WRITES, MENDS, REPLICATES_TRANSACTIONS
+from splitbrain.core.operation import Operation
+from splitbrain.core.system import recovery_bound_s
+from splitbrain.core.value import Value, canonical
+from splitbrain.core.verdict import Verdict, unknown
+
+_DIVERGED = "diverged-replicas"
+
+
+class _DataType(NamedTuple):
+    states: type[AllowedStates]
+    initial_fact: str = "initial"
+    convergence_facts: tuple[str, ...] = (MENDS,)
+    """If one of these is false, a change need not reach any node that is read."""
+
+
+_DATA_TYPES: Mapping[str, _DataType] = {
+    "set": _DataType(CollectionStates),
+    "counter": _DataType(CounterStates),
+    "account": _DataType(CounterStates, initial_fact="opening_balance"),
+    "list-append": _DataType(ListStates, convergence_facts=(MENDS, REPLICATES_TRANSACTIONS)),
+    "rw-register": _DataType(RegisterStates, convergence_facts=(MENDS, REPLICATES_TRANSACTIONS)),
+}
+
+
+class _Answer(NamedTuple):
+    read: Operation
+    value: Value
+
+
+class _Problem(NamedTuple):
+    """What is wrong with the answers for one key."""
+
+    key: Value
+    anomaly: str
+    text: str
+    proof: Sequence[Operation | None]
+    is_proved: bool
+    """False if the answers may only be late."""
+
+
+@dataclass(frozen=True)
+class FinalState(DataclassChecker):
+    """Checker for the final reads of sets, counters, accounts and transactions."""
+
+    data_type: str = "set"
+    only_divergence: bool = False
+    """Whether keys that are wrong at all nodes are left to another checker."""
+
+    name = "final-state"
+    relies_on_final_reads = True
+    needs = frozenset({Need.HISTORY, Need.PHASES})
+    choices: ClassVar = {"data_type": tuple(_DATA_TYPES)}
+
+    def check(self, evidence: Evidence) -> Verdict:
+        try:
+            keys = self._collect_keys(evidence)
+        except UnsupportedHistoryError as error:
+            return unknown(str(error))
+
+        findings = AnomalyCollector()
+        excused = Counter[str]()
+        unproved = 0
+        for problem in self._find_problems(keys, evidence):
+            if fact := self._find_excuse(problem, evidence):
+                excused[fact] += 1
+            elif problem.is_proved:
+                subject = "the data" if problem.key is None else f"key {shown(problem.key)}"
+                text = f"in the end, {subject} {problem.text}"
+                findings.add(problem.anomaly, text, operations=problem.proof)
+            else:
+                unproved += 1
+
+        if unproved:
+            findings.reasons.append(
+                f"the last reads of {counted(unproved, 'key')} differ between nodes or miss "
+                "changes, but the system may not have had the time to converge"
+            )
+        nothing_read = "no key was read at the end, after its last change"
+        verdict = findings.verdict(len(keys), nothing_read, keys=len(keys))
+        for fact, key_count in excused.items():
+            verdict = warn_of_weakness(verdict, fact, key_count)
+        return verdict
+
+    def keys_to_read_again(self, evidence: Evidence) -> Sequence[Value]:
+        """Return the keys whose answers are wrong so far, whether or not they are due."""
+        try:
+            keys = self._collect_keys(evidence)
+        except UnsupportedHistoryError:
+            return []
+        problems = self._find_problems(keys, evidence)
+        return [problem.key for problem in problems if not self._find_excuse(problem, evidence)]
+
+    def _collect_keys(self, evidence: Evidence) -> Sequence[_Key]:
+        """Return the keys that have answers. Raises: UnsupportedHistoryError."""
+        final = final_phase(evidence)
+        if final is None:
+            return []
+        data_type = _DATA_TYPES[self.data_type]
+        initial = evidence.facts.get(data_type.initial_fact)
+        if initial is None and data_type.initial_fact != "initial":
+            raise UnsupportedHistoryError(f"the fact {data_type.initial_fact} is missing")
+
+        history = evidence.history
+        is_earlier_read = history.is_f("read") & (history.invoke_index < final[0])
+        keys: dict[str, _Key] = {}
+        for operation in history.take(history.may_take_effect & ~is_earlier_read):
+            is_final = operation.took_effect and operation.invoke_index > final[0]
+            for step in split_operation(operation):
+                name = canonical(step.key)
+                if name not in keys:
+                    keys[name] = _Key(step.key, data_type.states(initial))
+                if not step.is_read:
+                    keys[name].add_change(operation, step.value)
+                elif is_final:
+                    keys[name].add_final_read(operation, step.value)
+        return [key for key in keys.values() if key.reads]
+
+    def _find_problems(self, keys: Sequence[_Key], evidence: Evidence) -> Sequence[_Problem]:
+        healed_ns = max((event.time_ns for _, event in evidence.faults or ()), default=0)
+        bound_ns = round(recovery_bound_s(evidence.facts) * 1e9)
+        problems = []
+        for key in keys:
+            problem = key.find_problem(due_ns=max(healed_ns, key.changed_ns) + bound_ns)
+            if problem and (problem.anomaly == _DIVERGED or not self.only_divergence):
+                problems.append(problem)
+        return problems
+
+    def _find_excuse(self, problem: _Problem, evidence: Evidence) -> str | None:
+        """Return the fact with which the system allows a problem, or None."""
+        if problem.anomaly == "thin-air-read":
+            return None
+
+        persisted = evidence.facts.get("persisted")
+        if isinstance(persisted, list) and str(problem.key).partition("/")[0] not in persisted:
+            return "persisted"
+
+        facts = _DATA_TYPES[self.data_type].convergence_facts
+        if problem.anomaly == _DIVERGED:
+            return find_weakness(evidence, *facts)
+        return find_weakness(evidence, KEEPS_WRITES, *facts)
+
+
+@dataclass
+class _Key:
+    """The changes and final reads of one key, which are added in the order of their invocation."""
+
+    name: Value
+    states: AllowedStates
+    changed_ns: int = 0
+    changed_index: int = -1
+    reads: list[_Answer] = field(default_factory=list)
+    """The final reads that began after all changes had ended."""
+
+    def add_change(self, operation: Operation, argument: Value) -> None:
+        self.states.add_change(operation, argument)
+        self.changed_ns = max(self.changed_ns, operation.end_ns or operation.start_ns)
+        end_index = operation.complete_index or operation.invoke_index
+        self.changed_index = max(self.changed_index, end_index)
+        self.reads.clear()
+
+    def add_final_read(self, read: Operation, value: Value) -> None:
+        if read.invoke_index > self.changed_index:
+            self.reads.append(_Answer(read, value))
+
+    def find_problem(self, due_ns: int) -> _Problem | None:
+        last_by_node = {answer.read.node: answer for answer in self.reads}
+        answers = sorted(last_by_node.values(), key=lambda answer: -answer.read.invoke_index)
+        mismatches = [self.states.find_mismatch(answer.value) for answer in answers]
+
+        for answer, mismatch in zip(answers, mismatches, strict=True):
+            if mismatch is None:
+                continue
+            if not all(mismatches):
+                return self._describe_lagging_node(answer.read, mismatch, due_ns)
+            proof = [mismatch.change, *(other.read for other in answers)]
+            is_due = answer.read.start_ns >= due_ns
+            return _Problem(self.name, mismatch.anomaly, mismatch.text, proof, is_due)
+        return self._find_conflict(answers, due_ns)
+
+    def _describe_lagging_node(self, read: Operation, mismatch: Mismatch, due_ns: int) -> _Problem:
+        right_read = next(
+            answer.read for answer in self.reads if not self.states.find_mismatch(answer.value)
+        )
+        # If the right read came later, the change may have reached all nodes in between.
+        is_after_right = (right_read.complete_index or 0) < read.invoke_index
+        text = f"at {read.node} {mismatch.text}; {right_read.node} had all changes"
+        proof = [mismatch.change, right_read, read]
+        is_proved = is_after_right and read.start_ns >= due_ns
+        return _Problem(self.name, _DIVERGED, text, proof, is_proved)
+
+    def _find_conflict(self, latest_first: Sequence[_Answer], due_ns: int) -> _Problem | None:
+        """Compare answers of which each is allowed by itself."""
+        conflicts = [
+            (later, earlier)
+            for later, earlier in combinations(latest_first, 2)
+            if self.states.are_conflicting(later.value, earlier.value)
+        ]
+        if not conflicts:
+            return None
+
+        later, earlier = conflicts[0]
+        text = (
+            f"is {shown(earlier.value)} at {earlier.read.node} "
+            f"and {shown(later.value)} at {later.read.node}"
+        )
+        is_due = earlier.read.start_ns >= due_ns
+        return _Problem(self.name, _DIVERGED, text, [earlier.read, later.read], is_due)

@@ -1,0 +1,143 @@
+"""What the changes of one key allow as its final state, whatever their order was.
+
+Each class is told all changes of a key that may have taken effect, and then judges what was read.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from typing import NamedTuple
+
+from splitbrain.checkers.shared.phrases import shown
+from splitbrain.core.operation import Operation
+from splitbrain.core.value import Value, canonical
+
+
+class Mismatch(NamedTuple):
+    """Why a value cannot be the final state of a key."""
+
+    anomaly: str
+    """Its name, if no node has the right state."""
+    text: str
+    change: Operation | None = None
+    """An acknowledged change that the value lacks."""
+
+
+class AllowedStates(ABC):
+    """The final states of one key. initial: its value before the first change."""
+
+    def __init__(self, initial: Value) -> None:
+        self.initial = initial
+
+    @abstractmethod
+    def add_change(self, operation: Operation, argument: Value) -> None:
+        """Note a change that was acknowledged, or whose outcome is unknown."""
+
+    @abstractmethod
+    def find_mismatch(self, value: Value) -> Mismatch | None:
+        """Return why a value is not allowed, or None if it is."""
+
+    def are_conflicting(self, first: Value, second: Value) -> bool:
+        """Return whether two allowed values cannot both be final."""
+        return False
+
+
+class CollectionStates(AllowedStates):
+    """A list or a set has every acknowledged element that nobody has tried to remove."""
+
+    def __init__(self, initial: Value) -> None:
+        super().__init__(initial)
+        self._required: dict[str, Operation] = {}
+        self._removed: set[str] = set()
+
+    def add_change(self, operation: Operation, argument: Value) -> None:
+        if operation.f == "remove":
+            self._removed.add(canonical(argument))
+        elif operation.took_effect:
+            self._required[canonical(argument)] = operation
+
+    def find_mismatch(self, value: Value) -> Mismatch | None:
+        if not isinstance(value, list | None):
+            return None  # the workload's checker reports the wrong type
+
+        present = set()
+        for item in value or ():
+            present.add(canonical(item))
+            if isinstance(item, list):  # it may be one of several concurrent versions of a cart
+                present.update(map(canonical, item))
+
+        for element, change in self._required.items():
+            if element not in present and element not in self._removed:
+                return Mismatch("lost-write", f"lacks the acknowledged element {element}", change)
+        return None
+
+
+class ListStates(CollectionStates):
+    """A list also has its acknowledged elements in the same order at all nodes."""
+
+    def are_conflicting(self, first: Value, second: Value) -> bool:
+        if not isinstance(first, list) or not isinstance(second, list) or first == second:
+            return False
+        return self._select_required(first) != self._select_required(second)
+
+    def _select_required(self, items: list[Value]) -> list[str]:
+        return [element for element in map(canonical, items) if element in self._required]
+
+
+class CounterStates(AllowedStates):
+    """A counter has the sum of all acknowledged changes, and of any of the unknown ones."""
+
+    def __init__(self, initial: Value) -> None:
+        super().__init__(initial)
+        self._lowest = initial if isinstance(initial, int) else 0
+        self._highest = self._lowest
+        self._is_exact = isinstance(initial, int | None)
+
+    def add_change(self, operation: Operation, argument: Value) -> None:
+        if not isinstance(argument, int):
+            self._is_exact = False  # sums of fractions depend on their order
+            return
+        if operation.took_effect or argument < 0:
+            self._lowest += argument
+        if operation.took_effect or argument > 0:
+            self._highest += argument
+
+    def find_mismatch(self, value: Value) -> Mismatch | None:
+        count = (self.initial or 0) if value is None else value
+        if not self._is_exact or not isinstance(count, int | float):
+            return None
+        if self._lowest <= count <= self._highest:
+            return None
+        text = f"is {shown(value)}, while its changes allow {self._lowest} to {self._highest}"
+        return Mismatch("out-of-bounds", text)
+
+
+class RegisterStates(AllowedStates):
+    """A register has the value of any write, and of the same acknowledged one at all nodes."""
+
+    def __init__(self, initial: Value) -> None:
+        super().__init__(initial)
+        self._acknowledged: dict[str, Operation] = {}
+        self._unknown: set[str] = set()
+
+    def add_change(self, operation: Operation, argument: Value) -> None:
+        if operation.took_effect:
+            self._acknowledged[canonical(argument)] = operation
+        else:
+            self._unknown.add(canonical(argument))
+
+    def find_mismatch(self, value: Value) -> Mismatch | None:
+        text = canonical(value)
+        if text in self._acknowledged or text in self._unknown:
+            return None
+        if value is not None and text != canonical(self.initial):
+            return Mismatch("thin-air-read", f"is {shown(value)}, which no committed write had")
+        if not self._acknowledged:
+            return None
+        write = next(reversed(self._acknowledged.values()))
+        return Mismatch("lost-write", "is empty, although a write was acknowledged", write)
+
+    def are_conflicting(self, first: Value, second: Value) -> bool:
+        # A write of unknown outcome may take effect between the two reads.
+        values = {canonical(first), canonical(second)}
+        return len(values) > 1 and self._unknown.isdisjoint(values)
