@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import inspect
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
+from splitbrain.core.value import Value, require_value
 from splitbrain.core.verdict import Checker
 from splitbrain.plugins.adapter import Adapter
 
@@ -13,7 +17,25 @@ class CheckerAdapter(Adapter, Checker):
 
     def _completed(self, own: dict[str, Any]) -> dict[str, Any]:
         default = Checker.needs if self._inherits else ()
-        return {**own, "needs": frozenset(own.get("needs", default))}
+        return {
+            "parameters": partial(_infer_parameters, self.__wrapped__),
+            **own,
+            "needs": frozenset(own.get("needs", default)),
+        }
+
+
+def _infer_parameters(checker: object) -> dict[str, Value]:
+    """Return the constructor arguments that are JSON, and kept as `self.NAME` or `self._NAME`."""
+    constructor = type(checker).__init__
+    if not inspect.isfunction(constructor):
+        return {}
+
+    parameters = {}
+    for name in inspect.signature(constructor).parameters:
+        for attribute in (f"_{name}", name):
+            with suppress(AttributeError, ValueError):
+                parameters[name] = require_value(getattr(checker, attribute))
+    return parameters
 
 
 def adapted(checker: object) -> Checker:

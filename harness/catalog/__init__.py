@@ -16,6 +16,7 @@ from splitbrain.catalog.failures import bug, bugs, finding, findings, plan_of_bu
 from splitbrain.catalog.lookup import (
     LISTINGS,
     checker,
+    checker_constructor,
     cluster,
     cluster_kind,
     cluster_kinds,
@@ -48,6 +49,7 @@ __all__ = [
     "bug",
     "bugs",
     "checker",
+    "checker_constructor",
     "cluster",
     "cluster_kind",
     "cluster_kinds",

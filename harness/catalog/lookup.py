@@ -13,7 +13,7 @@ import inspect
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, cast, get_type_hints
+from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar, cast, get_type_hints
 
 import msgspec
 
@@ -213,6 +213,33 @@ def checker(name: str, parameters: Mapping[str, Value]) -> Checker:
         _require_types(name, parameters)
     built = _build("checker", name, parameters)
     return CheckerAdapter.of(built, name)
+
+
+class CheckerConstructor(NamedTuple):
+    """What is known about a checker before it is created."""
+
+    verdict_name: str | None
+    """None if only an instance has it."""
+    parameters: frozenset[str]
+    required: frozenset[str]
+
+
+@_loading("checker")
+def checker_constructor(name: str) -> CheckerConstructor:
+    """Return the arguments that a checker takes. Raises: UsageError if the name is unknown."""
+    factory = _find("checker", name)
+    signature = _signature(factory) if callable(factory) else None
+    parameters = [
+        parameter
+        for parameter in (signature.parameters.values() if signature else ())
+        if parameter.kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY)
+    ]
+    verdict_name = getattr(factory, "name", None)
+    return CheckerConstructor(
+        verdict_name=verdict_name if isinstance(verdict_name, str) else None,
+        parameters=frozenset(item.name for item in parameters),
+        required=frozenset(item.name for item in parameters if item.default is item.empty),
+    )
 
 
 @_loading("model")

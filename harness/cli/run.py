@@ -193,7 +193,7 @@ _HELD_S = 3600.0
 @TRUST
 @catalog_option("checker", "Additional checkers: names, or file.py:Name.", several=True)
 @values_option("option", "Set an option of the system, such as heartbeat_ms=20.")
-@values_option("parameter", "Set a parameter of the workload, such as ops_per_key=50.")
+@values_option("parameter", "Set a parameter of the workload or your checker: ops_per_key=50.")
 @click.option(
     "--test-count",
     type=click.IntRange(1, 10_000),

@@ -297,5 +297,5 @@ class Checker(Plugin):
         return ()
 
     def parameters(self) -> Mapping[str, Value]:
-        """Return its constructor arguments, which are stored so that it can be created again."""
+        """Return its constructor arguments, for `check`. Default: attributes of the same names."""
         return {}

@@ -145,7 +145,8 @@ def require_options(options: CheckOptions) -> None:
             listed = did_you_mean(options.consistency, sorted(levels))
             raise UsageError(f"there is no consistency level {options.consistency!r}; {listed}")
     for name in options.checkers:
-        build_checker(name, {}, options)
+        if not catalog.checker_constructor(name).required:  # else a run may have its arguments
+            build_checker(name, {}, options)
 
 
 def show_path(path: Path, limits: Limits = USUAL) -> RunResult:
@@ -253,9 +254,8 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
     result = judge_run(case, checkers)
     if before is not None:
         left_out = _left_out(before.verdicts, result.verdicts) if options.checkers else ()
-        result = dataclasses.replace(
-            result, goals=before.goals, warnings=(*left_out, *result.warnings)
-        )
+        warnings = (*_describe_change(before, result), *left_out, *result.warnings)
+        result = dataclasses.replace(result, goals=before.goals, warnings=warnings)
     if not options.checkers and not options.facts and stored.result is None:
         result = _keep(RunDirectory(path), result)
     if not options.minimize:
@@ -274,6 +274,19 @@ def _former_verdicts(stored: StoredRun, before: StoredResult | None) -> Mapping[
         for name, verdict in before.verdicts.items()
         if legacy.keeps_stored_verdict(stored.plan, name)
     }
+
+
+def _describe_change(before: StoredResult, result: RunResult) -> Iterator[str]:
+    """Yield a warning if the verdict differs from the stored one, with the checkers that differ."""
+    if result.status is before.status:
+        return
+    text = f"the stored verdict is {before.status}, not {result.status}"
+    changes = [
+        f"{name} was {verdict.status}"
+        for name, verdict in before.verdicts.items()
+        if name in result.verdicts and result.verdicts[name].status is not verdict.status
+    ]
+    yield f"{text}: {', '.join(changes)}" if changes else text
 
 
 def _left_out(earlier: Mapping[str, Verdict], verdicts: Mapping[str, Verdict]) -> Iterator[str]:

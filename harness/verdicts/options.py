@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.guarantee import FACT, UNPROMISED, CheckedLevel, Source
 from splitbrain.core.names import did_you_mean
+from splitbrain.core.plugin import implemented, unwrapped
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value, require_value
 from splitbrain.core.verdict import Checker, Verdict, valid
@@ -116,9 +117,9 @@ def checkers_for(
     """
     with named(path):
         if options.checkers:
-            own = dict(recipes)
             checkers = [
-                build_checker(name, own.get(name, {}), options) for name in options.checkers
+                build_checker(name, _choose_parameters(name, recipes, options), options)
+                for name in options.checkers
             ]
             _require_known(options.parameters, checkers)
             return checkers, {}
@@ -129,6 +130,44 @@ def checkers_for(
     return checkers, {
         name: Rule.FOREIGN_CHECKER.apply(valid(), why) for name, why in foreign.items()
     }
+
+
+def _choose_parameters(name: str, recipes: Recipes, options: CheckOptions) -> Mapping[str, Value]:
+    """Return the parameters with which a requested checker judged the run, if it did.
+
+    A run stores them under the name of the checker's verdict, not under `file.py:Name`.
+    Raises: UsageError if they do not create the same checker again.
+    """
+    stored_by_name = dict(recipes)
+    if catalog.is_builtin("checker", name):
+        return stored_by_name.get(name, {})
+
+    constructor = catalog.checker_constructor(name)
+    given = _select(options.parameters, constructor.parameters)
+    verdict_name = constructor.verdict_name or name
+    defaults: Mapping[str, Value] = {}
+    if constructor.required <= given.keys():
+        default_checker = catalog.checker(name, given)
+        verdict_name = default_checker.name
+        defaults = default_checker.parameters()
+
+    stored = stored_by_name.get(verdict_name, {})
+    changed = {
+        key: value
+        for key, value in _select(stored, {*constructor.parameters, *defaults} - {*given}).items()
+        if key not in defaults or defaults[key] != value
+    }
+    # A constructor may convert its arguments, and would then convert the stored ones again.
+    rebuilt = catalog.checker(name, {**changed, **given}).parameters()
+    for key, value in changed.items():
+        if rebuilt.get(key, value) != value:
+            message = f"{name} changes its argument {key}, so the run's value is not known"
+            raise UsageError(message, advice=f"add --parameter {key}=VALUE")
+    return {**changed, **given}
+
+
+def _select(parameters: Mapping[str, Value], names: Collection[str]) -> Mapping[str, Value]:
+    return {name: value for name, value in parameters.items() if name in names}
 
 
 def _foreign(
@@ -160,7 +199,9 @@ def _require_known(parameters: Mapping[str, Value], checkers: Sequence[Checker])
 
 def build_checker(name: str, parameters: Mapping[str, Value], options: CheckOptions) -> Checker:
     """Create a checker; the options override its parameters."""
-    requested: dict[str, Any] = {k: v for k, v in parameters.items() if k not in PARAMETERS}
+    # A user's checker may mean something else by `time_limit_s`, and `Limited` limits it anyway.
+    ignored = PARAMETERS if catalog.is_builtin("checker", name) else ()
+    requested: dict[str, Any] = {k: v for k, v in parameters.items() if k not in ignored}
     model = model_of(name, options.model)
     if model is not None:
         requested["model"] = model
@@ -168,6 +209,8 @@ def build_checker(name: str, parameters: Mapping[str, Value], options: CheckOpti
         requested["consistency"] = options.consistency
     built = catalog.checker(name, requested)
     known = built.parameters()
-    given = {**options.parameters, **options.limits.parameters()}
+    takes_limits = implemented(getattr(unwrapped(built), "parameters", None))
+    limits = options.limits.parameters() if takes_limits else {}
+    given = {**options.parameters, **limits}
     own = {key: value for key, value in given.items() if key in known}
     return Limited(catalog.checker(name, {**requested, **own}) if own else built, options.limits)

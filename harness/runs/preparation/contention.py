@@ -8,6 +8,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
 from splitbrain.core.workload import CONTENTION, CONTENTION_EXPECTED, CONTENTION_REQUIRED
 from splitbrain.generators.bursts import OPENING_WORKERS
+from splitbrain.runs.preparation.parameters import select_workload_parameters
 from splitbrain.workloads.workload import Workload
 
 
@@ -22,5 +23,6 @@ def contention_facts(plan: Plan, workload: Workload, *, writers: int) -> Mapping
         return {}
     level = workload.level_parameter
     is_own = declared is None  # a workload that the user wrote
-    is_chosen = is_own or writers < OPENING_WORKERS or bool(plan.parameters.keys() - {level})
+    parameters = select_workload_parameters(plan, workload)
+    is_chosen = is_own or writers < OPENING_WORKERS or bool(parameters.keys() - {level})
     return {CONTENTION: CONTENTION_EXPECTED if is_chosen else CONTENTION_REQUIRED}

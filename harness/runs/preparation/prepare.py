@@ -79,6 +79,10 @@ from splitbrain.runs.preparation.local_files import (
     use_home,
     with_release,
 )
+from splitbrain.runs.preparation.parameters import (
+    select_checker_parameters,
+    select_workload_parameters,
+)
 from splitbrain.runs.preparation.script_setting import prepare_script
 from splitbrain.runs.preparation.upgrade_releases import with_upgrades
 from splitbrain.runs.preparation.value_settings import value_settings
@@ -162,7 +166,7 @@ def _prepared(plan: Plan) -> Prepared:
         concurrency=plan.concurrency,
         time_limit_s=plan.time_limit_s,
         rate_hz=plan.rate_hz,
-        params=plan.parameters,
+        params=select_workload_parameters(plan, workload),
         functions=frozenset(vocabulary.functions),
         contended=plan.contended,
         edition=plan.load_edition,
@@ -577,6 +581,7 @@ def _checkers(
     checkers: dict[str, Checker] = {}
     known = {"faults": required_faults, "logs": _log_lines(system)}
     known["stats"] = {"floor_during": workload.floor.during, "floor_after": workload.floor.after}
+    known |= select_checker_parameters(plan)
     with plugin_code(f"{plan.workload}: checkers"):
         for given in workload.checkers(load):
             checker = CheckerAdapter.of(given, plan.workload)

@@ -1,0 +1,37 @@
+"""Divides the values of `--parameter` between the workload and the user's own checkers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from splitbrain import catalog
+from splitbrain.core.run import Plan
+from splitbrain.core.value import Value
+from splitbrain.workloads.derived import Derived
+from splitbrain.workloads.workload import Workload
+
+
+def select_checker_parameters(plan: Plan) -> dict[str, Mapping[str, Value]]:
+    """Return for each of the user's checkers the parameters that its constructor takes."""
+    by_checker: dict[str, Mapping[str, Value]] = {}
+    for checker in plan.checkers:
+        if not catalog.is_builtin("checker", checker):
+            names = plan.parameters.keys() & catalog.checker_constructor(checker).parameters
+            by_checker[checker] = {name: plan.parameters[name] for name in sorted(names)}
+    return by_checker
+
+
+def select_workload_parameters(plan: Plan, workload: Workload) -> Mapping[str, Value]:
+    """Return the plan's parameters, without those that only a checker has."""
+    while isinstance(workload, Derived):
+        workload = workload.original
+    fields = getattr(getattr(workload, "parameters", None), "__struct_fields__", None)
+    if fields is None:  # a user's workload need not declare which ones it reads
+        return plan.parameters
+
+    of_checkers = set[str]().union(*select_checker_parameters(plan).values())
+    return {
+        name: value
+        for name, value in plan.parameters.items()
+        if name in fields or name not in of_checkers
+    }
