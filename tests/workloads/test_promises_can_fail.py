@@ -69,6 +69,8 @@ def run(workload: str, level: str | None, defect: str, weakness: str = "") -> Ru
         parameters[catalog.workload(workload).level_parameter] = level
     if workload == "deletions":  # with few keys, all may have been deleted anyway
         parameters["ops_per_key"] = 20
+    if workload == "mutex":  # a free lock has nothing to lose
+        parameters["held_ms"] = 1000
     options = PlanOptions(
         cluster="sim",
         system=f"{broken_stores.__file__}:BrokenStore",
