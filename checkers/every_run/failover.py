@@ -5,30 +5,38 @@ healing, and so passes every other check. But failures during a fault are usual:
 failed node get no answer, followers may refuse, and an election takes time.
 
 The method: `service/absences.py` says when the rest had to serve. Only operations that began and
-ended in such a time count. Any answer ends an outage, unless an isolated node gave it to its own
-client. Only the failures of the rest's clients prove one, and each of these nodes must have failed
-after the bound, since perhaps only one of them serves.
+ended in such a time count. Outages are sought for all operations, for each kind, and for each key
+(`failover_keys.py`). Only the failures of the rest's clients prove one, and each of these nodes
+must have failed after the bound, since perhaps only one of them serves.
+
+An answer of an isolated node is no failover. But clients that stay connected to such a node never
+ask the rest. Then only the system's `primaries` can show a failover; else the run is unknown.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import cached_property
+from operator import itemgetter
 
 import numpy as np
 
+from splitbrain.checkers.every_run.failover_keys import KeyJudge
 from splitbrain.checkers.every_run.refusals import error_text, examples
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.episode import failover_s
 from splitbrain.core.evidence import CLIENTS
+from splitbrain.core.leader_notes import named_leaders
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.rules import Rule, recorded_rules
-from splitbrain.core.value import Value, from_canonical
+from splitbrain.core.value import canonical, from_canonical
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 from splitbrain.service.absences import Absence, absences
 from splitbrain.service.exemptions import Circumstances, find_exemption
+from splitbrain.service.key_failover import KeyFailover
 from splitbrain.service.kinds import ATTEMPTS, CHANCE, UNLIKELY
-from splitbrain.service.model import NS, Outage, QuietPeriod, Service
+from splitbrain.service.model import NEVER, NS, Outage, QuietPeriod, Service
 
 NO_FAILOVER = "no-failover"
 FAILOVER_OUTAGE = "failover_outage_s"
@@ -36,6 +44,10 @@ FAILOVER_OUTAGE = "failover_outage_s"
 WHILE_ONLY = "while only"
 """The words by which hunts know the warning of such an outage."""
 _OTHER_MEMBERS = "the members had been changed, so these nodes may not have been a quorum"
+_ONLY_ISOLATED = (
+    "their clients still wrote to an isolated node, and no other primary was seen: if the system "
+    "does fail over, define `primaries`, or let the client look for the new primary"
+)
 DECLARE_TOLERATES = (
     'if the system is replicated to survive that, declare `tolerates = "minority"` to have it '
     "checked; if not, `tolerates = 0`"
@@ -43,29 +55,55 @@ DECLARE_TOLERATES = (
 
 
 def judge_failovers(service: Service) -> Iterator[Verdict]:
-    """Yield the failover times, and the first proved outage or else a warning of the longest."""
+    """Yield the failover times, and a verdict on the worst outage."""
     quorum = Quorum.of(service.evidence.facts)
     if not (quorum.limits and service.nodes):
         return
-    judge, found = _Judge(service), [*absences(service.faults, quorum)]
+
+    judge = _Judge(service)
     times_s: dict[str, float] = {}
-    for absence in found:
-        if (time_s := judge.failover_time_s(absence)) is not None:
-            times_s.setdefault(", ".join(absence.faults), time_s)
-    if times_s:
-        by_fault: Value = {**times_s}
-        yield figures(slowest_failover_s=max(times_s.values()), failovers_s=by_fault)
-    warnings = []
-    for absence in found:
-        for outage in judge.outages(absence):
-            if (doubt := judge.doubt(absence, outage)) is None:
-                yield invalid([_anomaly(service, absence, outage)])
-                return
-            if outage.served_ns is None or outage.outlasts_bound:
-                warnings.append((outage.length_s, f"{_headline(absence, outage)}; {doubt}"))
-    if warnings:
-        length_s, text = max(warnings, key=lambda it: it[0])
-        yield Rule.OUTAGE_AT_END.apply(figures(**{FAILOVER_OUTAGE: round(length_s, 3)}), text)
+    unfinished: set[str] = set()
+    problems: list[_Problem] = []
+    for absence in absences(service.faults, quorum):
+        faults = ", ".join(absence.faults)
+        time_s, new_problems = judge.examine(absence)
+        problems += new_problems
+        if time_s is not None:
+            times_s.setdefault(faults, time_s)
+        if any(problem.outage.served_ns is None for problem in new_problems):
+            unfinished.add(faults)
+
+    if by_fault := {faults: times_s[faults] for faults in times_s if faults not in unfinished}:
+        yield figures(failovers_s={**by_fault})
+        if not unfinished:  # else the slowest failover has no known length
+            yield figures(slowest_failover_s=max(by_fault.values()))
+    if problems:
+        yield _report_worst(service, problems)
+
+
+@dataclass(frozen=True, slots=True)
+class _Problem:
+    """An outage during an absence."""
+
+    absence: Absence
+    outage: Outage
+    doubt: tuple[Rule, str] | None
+    """Why it is no proof against the system, with the rule that applies instead."""
+
+
+def _report_worst(service: Service, problems: Sequence[_Problem]) -> Verdict:
+    """Return the first proved outage; else the longest that makes the run unknown, or warns."""
+    verdicts = []
+    for problem in problems:
+        if problem.doubt is None:
+            return invalid([_anomaly(service, problem.absence, problem.outage)])
+
+        rule, reason = problem.doubt
+        length_s = round(problem.outage.length_s, 3)
+        text = f"{_headline(problem.absence, problem.outage)}; {reason}"
+        rank = (rule is Rule.UNPROVED_OUTAGE, length_s)
+        verdicts.append((rank, rule.apply(figures(**{FAILOVER_OUTAGE: length_s}), text)))
+    return max(verdicts, key=itemgetter(0))[1]
 
 
 class _Judge:
@@ -77,21 +115,99 @@ class _Judge:
         usual_s = failover_s(service.evidence.facts, service.bound_s)
         suspicious_s = max(2 * usual_s, Rule.OPEN_OUTAGE["share"] * service.bound_s)
         self._notable_ns = min(suspicious_s * NS, service.bound_ns)
+        self._key_judge = KeyJudge(service)
 
-    def failover_time_s(self, absence: Absence) -> float | None:
-        """Return how long it took until a new write succeeded, if one did."""
-        rows = self._heard(absence)
-        ends_ns = self._service.ended[rows[self._progress[rows]]]
-        return round((int(ends_ns.min()) - absence.from_ns) / NS, 3) if len(ends_ns) else None
+    def examine(self, absence: Absence) -> tuple[float | None, Sequence[_Problem]]:
+        """Return how long the slowest part took to fail over, and the outages, the widest first."""
+        heard = self._heard(absence)
+        is_isolated = self._were_served_by(absence.isolated, heard) & self._service.ok[heard]
+        of_rest = heard[~is_isolated]
+        of_isolated = heard[is_isolated]
+        keys = self._key_judge.follow(of_rest, absence.rest)
+        takeover_ns = self._find_takeover_ns(absence, of_rest, of_isolated)
 
-    def outages(self, absence: Absence) -> Iterator[Outage]:
-        """Yield the outages that are too long for a usual failover, those of all kinds first."""
+        problems = []
         if absence.until_ns - absence.from_ns >= self._notable_ns:
-            heard = self._heard(absence)
-            for kind in (None, *self._service.kinds):
-                yield from self._outages_of(kind, absence, heard)
+            # Clients that stay with an isolated node say nothing against the rest.
+            late_ns = min(absence.from_ns + self._service.bound_ns, takeover_ns or NEVER)
+            clients_stay = (self._service.ended[of_isolated] >= late_ns).any()
+            problems += self._find_problems(absence, heard if clients_stay else of_rest, keys)
+            problems += self._find_unreplaced_primary(absence, of_isolated, takeover_ns)
+        if takeover_ns is None:
+            return None, problems
 
-    def _outages_of(self, kind: str | None, absence: Absence, heard: Integers) -> Iterator[Outage]:
+        ends_ns = [takeover_ns, *self._find_late_kinds_ns(absence, heard)]
+        ends_ns.append(keys.find_last_failure_ns(self._service.bound_ns))
+        return round((max(ends_ns) - absence.from_ns) / NS, 3), problems
+
+    def _find_takeover_ns(
+        self, absence: Absence, of_rest: Integers, of_isolated: Integers
+    ) -> int | None:
+        """Return when the rest first took a write, or had a primary that clients did not use."""
+        service = self._service
+        times_ns: list[int] = service.ended[of_rest[self._progress[of_rest]]].tolist()
+        if self._progress[of_isolated].any():
+            answers = [*named_leaders(service.evidence.notes)]
+            for number, (from_ns, leaders, _) in enumerate(answers, start=1):
+                until_ns = answers[number][0] if number < len(answers) else NEVER
+                overlaps = from_ns <= absence.until_ns and until_ns > absence.from_ns
+                if overlaps and leaders & absence.rest:
+                    times_ns.append(max(from_ns, absence.from_ns))
+        return min(times_ns, default=None)
+
+    def _find_late_kinds_ns(self, absence: Absence, heard: Integers) -> Iterator[int]:
+        """Yield until when each kind has failed at first. A rare one may be answered much later."""
+        for kind in self._service.kinds:
+            outage = next(self._outages_of(kind, absence, heard, least_ns=0), None)
+            if outage is not None and outage.from_ns == absence.from_ns:
+                yield min(int(self._service.ended[outage.rows].max()), outage.served_ns or NEVER)
+
+    def _find_problems(
+        self, absence: Absence, heard: Integers, keys: KeyFailover
+    ) -> Iterator[_Problem]:
+        """Yield the outages that are too long for a usual failover."""
+        outages: list[Outage] = []
+        for kind in (None, *self._service.kinds):
+            outages += self._outages_of(kind, absence, heard, least_ns=self._notable_ns)
+        outages += self._key_judge.find_outages(absence, keys, self._notable_ns)
+
+        for outage in outages:
+            if outage.served_ns is not None and not outage.outlasts_bound:
+                continue
+            if reason := self.doubt(absence, outage):
+                yield _Problem(absence, outage, (Rule.OUTAGE_AT_END, reason))
+            elif outage.keys is not None:
+                yield _Problem(absence, outage, self._key_judge.find_doubt(absence, outage))
+            else:
+                yield _Problem(absence, outage, None)
+
+    def _find_unreplaced_primary(
+        self, absence: Absence, of_isolated: Integers, takeover_ns: int | None
+    ) -> Iterator[_Problem]:
+        """Yield a problem if only isolated nodes took writes until after the bound."""
+        service = self._service
+        is_before = service.ended[of_isolated] < (takeover_ns or NEVER)
+        writes = of_isolated[self._progress[of_isolated] & is_before]
+        from_ns = absence.counts_from_ns(service.bound_ns)
+        if not absence.is_promised or not service.outlasts_bound(writes, from_ns):
+            return
+
+        outage = Outage(
+            kind="write",
+            node=None,
+            rows=writes,
+            period=QuietPeriod("", absence.from_ns, absence.until_ns),
+            from_ns=absence.from_ns,
+            length_s=(int(service.started[writes[-1]]) - absence.from_ns) / NS,
+            outlasts_bound=True,
+            served_ns=takeover_ns,
+            chance=0.0,
+        )
+        yield _Problem(absence, outage, (Rule.UNPROVED_OUTAGE, _ONLY_ISOLATED))
+
+    def _outages_of(
+        self, kind: str | None, absence: Absence, heard: Integers, *, least_ns: float
+    ) -> Iterator[Outage]:
         service, own = self._service, self._service.rows(kind, None)
         if not (own & service.ok & (service.ended <= absence.from_ns)).any():
             return
@@ -106,7 +222,7 @@ class _Judge:
         for answers, rows in zip(counts.tolist(), np.split(failures, firsts[1:]), strict=False):
             from_ns = int(service.started[rows[0]]) if answers else absence.from_ns
             length_ns = int(service.started[rows[-1]]) - from_ns
-            if len(rows) < ATTEMPTS or length_ns < self._notable_ns:
+            if len(rows) < ATTEMPTS or length_ns < least_ns:
                 continue
             chance = service.chance(len(rows), answered, failed, from_ns)
             if chance <= (CHANCE if answers else UNLIKELY):
@@ -136,7 +252,9 @@ class _Judge:
         if not all(self._are_clients_of([it], late).any() for it in self._to_ask(absence)):
             return "not every other node was asked after the recovery bound: raise --concurrency"
         exits = recorded_rules(service.evidence.notes, Rule.ENDED_DAEMON, Rule.RESTARTED_DAEMON)
-        if any(exits) or find_exemption(self._run, outage) or self._run.nodes.left:
+        # What exempts a key after healing, such as a wiped node, is part of the absence here.
+        exemption = find_exemption(self._run, replace(outage, keys=None))
+        if any(exits) or exemption or self._run.nodes.left:
             return "another node may have exited or left"
         return None
 
@@ -150,13 +268,17 @@ class _Judge:
 
     def _heard(self, absence: Absence) -> Integers:
         """Return the operations during an absence, without those that stayed at isolated nodes."""
-        service, servers = self._service, self._service.history.node
+        service = self._service
         is_within = (service.started >= absence.from_ns) & (service.ended <= absence.until_ns)
         rows = np.flatnonzero(is_within & service.has_ended)
-        is_of_rest = [from_canonical(name) in absence.rest for name in servers.dictionary]
-        reached_rest = np.array([*is_of_rest, False])[servers.items[rows]]
+        reached_rest = self._were_served_by(absence.rest, rows)
         heard: Integers = rows[reached_rest | ~self._are_clients_of(absence.isolated, rows)]
         return heard
+
+    def _were_served_by(self, nodes: Collection[str], rows: Integers) -> Booleans:
+        servers = self._service.history.node
+        matches = [from_canonical(name) in nodes for name in servers.dictionary]
+        return np.array([*matches, False])[servers.items[rows]]
 
     def _are_clients_of(self, nodes: Collection[str], rows: Integers) -> Booleans:
         found = np.zeros(len(rows), np.bool_)
@@ -179,8 +301,14 @@ class _Judge:
 
 
 def _headline(absence: Absence, outage: Outage) -> str:
+    place = f"at {', '.join(sorted(absence.rest))}"
+    match outage.keys:
+        case [key]:
+            place = f"on the key {canonical(key)} {place}"
+        case [key, *others]:
+            place = f"on {1 + len(others):,} keys in turn ({canonical(key)}, ...) {place}"
     return (
-        f"no {outage.kind or 'operation'} succeeded at {', '.join(sorted(absence.rest))} for "
+        f"no {outage.kind or 'operation'} succeeded {place} for "
         f"{outage.length_s:.1f} s {WHILE_ONLY} {', '.join(sorted(absence.away))} "
         f"{'was' if len(absence.away) == 1 else 'were'} away ({', '.join(absence.faults)})"
     )

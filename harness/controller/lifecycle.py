@@ -33,6 +33,7 @@ from splitbrain.controller.faults.conditions import Watch, watch_for
 from splitbrain.controller.faults.data_needs import without_data
 from splitbrain.controller.faults.episode_player import EpisodePlayer, without_time_limit
 from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
+from splitbrain.controller.faults.key_retries import add_key_retries
 from splitbrain.controller.faults.pacer import Pacer
 from splitbrain.controller.faults.scenario_player import Check, ScenarioPlayer
 from splitbrain.controller.faults.testbed import left_out, make_testbed
@@ -521,6 +522,7 @@ class Lifecycle:
             if pacer is not None:
                 generator = without_time_limit(generator, load.time_limit_s)
                 self._interpreter.goes_on = lambda: pacer.goes_on(scheduler.elapsed_s())
+            generator = add_key_retries(generator, self._experiment, load, scheduler.events)
 
             def ends() -> bool:
                 is_broken = self._plugins.ends_load or scheduler.failure is not None

@@ -95,6 +95,14 @@ def absences(lives: Sequence[FaultLife], quorum: Quorum) -> Iterator[Absence]:
                 break
 
 
+def find_current_absence(lives: Sequence[FaultLife], quorum: Quorum) -> Absence | None:
+    """Return which nodes are away now, if the system promises to serve without them."""
+    for absence in absences(lives, quorum):
+        if absence.goes_on and absence.is_promised:
+            return absence
+    return None
+
+
 def find_disturbed_nodes(fault: FaultLife, quorum: Quorum) -> frozenset[str]:
     """Return the nodes that have to recover from a fault."""
     if Effect.CHANGES_MEMBERS in fault.effects:

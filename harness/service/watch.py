@@ -11,11 +11,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
 from splitbrain.core.fault_history import FaultLife, fault_lives
-from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource
+from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource, Note
+from splitbrain.core.leader_notes import named_leaders
 from splitbrain.core.meanings import BUILT_IN_MEANINGS, Meanings
 from splitbrain.core.quorum import Quorum
-from splitbrain.service.absences import Absence, absences
+from splitbrain.service.absences import Absence, find_current_absence
 from splitbrain.service.blocking import blocked_groups
+from splitbrain.service.key_failover import Attempt, KeyFailover, find_judged_keys
 from splitbrain.service.kinds import (
     ATTEMPTS,
     LEAST_FAILURES,
@@ -55,6 +57,10 @@ class _Stretch:
     tried: Counter[tuple[str, str | None]] = field(default_factory=Counter)
     answered: set[tuple[str, str | None]] = field(default_factory=set)
     succeeded: set[tuple[str, str | None]] = field(default_factory=set)
+    """By the node that answered, which need not be that of the client."""
+    requests: dict[int, Invoke] = field(default_factory=dict)
+    """The open operations, if the stretch is an absence."""
+    keys: KeyFailover | None = None
 
 
 @dataclass(slots=True)
@@ -159,6 +165,8 @@ class ServiceWatch:
     _events: dict[str, list[tuple[int, FaultEvent]]] = field(default_factory=dict)
     _lives: dict[str, FaultLife] = field(default_factory=dict)
     _stretch: _Stretch = field(default_factory=_Stretch)
+    _leaders: frozenset[str] = frozenset()
+    """As the system has named them last."""
     _absence: tuple[int, Absence | None] = (0, None)
     """The last result of `absence`, after the `fault_steps` for which it holds."""
 
@@ -224,16 +232,24 @@ class ServiceWatch:
     def absence(self) -> Absence | None:
         """Return which nodes are away now, if the system promises to serve without them."""
         if self._absence[0] != self.fault_steps:
-            found = absences([*self._lives.values()], self.quorum)
-            current = next((it for it in found if it.goes_on and it.is_promised), None)
+            current = find_current_absence([*self._lives.values()], self.quorum)
             self._absence = self.fault_steps, current
         return self._absence[1]
+
+    def follow_keys(self, absence: Absence) -> KeyFailover:
+        """Return what has become of the keys in the current absence."""
+        if self._stretch.keys is None:
+            self._stretch.keys = KeyFailover(self.meanings, absence.rest)
+        return self._stretch.keys
 
     def rest_serves(self, absence: Absence) -> bool:
         """Return whether a write has succeeded in the current absence, and no kind only fails."""
         stretch = self._stretch
         succeeded = {kind for kind, node in stretch.succeeded if node not in absence.isolated}
         answered = {kind for kind, node in stretch.answered if node not in absence.isolated}
+        if self._leaders & absence.rest:
+            # The rest has a primary, though its clients may stay with the isolated one.
+            succeeded |= {kind for kind, _ in stretch.succeeded} & answered
         for kind, state in self._kinds.items():
             tried = sum(stretch.tried[kind, node] for node in absence.rest)
             is_due = is_awaited(self.meanings[kind], tried, marks_refusals=state.marks_refusals)
@@ -276,6 +292,8 @@ class ServiceWatch:
                 self._in_flight[self._index] = kind, record.node
                 self._kinds[kind].tried += 1
                 self._stretch.tried[kind, record.node] += 1
+                if self._active and self.absence():
+                    self._stretch.requests[self._index] = record
                 if self._sample.is_open and record.node not in self._sample.down:
                     self._sample.size += 1
                     self._sample.pending.add(self._index)
@@ -283,6 +301,9 @@ class ServiceWatch:
                 self._completed(record, *self._in_flight.pop(record.invoke))
             elif isinstance(record, FaultEvent):
                 self._changed(record)
+            elif isinstance(record, Note):
+                for _, leaders, _ in named_leaders([(self._index, record)]):
+                    self._leaders = leaders
             self._index += 1
 
     def _completed(self, reply: Complete, kind: str, node: str | None) -> None:
@@ -294,7 +315,8 @@ class ServiceWatch:
             places = {(kind, node), (kind, reply.served_by or node)}
             self._stretch.answered |= places
             if reply.outcome == "ok":
-                self._stretch.succeeded |= places
+                self._stretch.succeeded.add((kind, reply.served_by or node))
+        self._note_keys(reply, kind, has_failed=has_failed)
         self._answers.note((kind, node), reply, has_failed=has_failed)
         if reply.invoke in self._sample.pending:
             self._sample.pending.remove(reply.invoke)
@@ -317,6 +339,18 @@ class ServiceWatch:
             return
         state.failures = 0
         state.is_answered |= reply.invoke >= self._since
+
+    def _note_keys(self, reply: Complete, kind: str, *, has_failed: bool) -> None:
+        request = self._stretch.requests.pop(reply.invoke, None)
+        if request is None or (absence := self.absence()) is None:
+            return
+
+        keys = find_judged_keys(self.meanings, request.f, request.key, request.argument)
+        attempt = Attempt(kind, keys, request.node, request.time_ns, reply.time_ns)
+        if has_failed:
+            self.follow_keys(absence).add_failure(attempt)
+        elif (reply.served_by or request.node) not in absence.isolated:
+            self.follow_keys(absence).add_answer(attempt, is_success=reply.outcome == "ok")
 
     def _succeeded(self, reply: Complete, kind: str, node: str | None) -> None:
         self._all_replies += 1

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from splitbrain.checkers.every_run.failover import WHILE_ONLY
 from splitbrain.core.evidence import OWN_CLIENTS
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
 from splitbrain.core.system import recovery_bound_s
+from splitbrain.core.verdict import Verdict
 from splitbrain.service.model import Service
 from splitbrain.verdicts.client_fit import unfit_reason
 from splitbrain.verdicts.overload import withdrawn_outage
@@ -26,13 +28,21 @@ class UndecidedOutage:
 
 
 def undecided_outage(result: RunResult) -> UndecidedOutage | None:
-    """Return the outage that overload withdrew, or that the run ended too early to judge."""
+    """Return the outage that overload withdrew, or that the run could not prove."""
     for verdict in result.verdicts.values():
         if (reason := withdrawn_outage(verdict)) is not None:
             return UndecidedOutage(reason, verdict.stats.get("recovery_s", 0) is not None)
-    recovery, evidence = result.verdicts.get("recovery"), result.evidence
+    recovery = result.verdicts.get("recovery")
     if recovery is None or recovery.anomalies or unfit_reason(result.verdicts):
         return None
+    for reason in recovery.reasons:
+        if WHILE_ONLY in reason:
+            return UndecidedOutage(reason, is_over=False)
+    return _find_outage_at_end(result, recovery)
+
+
+def _find_outage_at_end(result: RunResult, recovery: Verdict) -> UndecidedOutage | None:
+    evidence = result.evidence
     # The first read after a fault satisfies the checker, if the run is stopped before it sees more.
     is_open = result.interrupted or not recovery.valid
     if not is_open or not evidence.history or evidence.facts.get(OWN_CLIENTS):

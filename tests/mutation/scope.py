@@ -40,7 +40,7 @@ TESTS = (
     "tests/controller/test_service_watch.py",
     "tests/checkers/test_compose.py",
     "tests/checkers/test_crash_*.py",
-    "tests/checkers/test_failover.py",
+    "tests/checkers/test_failover*.py",
     "tests/checkers/test_faults.py",
     "tests/checkers/test_logs*.py",
     "tests/checkers/test_*outages.py",

@@ -1,7 +1,7 @@
-"""Asks a system now and then who leads, and records each change in the journal, for reports.
+"""Asks a system now and then who leads, and records each change in the journal.
 
-No verdict rests on the answers, so asking must cost the run next to nothing: it never waits for an
-answer, has one query open at a time, and asks more rarely if the system's query is slow.
+No accusation rests on the answers, so asking must cost the run next to nothing: it never waits for
+an answer, has one query open at a time, and asks more rarely if the system's query is slow.
 """
 
 from __future__ import annotations

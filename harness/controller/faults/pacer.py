@@ -27,6 +27,8 @@ from typing import Protocol, TypeAlias, TypeVar
 from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
 from splitbrain.core.fault import Fault
 from splitbrain.core.journal import FaultState
+from splitbrain.service.absences import Absence
+from splitbrain.service.key_failover import SAMPLED_KEYS
 from splitbrain.service.watch import ServiceWatch
 
 T = TypeVar("T")
@@ -35,6 +37,9 @@ Condition: TypeAlias = Callable[[], bool]
 
 ASK_EVERY_S = 0.25
 """A question to the nodes costs too much to ask it at each step."""
+SAMPLE_S = 1.0
+"""For how long after a failover a slow load may go on to further keys."""
+STALL_S = 0.1
 OVER = (FaultState.HEALED, FaultState.MISSED)
 
 
@@ -81,6 +86,7 @@ class Pacer:
     _awaited_step: int | None = None
     """The step of a fault after which the failover is awaited."""
     _has_missed_failover: bool = False
+    _has_missed_keys: bool = False
 
     def follow(
         self, player: Player, *, awaits_kinds: bool = False, awaits_stalled_kind: bool = False
@@ -146,22 +152,64 @@ class Pacer:
             yield from self._heal_and_wait(self.service.serves_all_kinds, is_futile)
         self._awaits_recovery = False
 
-    def awaits_failover(self) -> bool:
+    def awaits_failover(self, *, samples_keys: bool = False) -> bool:
         """Return whether the active faults are to stay; ask again until they are not.
 
-        They stay until the rest serves, or has failed for long enough to prove that it does not.
-        One such proof is enough for a run.
+        They stay until the rest serves each kind and key, or has failed for long enough to prove
+        that it does not. One such proof is enough for a run.
+
+        samples_keys: they also stay until the load has come to enough keys to meet every shard.
         """
         self.service.look()
-        absence, waits = self.service.absence(), False
-        if absence and not self._has_missed_failover and not self.service.rest_serves(absence):
-            from_ns = absence.counts_from_ns(round(self.recovery_bound_s * 1e9))
-            # Twice the usual margin, since each node has to fail after the bound.
-            proof_s = 2 * self.outage_proof_s - self.recovery_bound_s
-            waits = self.scheduler.now_ns() < from_ns + proof_s * 1e9
+        absence = self.service.absence()
+        if absence is None or self._has_missed_failover:
+            waits = False
+        elif not self.service.rest_serves(absence):
+            waits = (
+                self.scheduler.now_ns() < absence.counts_from_ns(self._bound_ns) + self._proof_ns
+            )
             self._has_missed_failover = not waits
+        else:
+            waits = self._awaits_keys(absence) or (samples_keys and self._awaits_sample(absence))
+
         self._awaited_step = self.service.fault_steps if waits else None
         return waits
+
+    @property
+    def _bound_ns(self) -> int:
+        return round(self.recovery_bound_s * 1e9)
+
+    @property
+    def _proof_ns(self) -> float:
+        """The bound with twice the usual margin, since each node has to fail after the bound."""
+        return (2 * self.outage_proof_s - self.recovery_bound_s) * 1e9
+
+    def _awaits_keys(self, absence: Absence) -> bool:
+        """Return whether some keys are failing, and not yet for long enough to prove an outage."""
+        now_ns = self.scheduler.now_ns()
+        series = self.service.follow_keys(absence).find_current_series(now_ns, self._bound_ns)
+        if not series or self._has_missed_keys:
+            return False
+
+        earliest_ns = absence.counts_from_ns(self._bound_ns)
+        latest_ns = earliest_ns + self._proof_ns  # or ever new keys could keep the fault for ever
+        from_ns = min(max(earliest_ns, series[0].from_ns), latest_ns)
+        self._has_missed_keys = now_ns >= from_ns + self._proof_ns
+        return not self._has_missed_keys
+
+    def _awaits_sample(self, absence: Absence) -> bool:
+        """Return whether the load has used too few keys since the failover, and may use more."""
+        keys = self.service.follow_keys(absence)
+        if keys.first_write_ns is None or not 0 < keys.served_key_count < SAMPLED_KEYS:
+            return False
+
+        now_ns = self.scheduler.now_ns()
+        limit_s = SAMPLE_S * self.pace
+        is_stalled = now_ns - keys.last_success_ns > STALL_S * self.pace * 1e9
+        if is_stalled or keys.has_failure_since(now_ns - round(limit_s * 1e9)):
+            # Requests to a dead shard may have to time out first, and a few failures say little.
+            limit_s += self.outage_proof_s - self.recovery_bound_s
+        return now_ns < keys.first_write_ns + limit_s * 1e9
 
     def _may_go_on(self, now_s: float) -> bool:
         # Healing gets as long as the proof of an outage, and may never succeed.

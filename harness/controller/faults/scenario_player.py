@@ -160,7 +160,7 @@ class ScenarioPlayer:
             case AwaitWrites():
                 return (yield from self._await_writes(step))
             case AwaitQuorum():
-                return (yield from self._await_quorum())
+                return (yield from self._await_quorum(samples_keys=True))
             case ProbeOutage():
                 yield from self._probe(step)
             case AwaitRecovery():
@@ -192,9 +192,9 @@ class ScenarioPlayer:
         self.played.service_without[down[0]] = yield from probe.measure(down, step.within_s)
         yield from self._await_quorum()
 
-    def _await_quorum(self) -> Waiting[bool]:
+    def _await_quorum(self, *, samples_keys: bool = False) -> Waiting[bool]:
         """Keep faults that the system declares to tolerate; return whether there are such."""
-        while self.pacer.awaits_failover():
+        while self.pacer.awaits_failover(samples_keys=samples_keys):
             yield
         return self.pacer.service.absence() is not None
 

@@ -25,6 +25,10 @@ def outage_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Pictur
     if anomaly.explanation.startswith(f"no {proof[0].f} succeeded"):
         is_counted &= history.is_f(proof[0].f)
         what = f"{proof[0].f} operations"
+    if " succeeded on the key " in anomaly.explanation and proof[0].key is not None:
+        keys = history.key.codes().items
+        is_counted &= keys == keys[history.invoke_index == proof[0].invoke_index]
+        what += " on that key"
     codes = {str(from_canonical(name)): code for code, name in enumerate(history.node.dictionary)}
     rows = []
     for node in nodes_shown(codes, nodes_of(anomaly)):

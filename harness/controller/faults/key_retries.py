@@ -1,0 +1,153 @@
+"""Reads a failing key again and again during a fault that the system declares to tolerate.
+
+The problem: the built-in workloads leave a key after a few failures. Nobody would learn whether its
+shard failed over a moment later, or never.
+
+The method: a generator around the load follows the keys with `KeyFailover`. Now and then, one
+client of each remaining node reads the oldest suspect key, in addition to the load. Without such a
+key, the load is exactly as it would be otherwise.
+
+Writes are not retried, nor is anything in a user's workload: its checkers may rely on the order of
+its own operations. Those are judged by what the load itself tries.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from splitbrain.controller.experiment import Experiment
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.generator import Context, Event, Generator, Invocation
+from splitbrain.core.journal import FaultEvent
+from splitbrain.core.meanings import Meanings
+from splitbrain.core.operation import READ, Outcome
+from splitbrain.core.quorum import Quorum
+from splitbrain.core.workload import Load
+from splitbrain.generators.base import Step, Wrapper
+from splitbrain.generators.limits import TimeLimit
+from splitbrain.service.absences import find_current_absence
+from splitbrain.service.key_failover import Attempt, KeyFailover
+from splitbrain.service.kinds import outage_outcomes
+
+PAUSE_NS = 250_000_000
+"""From the end of a retry to the next at that node, whose only client it may have taken."""
+
+
+def add_key_retries(
+    generator: Generator, experiment: Experiment, load: Load, events: Sequence[FaultEvent]
+) -> Generator:
+    """Return the load's generator, with retries if its workload allows them.
+
+    events: the scheduler's list, which grows during the load.
+    """
+    if experiment.has_users_workload or experiment.plan.operations is not None:
+        return generator
+
+    quorum = Quorum.of(experiment.facts)
+    has_promise = any(limit.is_declared and limit.most for limit in quorum.limits)
+    vocabulary = experiment.vocabulary
+    if not (has_promise and vocabulary.keyed and READ.name in vocabulary.functions):
+        return generator
+
+    retries = KeyRetries(experiment, load, events)
+    if isinstance(generator, TimeLimit):
+        # The limit stays outermost, where the final phase removes it to resume the load.
+        return structs.replace(generator, generator=WithKeyRetries(generator.generator, retries))
+    return WithKeyRetries(generator, retries)
+
+
+class KeyRetries:
+    """Decides which worker retries which key. Unlike a generator, it changes in place."""
+
+    def __init__(self, experiment: Experiment, load: Load, events: Sequence[FaultEvent]) -> None:
+        self._workload = experiment.workload
+        self._quorum = Quorum.of(experiment.facts)
+        self._meanings = Meanings.of(experiment.facts)
+        self._load = load
+        self._events = events
+        self._seen_events = 0
+        self._keys: KeyFailover | None = None
+        """None unless the system has to serve without some nodes now."""
+        self._next_retry_ns: dict[str, int] = {}
+        """For each remaining node that has no retry under way."""
+        self._started_ns: dict[int, int] = {}
+        """By worker, for the operations that began in this absence."""
+        self.retrying_workers: set[int] = set()
+
+    def has_absence(self) -> bool:
+        """Return whether nodes are away now. Each step of a fault begins a new absence."""
+        if self._seen_events != len(self._events):
+            events = [*enumerate(self._events)]
+            self._seen_events = len(events)
+            self._started_ns = {}
+            self._keys = None
+            if absence := find_current_absence(fault_lives(events), self._quorum):
+                self._keys = KeyFailover(self._meanings, absence.rest)
+                self._next_retry_ns = dict.fromkeys(absence.rest, 0)
+        return self._keys is not None
+
+    def take_retry(self, context: Context) -> Invocation | None:
+        """Return a read for a worker, if one is due at its node."""
+        node = self._find_node(context.worker)
+        next_ns = self._next_retry_ns.get(node)
+        if self._keys is None or next_ns is None or context.time_ns < next_ns:
+            return None
+
+        self._next_retry_ns[node] = context.time_ns + PAUSE_NS
+        for streak in self._keys.find_failing():
+            read = Invocation(READ.name, streak.key)
+            if not self._keys.was_answered(READ.name, streak.key) and self._may_repeat(read):
+                del self._next_retry_ns[node]
+                self.retrying_workers.add(context.worker)
+                return read
+        return None
+
+    def _may_repeat(self, read: Invocation) -> bool:
+        return self._workload.retry_steps(self._load, read, 0) == [read]
+
+    def note_start(self, context: Context, operation: Invocation) -> None:
+        self._started_ns[context.worker] = max(context.time_ns, operation.at_ns)
+
+    def note_end(self, context: Context, event: Event) -> None:
+        started_ns = self._started_ns.pop(event.worker, None)
+        if self._keys is None or started_ns is None or event.key is None:
+            return
+
+        node = self._find_node(event.worker)
+        if event.worker in self.retrying_workers:
+            self._next_retry_ns[node] = context.time_ns + PAUSE_NS
+
+        attempt = Attempt(event.f, (event.key,), node, started_ns, context.time_ns)
+        if event.outcome in outage_outcomes(self._meanings[event.f], marks_refusals=False):
+            self._keys.add_failure(attempt)
+        else:
+            self._keys.add_answer(attempt, is_success=event.outcome is Outcome.OK)
+
+    def _find_node(self, worker: int) -> str:
+        return self._load.nodes[worker % len(self._load.nodes)]
+
+
+class WithKeyRetries(Wrapper, frozen=True):
+    """A load with retries between its operations. The load does not learn of them."""
+
+    retries: KeyRetries
+
+    def step(self, context: Context) -> Step:
+        has_absence = self.retries.has_absence()
+        if has_absence and (retry := self.retries.take_retry(context)):
+            self.retries.note_start(context, retry)
+            return retry, self
+
+        step, generator = self.generator.step(context)
+        if has_absence and isinstance(step, Invocation):
+            self.retries.note_start(context, step)
+        return step, WithKeyRetries(generator, self.retries)
+
+    def update(self, context: Context, event: Event) -> Generator:
+        self.retries.note_end(context, event)
+        if event.worker in self.retries.retrying_workers:
+            self.retries.retrying_workers.remove(event.worker)
+            return self
+        return WithKeyRetries(self.generator.update(context, event), self.retries)

@@ -1,0 +1,268 @@
+"""Finds the keys that are not served during an absence, while others are.
+
+The problem: one shard may have no leader although most requests succeed. But a healthy system has
+failures too. Followers refuse, transactions conflict, and a load balancer sends some requests to
+the node that is away. And most loads leave a key after a moment, so one key gets few attempts.
+
+The method: a `Streak` is the failures on a key that has not been answered yet. They are compared
+with the failures on keys that have, at the same nodes and in the same absence. Only a streak that
+those cannot explain is suspect. Suspect streaks that follow each other closely form a series: that
+is how a dead shard looks to a load that keeps taking new keys.
+
+A key that was served once has failed over. If it fails later, it may be full, locked or deleted.
+
+The pacer, the retries and the checker all use this module, so a run waits for what it is judged by.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Hashable, Sequence
+from dataclasses import dataclass, field
+from operator import attrgetter
+from typing import NamedTuple
+
+from splitbrain.core.meanings import Meanings
+from splitbrain.core.value import Value, canonical
+from splitbrain.service.kinds import UNLIKELY
+
+SAMPLED_KEYS = 24
+"""So many served keys in a row hardly ever miss a dead shard among five."""
+LONGEST_GAP = 0.5
+"""A series also ends after this share of the recovery bound without a failure."""
+LEAST_STREAK = 2
+"""The built-in workloads leave a key after two operations with an unknown outcome."""
+RARE_FAILURES = 0.02
+"""A node at which no larger share of the operations fails serves every key."""
+MOST_CONFLICTS = 0.7
+"""The share of operations that we expect to fail on a hot key, at most. If failures repeat more
+often than that, the system has stood still for a moment."""
+
+
+class Attempt(NamedTuple):
+    """An operation that began and ended during an absence."""
+
+    kind: str
+    keys: Sequence[Value]
+    node: str | None
+    """The node of its client."""
+    started_ns: int
+    ended_ns: int
+    row: int = 0
+    """Its place in the history, if there is one yet."""
+
+
+@dataclass(slots=True, eq=False)
+class Streak:
+    """The failures on one key before its first answer."""
+
+    key: Value
+    served_before_first: int
+    """How many keys had been served before its first failure."""
+    served_before_last: int = 0
+    failures: list[Attempt] = field(default_factory=list)
+    counts: Counter[tuple[str, str | None]] = field(default_factory=Counter)
+    """The number of failures, by kind and node."""
+    served_ns: int | None = None
+
+    @property
+    def from_ns(self) -> int:
+        return self.failures[0].started_ns
+
+    @property
+    def until_ns(self) -> int:
+        return self.failures[-1].ended_ns
+
+    @property
+    def kinds(self) -> set[str]:
+        return {kind for kind, _ in self.counts}
+
+
+@dataclass(slots=True)
+class _UsualFailures:
+    """How one kind fares at one node, on the keys that have been answered already."""
+
+    attempts: int = 0
+    failures: int = 0
+    attempts_after_failure: int = 0
+    """Those on a key whose previous attempt had failed."""
+    repeated_failures: int = 0
+
+    def add(self, *, has_failed: bool, follows_failure: bool) -> None:
+        self.attempts += 1
+        self.failures += has_failed
+        if follows_failure:
+            self.attempts_after_failure += 1
+            self.repeated_failures += has_failed
+
+    @property
+    def are_rare(self) -> bool:
+        return self.failures <= RARE_FAILURES * self.attempts
+
+    def estimate_chance(self) -> float:
+        """Return how likely a failure is on the hottest keys, by Laplace's rule of succession."""
+        on_any_key = (self.failures + 1) / (self.attempts + 2)
+        on_hot_key = self.repeated_failures / (self.attempts_after_failure + 1)
+        return max(on_any_key, min(on_hot_key, MOST_CONFLICTS))
+
+
+class KeyFailover:
+    """Follows the keys during one absence. Give it the attempts in the order of their ends."""
+
+    def __init__(self, meanings: Meanings, rest: Collection[str]) -> None:
+        """rest: the nodes that have to serve. Only their clients' failures count."""
+        self._meanings = meanings
+        self._rest = rest
+        self.first_write_ns: int | None = None
+        self.last_success_ns = 0
+        self._first_success_ns: dict[str, int] = {}
+        self._asked_nodes: set[str | None] = set()
+        self._served_keys: set[Hashable] = set()
+        self._answered: set[tuple[str, Hashable]] = set()
+        self._failed_last: set[tuple[str, Hashable]] = set()
+        """Those of `_answered` whose latest attempt has failed."""
+        self._usual: dict[tuple[str, str | None], _UsualFailures] = defaultdict(_UsualFailures)
+        self._open: dict[Hashable, Streak] = {}
+        self._ended: list[Streak] = []
+
+    @property
+    def served_key_count(self) -> int:
+        return len(self._served_keys)
+
+    def was_answered(self, kind: str, key: Value) -> bool:
+        return (kind, _identify(key)) in self._answered
+
+    def add_answer(self, attempt: Attempt, *, is_success: bool) -> None:
+        """Take note of a success, or of a refusal that a healthy system gives too."""
+        if is_success:
+            self.last_success_ns = attempt.ended_ns
+            self._first_success_ns.setdefault(attempt.kind, attempt.ended_ns)
+            if self.first_write_ns is None and not self._meanings[attempt.kind].only_reads:
+                self.first_write_ns = attempt.ended_ns
+
+        for key in map(_identify, self._count(attempt, has_failed=False)):
+            self._answered.add((attempt.kind, key))
+            if is_success:
+                self._served_keys.add(key)
+
+            streak = self._open.get(key)
+            if streak is not None and attempt.kind in streak.kinds:
+                streak.served_ns = attempt.ended_ns
+                self._ended.append(self._open.pop(key))
+
+    def add_failure(self, attempt: Attempt) -> None:
+        """Take note of an operation that was not served."""
+        if attempt.node not in self._rest or not self._follows_failover(attempt):
+            return
+
+        for key in self._count(attempt, has_failed=True):
+            streak = self._open.setdefault(_identify(key), Streak(key, self.served_key_count))
+            streak.failures.append(attempt)
+            streak.counts[attempt.kind, attempt.node] += 1
+            streak.served_before_last = self.served_key_count
+
+    def _follows_failover(self, attempt: Attempt) -> bool:
+        """Return whether other keys were served by then. An election stops all keys alike."""
+        first_success_ns = self._first_success_ns.get(attempt.kind)
+        if first_success_ns is None or self.first_write_ns is None:
+            return False
+        return attempt.started_ns >= max(first_success_ns, self.first_write_ns)
+
+    def _count(self, attempt: Attempt, *, has_failed: bool) -> Sequence[Value]:
+        """Count an attempt, and return its keys on which its kind has had no answer yet."""
+        if attempt.node in self._rest:
+            self._asked_nodes.add(attempt.node)
+
+        unanswered = [key for key in attempt.keys if not self.was_answered(attempt.kind, key)]
+        if unanswered:
+            return unanswered
+
+        targets = {(attempt.kind, _identify(key)) for key in attempt.keys}
+        usual = self._usual[attempt.kind, attempt.node]
+        usual.add(has_failed=has_failed, follows_failure=bool(targets & self._failed_last))
+        if has_failed:
+            self._failed_last |= targets
+        else:
+            self._failed_last -= targets
+        return ()
+
+    def estimate_chance(self, streak: Streak) -> float:
+        """Return how likely a streak is on a key that is as healthy as the answered ones."""
+        failed_everywhere = self._asked_nodes <= {node for _, node in streak.counts}
+        chance = 1.0
+        for place, count in streak.counts.items():
+            usual = self._usual[place]
+            # A node that refuses some keys may rightly refuse this one every time.
+            if failed_everywhere or usual.are_rare:
+                chance *= usual.estimate_chance() ** count
+        return chance
+
+    def _is_suspect(self, streak: Streak) -> bool:
+        return len(streak.failures) >= LEAST_STREAK and self.estimate_chance(streak) <= UNLIKELY
+
+    def find_failing(self) -> Sequence[Streak]:
+        """Return the suspect streaks that no answer has ended, the oldest first."""
+        return [streak for streak in self._open.values() if self._is_suspect(streak)]
+
+    def find_ended(self) -> Sequence[Streak]:
+        """Return the suspect streaks that an answer has ended."""
+        return [streak for streak in self._ended if self._is_suspect(streak)]
+
+    def has_failure_since(self, since_ns: int) -> bool:
+        """Return whether a key without an answer has failed since then, if only by chance."""
+        return any(streak.until_ns >= since_ns for streak in self._open.values())
+
+    def find_last_failure_ns(self, bound_ns: int) -> int:
+        """Return when the series ended that began with the first write; without one, that time."""
+        from_ns = self.first_write_ns or 0
+        all_series = split_into_series([*self.find_ended(), *self.find_failing()], bound_ns)
+        if not all_series:
+            return from_ns
+
+        series = all_series[0]
+        if _ends_series(series[0].from_ns - from_ns, series[0].served_before_first, bound_ns):
+            return from_ns
+        return max(streak.until_ns for streak in series)
+
+    def find_current_series(self, now_ns: int, bound_ns: int) -> Sequence[Streak]:
+        """Return the failing streaks of the series that still goes on, the oldest first."""
+        all_series = split_into_series(self.find_failing(), bound_ns)
+        if not all_series:
+            return ()
+
+        latest = max(all_series[-1], key=attrgetter("until_ns"))
+        served_since = self.served_key_count - latest.served_before_last
+        if _ends_series(now_ns - latest.until_ns, served_since, bound_ns):
+            return ()
+        return all_series[-1]
+
+
+def split_into_series(streaks: Sequence[Streak], bound_ns: int) -> Sequence[Sequence[Streak]]:
+    """Group the streaks that follow each other closely, in the order of time."""
+    all_series: list[list[Streak]] = []
+    until_ns = 0
+    served = 0
+    for streak in sorted(streaks, key=attrgetter("from_ns")):
+        served_since = streak.served_before_first - served
+        if not all_series or _ends_series(streak.from_ns - until_ns, served_since, bound_ns):
+            all_series.append([])
+        all_series[-1].append(streak)
+        until_ns = max(until_ns, streak.until_ns)
+        served = max(served, streak.served_before_last)
+    return all_series
+
+
+def _ends_series(gap_ns: int, served_keys: int, bound_ns: int) -> bool:
+    return gap_ns > LONGEST_GAP * bound_ns or served_keys > SAMPLED_KEYS
+
+
+def find_judged_keys(meanings: Meanings, f: str, key: Value, argument: Value) -> Sequence[Value]:
+    """Return the keys that an operation writes, or else those that it reads."""
+    return meanings.written_keys(f, key, argument) or meanings.keys(f, key, argument)
+
+
+def _identify(key: Value) -> Hashable:
+    """Return something hashable that tells keys apart, also 1 from 1.0 and true."""
+    if type(key) is int or type(key) is str:
+        return key
+    return (canonical(key),)
