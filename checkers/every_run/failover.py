@@ -126,7 +126,7 @@ class _Judge:
         keys = self._key_judge.follow(of_rest, absence.rest)
         takeover_ns = self._find_takeover_ns(absence, of_rest, of_isolated)
 
-        problems = []
+        problems: list[_Problem] = []
         if absence.until_ns - absence.from_ns >= self._notable_ns:
             # Clients that stay with an isolated node say nothing against the rest.
             late_ns = min(absence.from_ns + self._service.bound_ns, takeover_ns or NEVER)

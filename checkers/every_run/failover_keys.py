@@ -89,7 +89,8 @@ class KeyJudge:
             is_early = service.ended <= service.periods[0].until_ns
             written_keys = service.keys[history.took_effect & ~reads & is_early]
             may_be_missing &= ~np.isin(service.keys, written_keys)
-        return service.unserved & ~may_be_missing
+        failed: Booleans = service.unserved & ~may_be_missing
+        return failed
 
     def find_outages(
         self, absence: Absence, keys: KeyFailover, least_ns: float
