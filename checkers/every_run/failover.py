@@ -23,7 +23,7 @@ from operator import itemgetter
 import numpy as np
 
 from splitbrain.checkers.every_run.failover_keys import KeyJudge
-from splitbrain.checkers.every_run.refusals import error_text, examples
+from splitbrain.checkers.every_run.refusals import error_text, examples, prompt_refusals
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.episode import failover_s
 from splitbrain.core.evidence import CLIENTS
@@ -324,4 +324,5 @@ def _anomaly(service: Service, absence: Absence, outage: Outage) -> Anomaly:
             f"{error_text(service, rows)}"
         ),
         operations=examples(service, rows),
+        prompt_refusals=prompt_refusals(service, rows) if outage.served_ns is None else 0,
     )

@@ -168,6 +168,16 @@ def test_only_overload_during_the_outage_withdraws_it(monkeypatch, at_s, status)
     assert overload.unless_overloaded(judged(), run_of()).status == status
 
 
+@pytest.mark.parametrize(("refuses_until", "status"), [(END, "invalid"), (END - 2, "unknown")])
+def test_overload_excuses_prompt_refusals_only_if_they_end(monkeypatch, refuses_until, status):
+    def outcome(at, f, node):
+        return "fail" if 10 <= at < refuses_until else "ok"
+
+    run = run_of([fault("kill", 10, END)], outcome)
+    monkeypatch.setattr(overload, "starved_s", lambda *_: float(BOUND))
+    assert overload.unless_overloaded(Recovery().check(run), run).status == status
+
+
 def test_the_limits_of_roles():
     roles = {
         "own": Role(nodes=("a", "b", "c")),
