@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 
 import pytest
+from portable_steps import write_portable_test
 
 from splitbrain.cluster.inventory.cluster import Inventory
 from splitbrain.cluster.ssh.control import SshHost
@@ -88,4 +91,13 @@ def test_the_tests_of_a_session_set_hosts_up_once_unless_one_was_restarted(forei
     finally:
         hosts.close()
     assert agents[0] == agents[1] != agents[2]
+    assert foreign.remains() == {}
+
+
+def test_a_test_takes_its_steps(foreign, tmp_path):
+    arguments = write_portable_test(tmp_path, "raft", foreign.file("steps"))
+    session = subprocess.run(
+        (sys.executable, *arguments), cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    assert "1 passed" in session.stdout, session.stdout + session.stderr
     assert foreign.remains() == {}

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import shutil
+import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 from container_engine import ContainerEngine, kill
+from portable_steps import write_portable_test
 from short_hunt import assert_found, short_hunt
 
 pytestmark = pytest.mark.containers
@@ -112,6 +114,14 @@ def test_a_database_without_rights_survives_faults(engine, splitbrain):
     run = splitbrain("--system", "etcd", "--time-limit", "11", "--schedule", faults)
     assert run["verdict"] == "valid", reasons(run)
     assert all(active(run, kind) for kind in ("partition", "pause"))
+    assert remains(engine) == {}
+
+
+@pytest.mark.containers("docker")
+def test_a_test_takes_its_steps(engine):
+    arguments = write_portable_test(Path(), "etcd", FILE)
+    printed = engine.run(sys.executable, *arguments, check=False, timeout_s=300)
+    assert "1 passed" in printed, printed
     assert remains(engine) == {}
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from kubernetes_cluster import HERE, KubernetesCluster
+from portable_steps import write_portable_test
 from short_hunt import assert_found, short_hunt
 
 from splitbrain.util.polling import wait_until
@@ -185,6 +186,14 @@ def test_every_fault_once(etcd):
         # One that is killed may have had nothing to say; the others log how they shut down.
         assert before.count("\n") > 3 or node == "etcd-0"
         assert after
+
+
+def test_a_test_takes_its_steps(etcd):
+    arguments = write_portable_test(Path(), "etcd", ETCD)
+    for _ in range(2):  # the second one must not see the key of the first
+        printed = etcd.cluster.run("python", *arguments, as_user=True, status=None)
+        assert "1 passed" in printed, printed
+    assert etcd.left() == set()
 
 
 def test_etcd_is_valid_under_random_faults_of_all_kinds(etcd):

@@ -1,0 +1,27 @@
+"""One test with steps, which the tests of each kind of cluster run unchanged."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+TEST = """
+def test_leader_is_cut_off_and_restarted(splitbrain):
+    with splitbrain.start(nodes=3, rate=20, yes=True) as cluster:
+        old = cluster.leader()
+        assert cluster.wait_until(lambda: cluster.client(old).read("k")).result is None
+        with cluster.partition(old):
+            new = cluster.wait_for_leader(other_than=old)
+            cluster.wait_until(lambda: cluster.client(new).write("k", 1))
+            cluster.client(old).read("k")
+        cluster.kill(old).heal()
+        assert cluster.wait_until(lambda: cluster.client(old).read("k")).result == 1
+        assert cluster.run(old, "echo hello").stdout == "hello\\n"
+"""
+
+
+def write_portable_test(folder: Path, system: str, cluster: str) -> tuple[str, ...]:
+    """Write a project with the test; return the arguments with which Python runs it there."""
+    (folder / "pyproject.toml").write_text(f'[tool.splitbrain]\nsystem = "{system}"\n')
+    (folder / "test_portable.py").write_text(TEST)
+    options = ("--assert=plain", "--splitbrain-store=store", f"--cluster={cluster}")
+    return ("-m", "pytest", "-q", *options, "test_portable.py")
