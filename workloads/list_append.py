@@ -109,6 +109,8 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
         reads: list[Any] = [
             [["r", key, None] for key in keys_of(number, parameters)] for number in sorted(sets)
         ]
+        # A test may have used keys of its own.
+        reads += [[["r", key, None]] for key in keys if not isinstance(key, int)]
         return read_at_every_node(
             load, (Invocation("txn", None, micro) for micro in reversed(reads))
         )
@@ -116,7 +118,7 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
     def retry_steps(
         self, load: Load, operation: Invocation, number: int
     ) -> Sequence[Invocation] | None:
-        steps = msgspec.convert(operation.argument, list[tuple[str, int, int | None]])
+        steps = msgspec.convert(operation.argument, list[tuple[str, Any, Any]])
         first = number * self.read_parameters(load).length
         writes: list[Value] = [
             [f, key, first + index] for index, (f, key, _) in enumerate(steps) if f != "r"

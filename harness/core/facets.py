@@ -127,6 +127,13 @@ class DaemonsDefaults(Protocol):
         """Return the daemons on these nodes that were restarted and are not ready yet, as text."""
         return None
 
+    def is_launching(self, nodes: Collection[str]) -> bool:
+        """Return whether a daemon on these nodes is yet to start, although its fault is healed.
+
+        That happens only in the simulator, where healing takes no time and starting does.
+        """
+        return False
+
     def is_restarted(self, node: str) -> bool:
         """Return whether a node's daemons may be restarted when they exit, whatever their specs."""
         return False

@@ -59,6 +59,17 @@ class Completion:
     """False if a precondition did not hold, as for a compare-and-set that did not match."""
     error: str | None = None
     """Why it was refused, or why its outcome is unknown. Only the clients of a test get it."""
+    served_by: str | None = None
+    """The node that answered, if the client says so. Only the clients of a test get it."""
+
+    def __repr__(self) -> str:
+        if self.outcome is Outcome.OK:
+            text = f"ok, result={self.result!r}" if self.applied else "not applied"
+        else:
+            text = "outcome unknown" if self.is_unknown else "refused"
+        server = f", served by {self.served_by}" if self.served_by else ""
+        error = f": {self.error}" if self.error else ""
+        return f"<Completion {text}{server}{error}>"
 
     @property
     def is_ok(self) -> bool:

@@ -73,6 +73,8 @@ def _for_client_error(result: RunResult) -> str:
 
 
 def _for_rule(rule: Rule, result: RunResult) -> str:
+    if result.plan is not None and result.plan.script and "--time-limit" in _CHANGES[rule]:
+        return "let the test send more operations, or keep the load and wait for some of its own"
     if rule is Rule.FAILING_OPERATION and not result.evidence.faults:
         return "find out why the operation fails: read logs/, or see each reply with --debug"
     if rule is Rule.FAILED_PLUGIN and _has_logged_traceback(result):

@@ -103,6 +103,36 @@ def test_a_block_that_could_not_fail_does_not_pass(start):
         pass
 
 
+def test_an_operation_may_be_meant_to_fail(start):
+    with start(load=False) as cluster:
+        leader = cluster.leader()
+        assert cluster.client(cluster.others(leader)[0]).write("k", 1).served_by == leader
+        with cluster.partition(leader):
+            assert not cluster.client(leader).cas("k", 1, 2)
+
+
+def test_a_block_in_which_nothing_succeeds_does_not_pass(start):
+    with pytest.raises(AssertionError, match="unknown"), start(load=False) as cluster:  # noqa: PT012
+        cluster.kill("all")
+        cluster.client().read("k")
+
+
+def test_the_keys_of_a_tests_transactions_are_read_at_the_end(start):
+    with start(workload="list-append", load=False) as cluster:
+        assert cluster.client().call("txn", None, [["append", "x", 1]])
+        cluster.kill("n1").heal()
+
+    assert [["r", "x", [1]]] in [operation.result for operation in cluster.result.history]
+
+
+def test_healing_waits_until_the_daemon_is_back(start):
+    with start() as cluster:
+        follower = cluster.others(cluster.leader())[0]
+        for session, fault in enumerate((cluster.kill, cluster.power, cluster.reboot)):
+            fault(follower).heal()
+            assert "cannot connect" not in str(cluster.client(follower, session).read("k").error)
+
+
 def test_sessions_overlap_and_one_session_does_not(start):
     with start(load=False) as cluster:
         leader = cluster.leader()
@@ -230,6 +260,9 @@ def test_mistakes_are_refused_in_one_line_and_the_run_goes_on(start):
             ">= 0.0 for `timeout_s`": lambda: cluster.wait_for_leader(timeout_s=-1),
             "run no commands": lambda: cluster.run("n1", "true"),
             "does not promise to fail over": cluster.wait_for_failover,
+            "did you mean leader": lambda: cluster.kill("leeder"),
+            "write needs an argument": lambda: cluster.client().call("write", 5),
+            "no outcome yet": lambda: bool(cluster.client().background.read("k")),
             "no result yet": lambda: cluster.result,
         }
         for message, mistake in mistakes.items():

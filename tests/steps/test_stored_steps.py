@@ -139,6 +139,15 @@ def test_an_exception_leaves_no_fault_and_a_run_that_is_not_valid(start, runner,
         assert "too few apples" in cluster.result.explanation.splitlines()[0]
 
 
+@pytest.mark.thorough
+def test_a_skip_hides_no_anomaly(start):
+    with pytest.raises(BaseException, match="stale-read") as raised:  # noqa: PT012, SIM117
+        with start(bug="stale-read") as cluster:
+            read_from_deposed_leader(cluster)
+            pytest.skip("never mind")
+    assert raised.type is AssertionError
+
+
 def test_nodes_swap_their_parts_but_keys_stay():
     calls = (
         Call(AwaitLeader(1.0), LINE, nodes=("n1",)),

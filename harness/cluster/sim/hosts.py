@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from splitbrain.cluster.layers import DaemonLayers, Hold
@@ -96,6 +96,9 @@ class SimDaemons(Daemons):
         target = self.nodes[node]
         starts = target.starting > 0 and self._layers.held((node, self.daemon)) is None
         return {self.daemon: target.runs or starts}
+
+    def is_launching(self, nodes: Collection[str]) -> bool:
+        return any(self.nodes[node].starting > 0 for node in nodes if node in self.nodes)
 
     def settle(self, node: str) -> None:
         """Start, pause or resume a node's daemon as the layers require, unless it is held down."""

@@ -65,7 +65,7 @@ class FileWatch(Generic[F]):
 
     def describe(self) -> str:
         if self._last_line is None:
-            return "there was no new line"
+            return "no line was logged"
         matches = f"{self.seen} of {self.condition.count} lines matched, and " if self.seen else ""
         return f"{matches}the last line was from {self._last_line}"
 

@@ -408,6 +408,9 @@ class ActiveSchedule:
             self._miss(entry, f"it waits for {start.fault!r}, which {other}")
             return None
         if start.ready is True:
+            if other.ready_s is not None and self.testbed.daemons.is_launching(other.nodes):
+                other.ready_s = self.elapsed_s()
+                return None
             return other.ready_s
         return other.healed_s if start.healed else other.active_s
 

@@ -13,6 +13,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.generator import Invocation
 from splitbrain.core.journal import Complete, FaultState
 from splitbrain.core.names import did_you_mean
+from splitbrain.core.operation import Kind
 from splitbrain.core.script import Answer, AwaitOperations, AwaitReply, Send, StepStatus
 from splitbrain.core.value import Value, canonical
 from splitbrain.values.shapes import ARGUMENT, LISTS, walks
@@ -64,6 +65,7 @@ class ClientSteps:
 
     def send(self, step: Send) -> Waiting[Answer]:
         self._require_function(step.f)
+        self._require_argument(step)
         self._require_integer_values(step)
         workers = self.workers.reserved_workers(step.node)
         if not workers:
@@ -97,9 +99,13 @@ class ClientSteps:
             "result": result,
             "applied": record.applied,
             "error": record.error,
+            "served_by": record.served_by,
         }
         is_read = self.workers.meanings[request.operation.f].only_reads
-        return Answer(_describe_completion(record, is_read=is_read), value=completion)
+        text = _describe_completion(record, is_read=is_read)
+        if record.outcome == "ok" and record.served_by is not None:
+            text = f"{record.served_by}: {text}"
+        return Answer(text, value=completion)
 
     def await_operations(self, step: AwaitOperations) -> Waiting[Answer]:
         self.require_load()
@@ -169,6 +175,20 @@ class ClientSteps:
             workload = self.experiment.workload.name
             hint = did_you_mean(f, sorted(functions))
             raise UsageError(f"the workload {workload} has no operation {f!r} here; {hint}")
+
+    def _require_argument(self, step: Send) -> None:
+        """Refuse a call whose argument stands in the place of its key."""
+        vocabulary = self.experiment.vocabulary
+        if step.key is not None and not vocabulary.keyed:
+            advice = f'write call("{step.f}", None, argument)'
+            raise UsageError("the operations of this workload have no key", advice=advice)
+
+        function = vocabulary.functions.get(step.f)
+        is_typed = function is not None and function.argument not in (Kind.NONE, Kind.VALUE)
+        stores_value = ARGUMENT in self.experiment.workload.opaque_values.get(step.f, {})
+        if step.argument is None and (is_typed or stores_value):
+            advice = f'write call("{step.f}", key, argument)'
+            raise UsageError(f"{step.f} needs an argument", advice=advice)
 
     def _require_integer_values(self, step: Send) -> None:
         """Refuse a value that would come back as corrupt, since the run verifies all texts."""

@@ -82,6 +82,10 @@ class FaultSteps:
 
         yield from self.pacer.until(is_decided, step.within_s - BLOCKED_S)
         if entry.state in OVER:
+            daemons = self.pacer.scheduler.testbed.daemons
+            yield from self.pacer.until(
+                lambda: not daemons.is_launching(entry.nodes), step.within_s
+            )
             yield from self._await_blocked_healings(step.within_s)
             return Answer(f"{step.fault} was healed")
         if entry.heal_error is not None:

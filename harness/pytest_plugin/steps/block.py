@@ -53,6 +53,11 @@ class Block:
         self._perform_run = run
         self._expected = expected
 
+    if not TYPE_CHECKING:  # which would then accept any name
+
+        def __getattr__(self, name: str) -> None:
+            raise AttributeError(f"for {name}, write `with splitbrain.start(...) as cluster:`")
+
     def __enter__(self) -> LiveCluster:
         with ExitStack() as cleanup:
             folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="splitbrain-")))
@@ -91,6 +96,8 @@ class Block:
         self._cluster.result = result
         if isinstance(error, WaitTimeoutError) and self._has_expected_anomalies(result):
             return True  # the expected defect kept the system from getting there
+        if result.anomalies and isinstance(error, pytest.skip.Exception | pytest.xfail.Exception):
+            self._require_expected_verdict(result)  # giving up must not hide what was found
         if result.anomalies:
             error.add_note(f"\nthe run is {result.explanation}")
         else:

@@ -26,6 +26,9 @@ class PendingOperation:
     _connection: Connection
     _id: int
 
+    def __bool__(self) -> bool:
+        raise UsageError("an operation in the background has no outcome yet", advice="call wait()")
+
     def wait(self) -> Completion:
         """Wait until the operation has ended or timed out, and return its outcome."""
         answer = self._connection.take(AwaitReply(self._id))

@@ -112,9 +112,7 @@ class LiveCluster(FaultCalls):
 
     def others(self, *nodes: str) -> tuple[str, ...]:
         """Return all nodes except these, such as the followers of a leader."""
-        for node in nodes:
-            if node not in self.nodes:
-                raise UsageError(f"there is no node {node!r}; there are {', '.join(self.nodes)}")
+        self._require_nodes(nodes)
         return tuple(node for node in self.nodes if node not in nodes)
 
     def client(self, node: str | None = None, session: int = 0) -> LiveClient:
@@ -126,6 +124,7 @@ class LiveCluster(FaultCalls):
             raise UsageError(f"session must be from 0 to {SESSIONS_PER_NODE - 1}, not {session!r}")
         if node is None:
             node = self._description.client_nodes[0]
+        self._require_nodes([node])
         return LiveClient(self._connection, node, session)
 
     def run(

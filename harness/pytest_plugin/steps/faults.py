@@ -12,6 +12,7 @@ from typing import Self, Unpack
 from splitbrain.core import fault_targets
 from splitbrain.core.errors import StepError, UsageError
 from splitbrain.core.fault import unproved
+from splitbrain.core.names import did_you_mean
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.scenario import AwaitFault, Heal, Inject
 from splitbrain.core.script import ClusterDescription
@@ -224,14 +225,21 @@ class FaultCalls:
             raise StepError(f"{fault_id} was not proved ({reason})", advice=advice)
         return fault
 
-    def _make_target(self, nodes: Sequence[object]) -> object:
-        if not all(isinstance(node, str) for node in nodes):
-            raise UsageError(
-                "each node is an argument of its own", advice="write *nodes for a list"
-            )
+    def _make_target(self, nodes: Sequence[str]) -> object:
         if not nodes:
             return None
-        groups = {*fault_targets.NAMES, *self._description.roles} - {*self._description.nodes}
-        if len(nodes) == 1 and nodes[0] in groups:
+        groups = (*fault_targets.NAMES, *self._description.roles)
+        if len(nodes) == 1 and nodes[0] in groups and nodes[0] not in self._description.nodes:
             return nodes[0]
+        self._require_nodes(nodes, groups if len(nodes) == 1 else ())
         return list(nodes)
+
+    def _require_nodes(self, nodes: Sequence[object], other_names: Sequence[str] = ()) -> None:
+        known = self._description.nodes
+        for node in nodes:
+            if isinstance(node, list | tuple | set):
+                advice = "write *nodes; the other side of a partition is peers=[...]"
+                raise UsageError("each node is an argument of its own", advice=advice)
+            if node not in known:
+                hint = did_you_mean(str(node), [*known, *other_names])
+                raise UsageError(f"there is no node {node!r}; {hint}")
