@@ -40,9 +40,10 @@ def test_generated_pages_are_up_to_date(repository: Path, name: str) -> None:
 
 
 def test_every_public_name_is_documented() -> None:
-    # `import *` must work without the client libraries that the protocols need.
+    # `import *` must work without pytest, and the client libraries that the protocols need.
     protocols = {f"{name}Protocol" for name in PROTOCOLS}
-    assert listed("splitbrain") == set(splitbrain.__all__) - {"__version__"} | protocols
+    of_pytest = {"LiveCluster", "ActiveFault", "LiveClient", "PendingOperation"}
+    assert listed("splitbrain") == set(splitbrain.__all__) - {"__version__"} | protocols | of_pytest
     assert listed("splitbrain.generators") == set(generators.__all__)
     kinds = (operation.Function, operation.Vocabulary)
     constants = {name for name, value in vars(operation).items() if isinstance(value, kinds)}

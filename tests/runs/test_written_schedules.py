@@ -8,6 +8,7 @@ import pytest
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, Condition, Schedule, When
+from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.verdict import Status
 from splitbrain.pytest_plugin import Runner
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
@@ -76,3 +77,13 @@ def test_a_third_of_a_rolling_restart_is_unknown(tmp_path, within_s, rule):
     assert [record.rule for record in run.verdicts["faults"].rules] == [rule]
     assert show_path(run.result.path).status is Status.UNKNOWN
     assert runner.run(schedule=run.result.path, nodes=3, time_limit=2, rate=100).valid
+
+
+@pytest.mark.thorough
+def test_healed_waits_for_a_simulated_daemon_to_start(tmp_path):
+    faults = schedule(FIRST, fault("again", "kill", After("first", healed=True), 0.2, ["n1"]))
+    runner = Runner(cluster="sim", store=tmp_path, seed=1)
+    run = runner.run(schedule=faults, nodes=3, time_limit=3, rate=50)
+    first, again = fault_lives(run.result.evidence.faults)
+    assert again.took_hold
+    assert again.begun_ns - first.healed_ns > 1_000_000
