@@ -53,7 +53,8 @@ class LosesEverything(TimedNode):
     has_erased = False
 
     def begin_request(self):
-        if self.has_passed(0.95) and not self.has_erased:
+        has_data_to_lose = self.data.values and self.request["f"] != "release"
+        if self.has_passed(0.95) and has_data_to_lose and not self.has_erased:
             self.erase_data()
             self.has_erased = True
 

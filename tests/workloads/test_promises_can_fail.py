@@ -69,8 +69,8 @@ def run(workload: str, level: str | None, defect: str, weakness: str = "") -> Ru
         parameters[catalog.workload(workload).level_parameter] = level
     if workload == "deletions":  # with few keys, all may have been deleted anyway
         parameters["ops_per_key"] = 20
-    if workload == "mutex":  # a free lock has nothing to lose
-        parameters["held_ms"] = 1000
+    if workload == "mutex":  # a lost lock shows only while others still ask for it
+        parameters |= {"held_ms": 30, "ops_per_key": 1000}
     options = PlanOptions(
         cluster="sim",
         system=f"{broken_stores.__file__}:BrokenStore",
