@@ -4,6 +4,7 @@ include Makefile
 MAKEFLAGS += --no-print-directory
 
 VAGRANT := tests/cluster/vagrant
+SUITES := system_under_test/suites
 
 # What later parts would otherwise install while another one runs.
 ci-packages: test-packages
@@ -16,9 +17,10 @@ ci-thorough:
 	$(MAKE) test-without-hosts QUICK=--after-quick WORKERS=2
 
 # Every database and known protocol, on one node. Patroni needs three, and is in ci-faults.
+# One known finding, step by step.
 ONE_NODE := $(DATABASES)/test_data_types.py tests/system_under_test/protocols
 ci-databases: install
-	$(ON_HOSTS) -m embedded $(ONE_NODE)
+	$(ON_HOSTS) -m embedded $(ONE_NODE) $(SUITES)/test_known_findings.py::test_etcd_serializable_reads
 
 # The mechanisms of faults, on embedded hosts and those of an inventory; pages in a browser.
 ci-hosts: install
@@ -45,6 +47,7 @@ ci-faults: install
 ci-simulator: install
 	nice $(PYTEST) tests/gate/test_directed_schedules.py::test_every_directed_schedule_finds_its_bug \
 	    tests/shrinking/test_shrink_runs.py::test_a_bug_shrinks_and_its_case_repeats_exactly
+	nice $(PYTEST) --cluster sim $(SUITES)/test_guarantees.py
 
 # The runs are equal up to their branch, and one of them is repeated.
 ci-replay:
