@@ -22,7 +22,7 @@ def shape(line: str) -> str:
 def test_the_case_fails_as_shown_and_passes_without_the_bug(repository: Path, tmp_path: Path):
     readme = (repository / "README.md").read_text("utf-8")
     ((case, sample),) = re.findall(r"```python\n(.*?)```\s+```text\n(.*?)```", readme, re.DOTALL)
-    repaired = case.replace('bug="stale-read"', 'nemesis="partition", time_limit=8')
+    repaired = case.replace('bug="stale-read", ', "")
     _, own_nemesis = re.findall(r"```python\n(.*?)```", readme, re.DOTALL)
     (tmp_path / "test_own_nemesis.py").write_text(own_nemesis)
     (tmp_path / "test_readme_case.py").write_text(case)
