@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from splitbrain import catalog
 from splitbrain.checkers.shared.compose import Limited
@@ -209,7 +209,8 @@ def build_checker(name: str, parameters: Mapping[str, Value], options: CheckOpti
         requested["consistency"] = options.consistency
     built = catalog.checker(name, requested)
     known = built.parameters()
-    takes_limits = implemented(getattr(unwrapped(built), "parameters", None))
+    declared = getattr(unwrapped(built), "parameters", None)
+    takes_limits = implemented(cast("Callable[[], object]", declared))
     limits = options.limits.parameters() if takes_limits else {}
     given = {**options.parameters, **limits}
     own = {key: value for key, value in given.items() if key in known}
