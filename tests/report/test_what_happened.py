@@ -337,6 +337,15 @@ def test_a_trap_for_the_start_names_the_kill_before_it():
     assert any(line.endswith("write of wal (after a kill and restart)") for line in lines)
 
 
+def test_a_refusal_is_not_the_last_success_before_an_outage_of_refusals():
+    refused = operation(3, "n1", 600, 602, applied=False)
+    late = operation(5, "n1", 9000, 9001, applied=False)
+    evidence = replace(evidence_with([]), history=History.of([WRITTEN, refused, late]))
+    killed = fault("f", "kill", NODES, (500, 500, 550))
+    lines = told(evidence, [killed], late, name="no-recovery")
+    assert lines[0] == "0.410 s  n1 acknowledged the write of 1 to key 3, the last such success"
+
+
 def test_an_outage_has_its_last_success_and_its_first_failure():
     failure = {"outcome": Outcome.FAIL, "error": "no leader"}
     refused = operation(3, "n1", 600, 602, **failure)

@@ -171,7 +171,10 @@ def _of_outage(history: History | None, outage: Anomaly) -> Sequence[Told]:
     told: list[Told] = []
     if history is not None:
         rows = _earlier_alike(history, outage, proof)
-        successes = np.flatnonzero(history.outcome[rows] == OK_CODE)
+        is_success = history.outcome[rows] == OK_CODE
+        if not proof.applied:  # the outage consists of refusals
+            is_success &= history.applied[rows]
+        successes = np.flatnonzero(is_success)
         for at in successes[-1:].tolist():
             last = history[int(rows[at])]
             told.append(Told(last, ", the last such success"))
