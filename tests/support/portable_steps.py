@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 TEST = """
-def test_leader_is_cut_off_and_restarted(splitbrain):
+def test_leader_is_cut_off_and_paused(splitbrain):
     with splitbrain.start(nodes=3, rate=20, yes=True) as cluster:
         old = cluster.leader()
         assert cluster.wait_until(lambda: cluster.client(old).read("k")).result is None
@@ -13,7 +13,7 @@ def test_leader_is_cut_off_and_restarted(splitbrain):
             new = cluster.wait_for_leader(other_than=old)
             cluster.wait_until(lambda: cluster.client(new).write("k", 1))
             cluster.client(old).read("k")
-        cluster.kill(old).heal()
+        cluster.pause(old).heal()
         assert cluster.wait_until(lambda: cluster.client(old).read("k")).result == 1
         assert cluster.run(old, "echo hello").stdout == "hello\\n"
 """
