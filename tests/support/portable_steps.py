@@ -15,13 +15,14 @@ def test_leader_is_cut_off_and_paused(splitbrain):
             cluster.client(old).read("k")
         cluster.pause(old).heal()
         assert cluster.wait_until(lambda: cluster.client(old).read("k")).result == 1
-        assert cluster.run(old, "echo hello").stdout == "hello\\n"
+        assert "3." in cluster.run(old, ["{program}", "--version"]).stdout
 """
 
 
 def write_portable_test(folder: Path, system: str, cluster: str) -> tuple[str, ...]:
     """Write a project with the test; return the arguments with which Python runs it there."""
     (folder / "pyproject.toml").write_text(f'[tool.splitbrain]\nsystem = "{system}"\n')
-    (folder / "test_portable.py").write_text(TEST)
+    program = "etcd" if system == "etcd" else "python3"  # an image may have no other one
+    (folder / "test_portable.py").write_text(TEST.format(program=program))
     options = ("--assert=plain", "--splitbrain-store=store", f"--cluster={cluster}")
     return ("-m", "pytest", "-q", *options, "test_portable.py")
