@@ -34,7 +34,7 @@ class Refusals:
             return False
 
         # A node that was still starting has failed for other reasons at first.
-        rows = _keep_last(outage.rows, service.history.node.items)
+        rows = _keep_last(outage.rows, service.history.node.items.astype(np.int64))
         is_reply = service.ok[rows] | (service.history.outcome[rows] == FAIL_CODE)
         return bool((is_reply & service.completed[rows] & ~service.unserved[rows]).all())
 
