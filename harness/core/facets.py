@@ -134,6 +134,10 @@ class DaemonsDefaults(Protocol):
         """
         return False
 
+    def last_start_ns(self) -> int | None:
+        """Return when the last restarted daemon begins to run, if healing does not wait for it."""
+        return None
+
     def is_restarted(self, node: str) -> bool:
         """Return whether a node's daemons may be restarted when they exit, whatever their specs."""
         return False

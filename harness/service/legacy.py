@@ -67,6 +67,11 @@ def ignores_balancers(plan: Plan) -> bool:
     return plan.load_edition < 4 or skips_retries(plan)
 
 
+def ignores_starting_daemons(plan: Plan) -> bool:
+    """Return whether a simulated run may end before its restarted daemons run."""
+    return plan.load_edition < 4 or skips_retries(plan)
+
+
 def judges_all_rounds(plan: Plan) -> bool:
     """Return whether users' checkers also see the final reads that a later round has repeated."""
     return not plan.retries

@@ -156,11 +156,11 @@ class Service:
 
     @cached_property
     def rejoined_ns(self) -> int:
-        """When the last node that still failed after healing began to serve, or else `healed_ns`.
+        """When the last node came back that was still away after healing, or else `healed_ns`.
 
         Earlier successes prove little, since it is often the return of a node that does the harm.
         """
-        times_ns = [self.healed_ns]
+        times_ns = [self.healed_ns, self.record.last_start_ns or 0]
         for own in self.nodes.values() if self.had_faults else ():
             rows = np.flatnonzero(own & (self.started >= self.healed_ns))
             if len(rows) and (first := int(self.ok[rows].argmax())):

@@ -20,6 +20,8 @@ class FinalRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     None means that the event did not happen.
     """
 
+    last_start_ns: int | None = None
+    """When the last daemon began to run, on a cluster whose healing does not wait for that."""
     drained: str | None = None
     """The last report of `unsettled`, if the system settled late because of a backlog."""
     draining: str | None = None

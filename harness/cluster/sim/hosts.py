@@ -76,6 +76,8 @@ class SimDaemons(Daemons):
     daemon: str = "node"
     """The name of the one daemon of each node."""
     ended: bool = False
+    start_times_ns: list[int] = field(default_factory=list)
+    """The times for which starts were scheduled."""
     _layers: DaemonLayers = field(default_factory=DaemonLayers)
 
     def kill(self, layer: str, nodes: Sequence[str], daemon: str | None = None) -> Value:
@@ -90,6 +92,9 @@ class SimDaemons(Daemons):
     def heal(self, layer: str) -> None:
         for node, _ in sorted(self._layers.remove_all(layer)):
             self.settle(node)
+
+    def last_start_ns(self) -> int | None:
+        return max(self.start_times_ns, default=None)
 
     def running(self, node: str) -> Mapping[str, bool]:
         """Return whether a node's daemon runs; a starting one counts, unless it is held."""

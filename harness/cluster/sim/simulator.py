@@ -212,6 +212,7 @@ class Simulator(Cluster):
         low, high = self._swarm.boot_ns
         delay_ns = low + node.rng.child("boot", node.boots).integer(high - low)
         node.starting += 1
+        self._daemons.start_times_ns.append(self._time.now_ns + delay_ns)
         self._time.after(delay_ns, self._start, name, node.boots)
 
     def _start(self, name: str, boots: int) -> None:

@@ -27,6 +27,7 @@ from splitbrain.controller.final.server_sweep import ServerSweep
 from splitbrain.controller.final.settler import DOWN_PATIENCE_S, Settled, Settler
 from splitbrain.controller.final.states import Data, Situation, State, next_step
 from splitbrain.controller.timing import Workers
+from splitbrain.core.cluster import daemons_facet
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.generator import Generator
 from splitbrain.core.plugin import implemented
@@ -37,7 +38,7 @@ from splitbrain.generators.replay import replay
 from splitbrain.plugins.role_systems import reports_settling
 from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist
-from splitbrain.service.model import Service
+from splitbrain.service.model import NS, Service
 from splitbrain.service.probes import Probe
 from splitbrain.service.progress import DRAINING_BOUNDS, Progress
 from splitbrain.service.reads import unread_keys
@@ -128,6 +129,7 @@ class FinalPhase:
 
     def _settle(self) -> None:
         self.enter("settle", limit_s=self.settler.settle_limit_s())
+        self._await_daemons()
         settled = self.settler.settle("it did not settle")
         self.settler.control.check()
         self._has_settled = settled.has_settled
@@ -361,6 +363,17 @@ class FinalPhase:
 
         self.workers.renew_clients()  # a broken connection is no failure of the system
         return True
+
+    def _await_daemons(self) -> None:
+        """Wait until all restarted daemons run, because a node's return may do the harm."""
+        start_ns = daemons_facet(self._experiment.cluster).last_start_ns()
+        if start_ns is None or legacy.ignores_starting_daemons(self._experiment.plan):
+            return
+
+        self.record(FinalRecord(last_start_ns=start_ns))
+        left_ns = start_ns - self.settler.timing.now_ns()
+        if left_ns > 0:
+            self.settler.timing.wait(self.settler.control, left_ns / NS)
 
     def _settle_for_dumps(self) -> bool:
         """Let the retries reach all replicas, if checkers will look inside the nodes."""
