@@ -22,7 +22,7 @@ from enum import Flag, auto
 
 from splitbrain.core.rules import Rule
 from splitbrain.service import legacy
-from splitbrain.service.failover import has_handed_over, may_have_handed_over
+from splitbrain.service.failover import has_handed_over, may_have_handed_over, refuses_like_follower
 from splitbrain.service.model import NEVER, Outage, Service
 from splitbrain.service.node_events import NodeEvents
 from splitbrain.service.refusals import Refusals
@@ -96,7 +96,11 @@ def _has_handed_over(run: Circumstances, outage: Outage) -> bool:
 
 
 def _may_have_handed_over(run: Circumstances, outage: Outage) -> bool:
-    return may_have_handed_over(run.service, str(outage.node), outage)
+    service = run.service
+    node = str(outage.node)
+    if may_have_handed_over(service, node, outage):
+        return True
+    return not legacy.trusts_guesses(service) and refuses_like_follower(service, node, outage)
 
 
 def _is_declared_follower(run: Circumstances, outage: Outage) -> bool:

@@ -20,6 +20,7 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans
 from splitbrain.core.episode import failover_s
+from splitbrain.core.history import FAIL_CODE
 from splitbrain.service.model import NEVER, NS, Outage, Service
 
 SERVING_SHARE = 0.6
@@ -47,6 +48,25 @@ def may_have_handed_over(service: Service, node: str, outage: Outage) -> bool:
     """Return whether others have likely taken over each failing kind that they serve."""
     takeovers = _find_takeovers(service, node, outage)
     return bool(takeovers) and all(takeover.is_likely() for takeover in takeovers)
+
+
+def refuses_like_follower(service: Service, node: str, outage: Outage) -> bool:
+    """Return whether a node refuses what others serve, in a system where that was usual.
+
+    Reads have no conflicts. If many were refused before any fault, only the leader of a key serves
+    it, and shares that have hardly grown do not prove that this node still leads anything.
+    """
+    is_refusal = service.history.outcome == FAIL_CODE
+    reads = np.zeros_like(service.ok)
+    for kind, is_kind in service.kinds.items():
+        if service.meanings[kind].only_reads:
+            reads |= is_kind
+
+    elected_ns = service.started[service.ok].min(initial=NEVER)
+    reads &= (service.started >= elected_ns) & (service.ended <= service.periods[0].until_ns)
+    were_refused = (reads & is_refusal).sum() > (1 - SERVING_SHARE) * reads.sum()
+    still_refuses = is_refusal[outage.rows[-1]]
+    return bool(were_refused and still_refuses) and others_serve(service, node, outage)
 
 
 def _find_takeovers(service: Service, node: str, outage: Outage) -> list[_Takeover]:
@@ -201,7 +221,19 @@ class _Takeover:
 
     def _measure_gain(self, node: str) -> float:
         rows = self._skip_election(self._service.nodes[node] & self._meanwhile)
-        return max(0.0, self._measure_share(rows) - self._shares[node])
+        share = self._measure_share(rows)
+        if share > 0 and self._was_follower(node, primary=self._node):
+            # A successor may itself fail for a while after healing, which is judged separately.
+            # So it also counts what it had served until then.
+            share = max(share, self._measure_share(self._find_first_term(node)))
+        return max(0.0, share - self._shares[node])
+
+    def _find_first_term(self, node: str) -> Booleans:
+        """Return a node's operations between the failing node's last answer and its outage."""
+        service = self._service
+        replaced_ns = service.ended[self._earlier].max(initial=0)
+        is_between = (service.started > replaced_ns) & (service.started < self._failed_ns)
+        return self._skip_election(service.rows(self._kind, node) & service.has_ended & is_between)
 
     def _measure_share(self, rows: Booleans) -> float:
         return int((rows & self._service.answered).sum()) / max(1, int(rows.sum()))
