@@ -22,6 +22,7 @@ from operator import itemgetter
 
 import numpy as np
 
+from splitbrain.checkers.every_run.failover_doubts import find_unexplained_failures
 from splitbrain.checkers.every_run.failover_keys import KeyJudge
 from splitbrain.checkers.every_run.refusals import error_text, examples, prompt_refusals
 from splitbrain.core.columns import Booleans, Integers
@@ -47,6 +48,10 @@ _OTHER_MEMBERS = "the members had been changed, so these nodes may not have been
 _ONLY_ISOLATED = (
     "their clients still wrote to an isolated node, and no other primary was seen: if the system "
     "does fail over, define `primaries`, or let the client look for the new primary"
+)
+_UNEXPLAINED = (
+    "that was after the recovery bound, but is no proof: declare the operation, let the client "
+    "return `Fail` or `Info` for errors, and use each key for longer"
 )
 DECLARE_TOLERATES = (
     'if the system is replicated to survive that, declare `tolerates = "minority"` to have it '
@@ -89,6 +94,10 @@ class _Problem:
     outage: Outage
     doubt: tuple[Rule, str] | None
     """Why it is no proof against the system, with the rule that applies instead."""
+
+    @property
+    def only_warns(self) -> bool:
+        return self.doubt is not None and self.doubt[0] is Rule.OUTAGE_AT_END
 
 
 def _report_worst(service: Service, problems: Sequence[_Problem]) -> Verdict:
@@ -133,6 +142,8 @@ class _Judge:
             clients_stay = (self._service.ended[of_isolated] >= late_ns).any()
             problems += self._find_problems(absence, heard if clients_stay else of_rest, keys)
             problems += self._find_unreplaced_primary(absence, of_isolated, takeover_ns)
+            if all(problem.only_warns for problem in problems):
+                problems += self._find_doubts(absence, heard)
         if takeover_ns is None:
             return None, problems
 
@@ -180,6 +191,20 @@ class _Judge:
                 yield _Problem(absence, outage, self._key_judge.find_doubt(absence, outage))
             else:
                 yield _Problem(absence, outage, None)
+
+    def _find_doubts(self, absence: Absence, heard: Integers) -> Iterator[_Problem]:
+        """Yield the failures that prove nothing, but go on for too long to let the run pass."""
+        if self._may_have_lost_node:
+            return
+        for outage in find_unexplained_failures(self._service, absence, heard, self._notable_ns):
+            yield _Problem(absence, outage, (Rule.UNPROVED_OUTAGE, _UNEXPLAINED))
+
+    @cached_property
+    def _may_have_lost_node(self) -> bool:
+        """Whether more nodes may have been away than the faults took."""
+        rules = (Rule.ENDED_DAEMON, Rule.RESTARTED_DAEMON)
+        exits = recorded_rules(self._service.evidence.notes, *rules)
+        return any(exits) or bool(self._run.nodes.left)
 
     def _find_unreplaced_primary(
         self, absence: Absence, of_isolated: Integers, takeover_ns: int | None
@@ -251,10 +276,9 @@ class _Judge:
             return "the other nodes may still have been recovering from an earlier fault"
         if not all(self._are_clients_of([it], late).any() for it in self._to_ask(absence)):
             return "not every other node was asked after the recovery bound: raise --concurrency"
-        exits = recorded_rules(service.evidence.notes, Rule.ENDED_DAEMON, Rule.RESTARTED_DAEMON)
         # What exempts a key after healing, such as a wiped node, is part of the absence here.
         exemption = find_exemption(self._run, replace(outage, keys=None))
-        if any(exits) or exemption or self._run.nodes.left:
+        if exemption or self._may_have_lost_node:
             return "another node may have exited or left"
         return None
 

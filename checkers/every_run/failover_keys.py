@@ -92,6 +92,16 @@ class KeyJudge:
         failed: Booleans = service.unserved & ~may_be_missing
         return failed
 
+    def mark_unrelated(self, absence: Absence) -> Booleans:
+        """Return the operations whose failure would have nothing to do with an absence."""
+        service = self._service
+        unrelated = service.unserved & ~self._failed
+        for of_kind in service.kinds.values():
+            tried = service.keys[of_kind & (service.started >= service.healed_ns)]
+            served = service.keys[of_kind & service.ok & (service.started >= absence.until_ns)]
+            unrelated |= of_kind & np.isin(service.keys, np.setdiff1d(tried, served))
+        return unrelated
+
     def find_outages(
         self, absence: Absence, keys: KeyFailover, least_ns: float
     ) -> Iterator[Outage]:

@@ -25,6 +25,7 @@ from splitbrain.service.kinds import (
     outage_outcomes,
     takes_lock,
 )
+from splitbrain.service.new_failures import FailureType, NewFailures, is_failure
 
 _UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 
@@ -61,6 +62,7 @@ class _Stretch:
     requests: dict[int, Invoke] = field(default_factory=dict)
     """The open operations, if the stretch is an absence."""
     keys: KeyFailover | None = None
+    new_failures: NewFailures = field(default_factory=NewFailures)
 
 
 @dataclass(slots=True)
@@ -165,6 +167,8 @@ class ServiceWatch:
     _events: dict[str, list[tuple[int, FaultEvent]]] = field(default_factory=dict)
     _lives: dict[str, FaultLife] = field(default_factory=dict)
     _stretch: _Stretch = field(default_factory=_Stretch)
+    _usual_failures: set[FailureType] = field(default_factory=set)
+    """The failures that occurred before the first fault."""
     _leaders: frozenset[str] = frozenset()
     """As the system has named them last."""
     _absence: tuple[int, Absence | None] = (0, None)
@@ -242,6 +246,10 @@ class ServiceWatch:
             self._stretch.keys = KeyFailover(self.meanings, absence.rest)
         return self._stretch.keys
 
+    def has_new_failure_since(self, since_ns: float) -> bool:
+        """Return whether the rest has failed since then in a way that only the absence explains."""
+        return self._stretch.new_failures.has_any_since(since_ns, self._usual_failures)
+
     def rest_serves(self, absence: Absence) -> bool:
         """Return whether a write has succeeded in the current absence, and no kind only fails."""
         stretch = self._stretch
@@ -316,6 +324,8 @@ class ServiceWatch:
             self._stretch.answered |= places
             if reply.outcome == "ok":
                 self._stretch.succeeded.add((kind, reply.served_by or node))
+        if not self.fault_steps and is_failure(self.meanings[kind], reply):
+            self._usual_failures.add((kind, reply.outcome))
         self._note_keys(reply, kind, has_failed=has_failed)
         self._answers.note((kind, node), reply, has_failed=has_failed)
         if reply.invoke in self._sample.pending:
@@ -346,6 +356,10 @@ class ServiceWatch:
             return
 
         keys = find_judged_keys(self.meanings, request.f, request.key, request.argument)
+        if request.node in absence.rest:
+            all_keys = self.meanings.keys(request.f, request.key, request.argument)
+            self._stretch.new_failures.add(kind, self.meanings[kind], all_keys, reply)
+
         attempt = Attempt(kind, keys, request.node, request.time_ns, reply.time_ns)
         if has_failed:
             self.follow_keys(absence).add_failure(attempt)

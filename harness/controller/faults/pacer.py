@@ -158,7 +158,8 @@ class Pacer:
         They stay until the rest serves each kind and key, or has failed for long enough to prove
         that it does not. One such proof is enough for a run.
 
-        samples_keys: they also stay until the load has come to enough keys to meet every shard.
+        samples_keys: they also stay until the load has come to enough keys to meet every shard,
+        and while failures go on that the healthy system did not have.
         """
         self.service.look()
         absence = self.service.absence()
@@ -170,7 +171,9 @@ class Pacer:
             )
             self._has_missed_failover = not waits
         else:
-            waits = self._awaits_keys(absence) or (samples_keys and self._awaits_sample(absence))
+            waits = self._awaits_keys(absence)
+            if samples_keys and not waits:
+                waits = self._awaits_sample(absence) or self._awaits_end_of_failures(absence)
 
         self._awaited_step = self.service.fault_steps if waits else None
         return waits
@@ -210,6 +213,18 @@ class Pacer:
             # Requests to a dead shard may have to time out first, and a few failures say little.
             limit_s += self.outage_proof_s - self.recovery_bound_s
         return now_ns < keys.first_write_ns + limit_s * 1e9
+
+    def _awaits_end_of_failures(self, absence: Absence) -> bool:
+        """Return whether new failures still occur, and have not outlasted the bound yet."""
+        now_ns = self.scheduler.now_ns()
+        if now_ns >= absence.counts_from_ns(self._bound_ns) + self._proof_ns:
+            return False
+
+        # The failures of the election itself are over.
+        served_ns = self.service.follow_keys(absence).first_write_ns or now_ns
+        return self.service.has_new_failure_since(
+            max(served_ns, now_ns - SAMPLE_S * self.pace * 1e9)
+        )
 
     def _may_go_on(self, now_s: float) -> bool:
         # Healing gets as long as the proof of an outage, and may never succeed.

@@ -1,0 +1,49 @@
+"""Notices failures during an absence that the healthy system did not have, while the run goes on.
+
+They may prove nothing, like a write that is "not applied", or a single error on each new key. But a
+hunt must not heal its fault while they last, or `checkers/every_run/failover_doubts.py` could never
+see them outlast the recovery bound.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from splitbrain.core.journal import Complete
+from splitbrain.core.operation import Function
+from splitbrain.core.value import Value, canonical
+
+FailureType = tuple[str, str]
+"""The kind of an operation, and how it has ended."""
+
+
+def is_failure(function: Function, reply: Complete) -> bool:
+    """Return whether a reply is an error, or leaves undone a write that has no precondition."""
+    if reply.outcome != "ok":
+        return True
+    return not reply.applied and function.writes and not function.may_be_refused
+
+
+class NewFailures:
+    """Follows the replies that the clients of the remaining nodes get in one absence."""
+
+    def __init__(self) -> None:
+        self._served: set[tuple[str, str]] = set()
+        self._on_served_keys: set[FailureType] = set()
+        self._last_ns: dict[FailureType, int] = {}
+
+    def add(self, kind: str, function: Function, keys: Iterable[Value], reply: Complete) -> None:
+        targets = {(kind, canonical(key)) for key in keys} or {(kind, "")}
+        if not is_failure(function, reply):
+            self._served |= targets
+        elif targets <= self._served:
+            self._on_served_keys.add((kind, reply.outcome))
+        else:
+            self._last_ns[kind, reply.outcome] = reply.time_ns
+
+    def has_any_since(self, since_ns: float, usual: Collection[FailureType]) -> bool:
+        """Return whether a failure came since then that is neither usual nor hits served keys."""
+        return any(
+            at_ns >= since_ns and failure not in usual and failure not in self._on_served_keys
+            for failure, at_ns in self._last_ns.items()
+        )
