@@ -15,12 +15,17 @@ from splitbrain.core.roles import Role
 from splitbrain.core.simulated import Booted, OnlySimulated, RequestedBytes, Step
 
 BOUND_S = 3.0
-NODES = 3
+SERVERS = ("n1", "n2", "n3")
+NODES = len(SERVERS)
 SHARDS = 3
 SYMPTOMS = ("error", "timeout", "refusal", "not-applied", "malformed")
 """The client returns `Info` at once, `Info` late, `Fail`, `Ok(applied=False)`, or raises."""
 DECLINABLE = ("write", "add", "enqueue", "acquire")
 """The kinds for which "not applied" says nothing wrong about the data."""
+
+
+def find_shard(key) -> int:
+    return zlib.crc32(str(key).encode()) % SHARDS
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,12 +39,17 @@ class Defect:
     shard: int | None = None
     wording: str = "error 1290"
 
+    def is_active(self, since_ns: int | None, now_ns: int) -> bool:
+        if since_ns is None:
+            return False
+        return self.duration_s is None or now_ns < since_ns + self.duration_s * 1e9
+
     def hits(self, node, f, key, argument) -> bool:
         kind, keys = f, [key]
         if f == "txn":
             kind = "read" if all(step[0] == "r" for step in argument) else "append"
             keys = [step[1] for step in argument]
-        shards = [zlib.crc32(str(item).encode()) % SHARDS for item in keys]
+        shards = [find_shard(item) for item in keys]
         return (
             self.kind in (None, kind)
             and self.node in (None, node)
@@ -86,6 +96,9 @@ class _Data:
 
     delete, enqueue = write, add
 
+    def greet(self, key, argument, session):
+        return _ok()
+
     def txn(self, key, argument, session):
         steps = []
         for f, name, value in argument:
@@ -130,15 +143,15 @@ class DefectiveStore(OnlySimulated):
         return Booted(life=_Node(node, self._perform), disk=disk)
 
     def _is_defective(self, now_ns) -> bool:
-        if self._restarted_ns is None:
-            return False
-        duration_s = self._defect.duration_s
-        return duration_s is None or now_ns < self._restarted_ns + duration_s * 1e9
+        return self._defect.is_active(self._restarted_ns, now_ns)
 
     def _perform(self, now_ns, node, session, f, key, argument):
         f = self._aliases.get(f, f)
         if self._is_defective(now_ns) and self._defect.hits(node, f, key, argument):
             return self._defect.reply()
+        return self._apply(now_ns, session, f, key, argument)
+
+    def _apply(self, now_ns, session, f, key, argument):
         return getattr(self._data, f)(key, argument, session)
 
     def client_core(self, vocabulary, topology):
@@ -176,7 +189,7 @@ class _Node:
         return b""
 
     def answer(self, question):
-        return None
+        return {"is_up": True}
 
 
 class _Client:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 from splitbrain import Anomaly, Checker, Need, Verdict, Vocabulary, Workload
 from splitbrain.core.operation import Function, Kind
 
@@ -41,27 +43,34 @@ class Shop(Workload):
     needs_contention = False
 
     async def process(self, client):
-        order, audit = self.vocabulary.functions
+        order, audit, *greetings = self.vocabulary.functions
         number = client.unique()
         key = f"item/{number}" if client.load.params["new_keys"] else client.rng.choice(FIXED_KEYS)
         await client.call(order, key, number)
         await client.call(audit, key)
+        for greeting in greetings:
+            await client.call(greeting, "door")
 
     def checkers(self, load):
         return [KeptOrders()]
-
-
-class RenamedShop(Shop):
-    vocabulary = Vocabulary.of("take_and_lock", "get")
-    final_read = "get"
 
 
 class DeclaredShop(Shop):
     vocabulary = _declared("order", "audit")
 
 
-class RenamedDeclaredShop(Shop):
-    """Its names are those of built-in functions, and its order means something else."""
+@cache
+def __getattr__(name: str) -> type[Shop]:
+    """Create a shop with other names for its operations, since a plan can only name a class.
 
-    vocabulary = _declared("acquire", "read")
-    final_read = "read"
+    `DeclaredShop__acquire__view__leave` orders with `acquire` and audits with `view`. The third
+    name is optional: it is that of a greeting, which does nothing and is never declared.
+    """
+    base, *operations = name.split("__")
+    if base not in ("Shop", "DeclaredShop"):
+        raise AttributeError(name)
+
+    order, audit, *greetings = operations
+    functions = _declared(order, audit) if base == "DeclaredShop" else (order, audit)
+    members = {"vocabulary": Vocabulary.of(*functions, *greetings), "final_read": audit}
+    return type(name, (Shop,), members)

@@ -3,29 +3,19 @@
 from __future__ import annotations
 
 import math
-import os
 
 import pytest
-from hypothesis import HealthCheck, assume, given, settings
-from recovery.cases import BRIEF, KINDS, LASTING, Case, twins
+from hypothesis import assume, given
+from recovery.cases import BRIEF, GREETINGS, KINDS, LASTING, TAILS_S, Case, twins
 from recovery.defective_store import Defect
+from recovery.deployed_store import LAYOUTS
+from recovery.sampling import TIME_LIMIT, sample
 from scaling import scaled
 
 from splitbrain.core.verdict import Status
 from splitbrain.runs.simulate import simulate
 
-CASES = int(os.environ.get("RECOVERY_CASES", "0"))
-if CASES:
-    pytestmark = pytest.mark.timeout(0)
-
-
-def sample(count: int) -> settings:
-    return settings(
-        max_examples=CASES or scaled(count),
-        derandomize=True,
-        deadline=None,
-        suppress_health_check=[HealthCheck.too_slow],
-    )
+pytestmark = TIME_LIMIT
 
 
 def status_of(case: Case, *, is_compared: bool = False) -> Status:
@@ -46,7 +36,7 @@ def test_the_store_is_valid_without_a_defect(workload):
     assert simulate(case.plan()).status is Status.VALID
 
 
-@sample(40)
+@sample(scaled(40))
 @given(LASTING)
 def test_a_lasting_defect_is_never_valid(case):
     assert status_of(case) is not Status.VALID
@@ -55,7 +45,7 @@ def test_a_lasting_defect_is_never_valid(case):
 def test_a_brief_defect_is_never_invalid_and_nearly_always_valid():
     statuses = {}
 
-    @sample(40)
+    @sample(scaled(40))
     @given(BRIEF)
     def run(case):
         statuses[case] = status_of(case)
@@ -66,11 +56,48 @@ def test_a_brief_defect_is_never_invalid_and_nearly_always_valid():
     assert len(unknown) <= math.ceil(len(statuses) / 20), unknown
 
 
-@sample(20)
+@sample(scaled(20))
 @given(twins())
 def test_names_wordings_idle_roles_and_rates_change_no_verdict(pair):
     case, twin = pair
     assert status_of(case, is_compared=True) is status_of(twin, is_compared=True)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_leaders_balancers_and_conflicts_are_no_defects(layout):
+    defect = Defect(symptom="error", duration_s=0.0)
+    case = Case(workload="list-append", defect=defect, layout=layout, conflict_s=0.1)
+    assert simulate(case.plan()).status is Status.VALID
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("tail_s", TAILS_S)
+def test_conflicts_hide_no_node_that_never_writes_again(tail_s):
+    defect = Defect(symptom="error", kind="append", node="n1")
+    case = Case(workload="list-append", defect=defect, conflict_s=0.1, tail_s=tail_s, seed=22)
+    assert simulate(case.plan()).status is not Status.VALID
+
+
+@pytest.mark.slow
+def test_no_built_in_name_excuses_a_dead_node():
+    defect = Defect(symptom="error", node="n1")
+    for name in GREETINGS:
+        case = Case(workload="Shop", defect=defect, greeting=name)
+        assert simulate(case.plan()).status is Status.INVALID, name
+
+
+@pytest.mark.thorough
+def test_a_new_primary_does_not_end_the_run_before_the_old_one_is_back():
+    case = Case(workload="set", defect=Defect(symptom="error"), layout="primary", tail_s=-0.1)
+    assert simulate(case.plan()).status is Status.INVALID
+
+
+@pytest.mark.thorough
+def test_a_former_leader_is_not_accused_for_a_brief_outage_of_its_successor():
+    defect = Defect(symptom="refusal", duration_s=1.5, kind="add")
+    case = Case(workload="DeclaredShop", defect=defect, layout="shard-leaders", seed=86)
+    assert simulate(case.plan()).status is Status.VALID
 
 
 def test_errors_in_the_retries_do_not_make_a_client_unfit():

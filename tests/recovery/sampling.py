@@ -1,0 +1,21 @@
+"""How many generated cases a property gets. `RECOVERY_CASES=1000` sets the number for all."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+from hypothesis import HealthCheck, settings
+
+CASES = int(os.environ.get("RECOVERY_CASES", "0"))
+TIME_LIMIT = [pytest.mark.timeout(0)] if CASES else []
+
+
+def sample(count: int) -> settings:
+    """Return the settings for a sample that is the same in every run."""
+    return settings(
+        max_examples=CASES or count,
+        derandomize=True,
+        deadline=None,
+        suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
+    )
