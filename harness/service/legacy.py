@@ -72,6 +72,11 @@ def ignores_starting_daemons(plan: Plan) -> bool:
     return plan.load_edition < 4 or skips_retries(plan)
 
 
+def skips_key_retries(plan: Plan) -> bool:
+    """Return whether only the load itself tries a key that fails during a tolerated fault."""
+    return plan.load_edition < 4 or skips_retries(plan)
+
+
 def judges_all_rounds(plan: Plan) -> bool:
     """Return whether users' checkers also see the final reads that a later round has repeated."""
     return not plan.retries
