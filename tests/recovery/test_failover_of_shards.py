@@ -88,4 +88,8 @@ def test_the_slowest_shard_is_awaited_and_timed(workload):
 def test_the_failures_of_a_healthy_store_are_no_outage(behaviour, symptom, workload):
     verdict = run_store(behaviour, symptom, workload, LONG_KILL).verdicts["recovery"]
     assert (verdict.valid, verdict.warnings) == (True, ())
-    assert verdict.stats["slowest_failover_s"] < BOUND_S
+    slowest_s = verdict.stats["slowest_failover_s"]
+    if behaviour == "lazy_keys":  # an old key fails over only once the load returns to it
+        assert 0.5 <= slowest_s < 2 * BOUND_S
+    else:
+        assert slowest_s < BOUND_S
