@@ -26,6 +26,7 @@ from functools import cached_property
 import numpy as np
 
 from splitbrain.core.columns import Booleans
+from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.rules import Rule
 from splitbrain.service import legacy
 from splitbrain.service.doubts import find_doubt
@@ -193,6 +194,23 @@ class Checklist:
         is_read = service.is_final & (service.started < service.retry_ns)
         return is_read & np.isin(service.keys, service.keys[lost])
 
+    def _has_errors_among_refusals(self, kind: str) -> bool:
+        """Return whether keys got errors in the last round, where only refusals are usual.
+
+        If each shard has its leader, most requests are refused anyway, which would hide them.
+        """
+        service = self.service
+        is_refusal = service.history.outcome == FAIL_CODE
+        is_error = ~service.answered & ~is_refusal
+        calm = service.kinds[kind] & (service.ended <= service.periods[0].until_ns)
+        if not is_refusal[calm].any() or is_error[calm].any():
+            return False
+
+        in_last_round = service.kinds[kind] & (service.started >= service.last_round_ns)
+        is_recent_error = is_error & in_last_round
+        errors = sum(int(is_recent_error[outage.rows].sum()) for outage in self.failing_keys)
+        return errors > SCATTERED_SHARE * int((in_last_round & ~is_refusal).sum())
+
     def _current_keys(self) -> Iterator[Outage]:
         """Yield the outages of keys that the final reads have met, or the last round of retries.
 
@@ -211,6 +229,7 @@ class Checklist:
             >= (SCATTERED_SHARE + 2 * service.usual_failures(kind, served=True))
             * (count + (in_last_round & service.kinds[kind] & service.ok).sum())
         }
+        scattered |= {kind for kind in failed if self._has_errors_among_refusals(kind)}
         for outage in self.failing_keys:
             is_repeated = len(outage.rows) >= ATTEMPTS and outage.chance <= UNLIKELY
             is_current = in_last_round[outage.rows[-1]] and (

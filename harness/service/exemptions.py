@@ -22,7 +22,12 @@ from enum import Flag, auto
 
 from splitbrain.core.rules import Rule
 from splitbrain.service import legacy
-from splitbrain.service.failover import has_handed_over, may_have_handed_over, refuses_like_follower
+from splitbrain.service.failover import (
+    has_handed_over,
+    may_have_handed_over,
+    refuses_like_follower,
+    still_leads,
+)
 from splitbrain.service.model import NEVER, Outage, Service
 from splitbrain.service.node_events import NodeEvents
 from splitbrain.service.refusals import Refusals
@@ -105,7 +110,8 @@ def _may_have_handed_over(run: Circumstances, outage: Outage) -> bool:
 
 def _is_declared_follower(run: Circumstances, outage: Outage) -> bool:
     is_declared = run.service.evidence.facts.get("followers_refuse") is True
-    is_trusted = is_declared or legacy.trusts_guesses(run.service)
+    is_follower = is_declared and not still_leads(run.service, str(outage.node))
+    is_trusted = is_follower or legacy.trusts_guesses(run.service)
     return is_trusted and _may_have_handed_over(run, outage)
 
 

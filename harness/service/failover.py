@@ -69,6 +69,15 @@ def refuses_like_follower(service: Service, node: str, outage: Outage) -> bool:
     return bool(were_refused and still_refuses) and others_serve(service, node, outage)
 
 
+def still_leads(service: Service, node: str) -> bool:
+    """Return whether a node has served, in the final phase, a kind that followers refuse."""
+    served = service.nodes[node] & service.answered & service.is_final
+    return any(
+        (served & is_kind).any() and service.usual_failures(kind) > 1 - SERVING_SHARE
+        for kind, is_kind in service.kinds.items()
+    )
+
+
 def _find_takeovers(service: Service, node: str, outage: Outage) -> list[_Takeover]:
     """Return a takeover to examine for each kind that failed at a node while others served it."""
     from_ns = min(outage.from_ns, service.final_ns)

@@ -100,6 +100,15 @@ def test_a_former_leader_is_not_accused_for_a_brief_outage_of_its_successor():
     assert simulate(case.plan()).status is Status.VALID
 
 
+@pytest.mark.thorough
+def test_the_refusals_of_followers_hide_no_errors_of_a_shard():
+    defect = Defect(symptom="error", kind="add", shard=2)
+    case = Case(
+        workload="DeclaredShop", defect=defect, layout="shard-leaders", has_new_keys=True, seed=7
+    )
+    assert simulate(case.plan()).status is not Status.VALID
+
+
 def test_errors_in_the_retries_do_not_make_a_client_unfit():
     defect = Defect(symptom="malformed", duration_s=1.5, kind="write")
     case = Case(workload="register", defect=defect, tail_s=0.1, seed=65)
