@@ -27,6 +27,7 @@ from splitbrain.service.failover import (
     may_have_handed_over,
     refuses_like_follower,
     still_leads,
+    still_writes_failing_keys,
 )
 from splitbrain.service.model import NEVER, Outage, Service
 from splitbrain.service.node_events import NodeEvents
@@ -97,7 +98,15 @@ def _is_node_out(run: Circumstances, outage: Outage) -> bool:
 
 
 def _has_handed_over(run: Circumstances, outage: Outage) -> bool:
+    if _leads_failing_keys(run, outage):
+        return False
     return has_handed_over(run.service, str(outage.node), outage)
+
+
+def _leads_failing_keys(run: Circumstances, outage: Outage) -> bool:
+    if not outage.is_open or legacy.trusts_guesses(run.service):
+        return False
+    return still_writes_failing_keys(run.service, str(outage.node), outage)
 
 
 def _may_have_handed_over(run: Circumstances, outage: Outage) -> bool:
@@ -108,7 +117,13 @@ def _may_have_handed_over(run: Circumstances, outage: Outage) -> bool:
     return not legacy.trusts_guesses(service) and refuses_like_follower(service, node, outage)
 
 
+def _may_have_handed_over_partly(run: Circumstances, outage: Outage) -> bool:
+    return _leads_failing_keys(run, outage) and _may_have_handed_over(run, outage)
+
+
 def _is_declared_follower(run: Circumstances, outage: Outage) -> bool:
+    if _leads_failing_keys(run, outage):
+        return False
     is_declared = run.service.evidence.facts.get("followers_refuse") is True
     is_follower = is_declared and not still_leads(run.service, str(outage.node))
     is_trusted = is_follower or legacy.trusts_guesses(run.service)
@@ -249,6 +264,15 @@ EXEMPTIONS = (
         reason="that is how the client says that nothing is there",
     ),
     # The guesses come last, so that they hide no proof.
+    Exemption(
+        scope=Scope.NODE,
+        evidence=_may_have_handed_over_partly,
+        rule=Rule.UNPROVED_OUTAGE,
+        reason=(
+            "{node} still takes other writes on these keys, so it seems broken and no follower: "
+            "see its log"
+        ),
+    ),
     Exemption(
         scope=Scope.NODE,
         evidence=_may_have_handed_over,

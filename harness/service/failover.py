@@ -21,6 +21,7 @@ import numpy as np
 from splitbrain.core.columns import Booleans
 from splitbrain.core.episode import failover_s
 from splitbrain.core.history import FAIL_CODE
+from splitbrain.core.operation import Function
 from splitbrain.service.model import NEVER, NS, Outage, Service
 
 SERVING_SHARE = 0.6
@@ -76,6 +77,23 @@ def still_leads(service: Service, node: str) -> bool:
         (served & is_kind).any() and service.usual_failures(kind) > 1 - SERVING_SHARE
         for kind, is_kind in service.kinds.items()
     )
+
+
+def still_writes_failing_keys(service: Service, node: str, outage: Outage) -> bool:
+    """Return whether a node has changed, in the final phase, a key on which it fails.
+
+    It leads that key, so a takeover does not explain the failures: it may grant a lock, say, and
+    never release it.
+    """
+    final_failures = outage.rows[service.is_final[outage.rows]]
+    is_write = service.meanings.rows(service.history, _is_declared_write)
+    changes = is_write & service.history.took_effect & service.nodes[node] & service.is_final
+    return bool(np.isin(service.keys[final_failures], service.keys[changes]).any())
+
+
+def _is_declared_write(function: Function) -> bool:
+    # A transaction may only have read, which a follower can serve.
+    return function.is_declared and function.writes and not function.is_transaction
 
 
 def _find_takeovers(service: Service, node: str, outage: Outage) -> list[_Takeover]:

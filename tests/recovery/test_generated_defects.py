@@ -109,6 +109,20 @@ def test_the_refusals_of_followers_hide_no_errors_of_a_shard():
     assert simulate(case.plan()).status is not Status.VALID
 
 
+@pytest.mark.thorough
+def test_a_node_that_grants_a_lock_is_no_follower_when_it_fails_to_release_it():
+    defect = Defect(symptom="error", kind="release", shard=2)
+    case = Case(
+        workload="mutex",
+        defect=defect,
+        layout="shard-leaders",
+        has_new_keys=True,
+        tail_s=4.0,
+        seed=44,
+    )
+    assert simulate(case.plan()).status is not Status.VALID
+
+
 def test_errors_in_the_retries_do_not_make_a_client_unfit():
     defect = Defect(symptom="malformed", duration_s=1.5, kind="write")
     case = Case(workload="register", defect=defect, tail_s=0.1, seed=65)
