@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from splitbrain.checkers.shared.observations import pair
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical
 from splitbrain.values.result_text import result_text
@@ -68,9 +67,9 @@ class Phrases:
 def _what(operation: Operation) -> str:
     if operation.f in _WITH_ARGUMENT:
         return f"{operation.f} of {shown(operation.argument)}"
-    if operation.f == "cas":
-        old, new = pair(operation.argument)
-        return f"compare-and-set from {shown(old)} to {shown(new)}"
+    match operation.f, operation.argument:
+        case "cas", [old, new]:  # a user's own `cas` may have any argument
+            return f"compare-and-set from {shown(old)} to {shown(new)}"
     return "read of the leased items" if operation.f == "leased" else operation.f
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, Phase, settings
 
 CASES = int(os.environ.get("RECOVERY_CASES", "0"))
 TIME_LIMIT = [pytest.mark.timeout(0)] if CASES else []
@@ -17,5 +17,6 @@ def sample(count: int) -> settings:
         max_examples=CASES or count,
         derandomize=True,
         deadline=None,
+        phases=[Phase.generate],  # shrinking takes minutes, and a case has only a few fields
         suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
     )

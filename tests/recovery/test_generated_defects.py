@@ -123,6 +123,13 @@ def test_a_node_that_grants_a_lock_is_no_follower_when_it_fails_to_release_it():
     assert simulate(case.plan()).status is not Status.VALID
 
 
+@pytest.mark.thorough
+def test_a_users_cas_needs_no_pair_as_its_argument():
+    defect = Defect(symptom="timeout", kind="add")
+    case = Case(workload="DeclaredShop", defect=defect, names=("cas", "compact"))
+    assert simulate(case.plan()).status is Status.INVALID
+
+
 def test_errors_in_the_retries_do_not_make_a_client_unfit():
     defect = Defect(symptom="malformed", duration_s=1.5, kind="write")
     case = Case(workload="register", defect=defect, tail_s=0.1, seed=65)
