@@ -153,7 +153,8 @@ def test_a_checker_with_limits_is_otherwise_the_same():
     plain = Fixed(invalid([LOST]))
     bounded = Limited(plain, Limits())
     assert judge_one(bounded, Evidence()) == judge_one(plain, Evidence())
-    assert (bounded.name, bounded.needs, bounded.parameters()) == ("mine", frozenset(), {})
+    assert (bounded.name, bounded.needs) == ("mine", frozenset())
+    assert bounded.parameters() == {"name": "mine"}
 
 
 def test_the_mistake_of_a_users_checker_is_recorded_as_such():
