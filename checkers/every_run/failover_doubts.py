@@ -45,7 +45,7 @@ def find_unexplained_failures(
 
     is_late = np.logical_or.reduce(clients) & (service.started >= late_ns)
     late = heard[is_late[heard]]
-    failed = _mark_failures(service)
+    failed = _mark_failures(service, heard)
     if failed[late].sum() < ATTEMPTS:
         return
 
@@ -75,17 +75,30 @@ def find_unexplained_failures(
                 yield _describe(service, absence, kind, rows, chance)
 
 
-def _mark_failures(service: Service) -> Booleans:
+def _mark_failures(service: Service, heard: Integers) -> Booleans:
     """Return the operations that got neither a success nor what may be a proper refusal."""
     is_refusal = service.history.outcome == FAIL_CODE
     is_slow = service.ended - service.started > service.prompt_ns
+    may_be_waiting = is_slow & ~_mark_refilled_keys(service, heard)
     failed = ~service.answered
     for kind, rows in service.kinds.items():
         function = service.meanings[kind]
         if function.may_be_refused:
-            may_be_proper = is_refusal | (is_slow & function.takes & function.is_declared)
+            may_be_proper = is_refusal | (may_be_waiting & function.takes & function.is_declared)
             failed &= ~(rows & may_be_proper & ~service.unserved)
     return failed
+
+
+def _mark_refilled_keys(service: Service, heard: Integers) -> Booleans:
+    """Return the operations on keys that got something to take during the absence.
+
+    A client may wait for a lock that an absent node holds, but not for a queue that is filling up.
+    """
+    adds = service.meanings.rows(
+        service.history, lambda function: function.writes and not function.may_be_refused
+    )
+    added = heard[(adds & service.history.took_effect)[heard]]
+    return np.isin(service.keys, service.keys[added])
 
 
 def _mark_keys(service: Service, heard: Integers, failed: Booleans) -> tuple[Booleans, Booleans]:

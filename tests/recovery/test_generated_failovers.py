@@ -138,6 +138,13 @@ def test_lasting_failures_that_prove_nothing_make_a_run_unknown(defect, is_await
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("is_awaited", [False, True])
+def test_timeouts_are_no_waiting_while_the_queue_fills_up(is_awaited):
+    case = Case(workload="queue", defect=Defect(symptom="timeout", kind="dequeue"))
+    assert Failover(case=case, is_awaited=is_awaited).run().status is not Status.VALID
+
+
+@pytest.mark.thorough
 @pytest.mark.parametrize("has_new_keys", [False, True])
 def test_one_node_that_serves_is_enough(has_new_keys):
     defect = Defect(symptom="error", node="n2")
