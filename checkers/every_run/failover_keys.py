@@ -28,7 +28,7 @@ from splitbrain.service.key_failover import (
     split_into_series,
 )
 from splitbrain.service.kinds import ATTEMPTS, CHANCE
-from splitbrain.service.model import NS, Outage, QuietPeriod, Service
+from splitbrain.service.model import NEVER, NS, Outage, QuietPeriod, Service
 
 
 class KeyJudge:
@@ -92,10 +92,25 @@ class KeyJudge:
         failed: Booleans = service.unserved & ~may_be_missing
         return failed
 
+    @cached_property
+    def _follows_write(self) -> Booleans:
+        """The operations on a key that should exist by then, unless a fault has lost it."""
+        service = self._service
+        if any(service.meanings[kind].removes for kind in service.kinds):
+            return np.zeros_like(service.ok)
+
+        reads = service.meanings.rows(service.history, lambda function: function.only_reads)
+        writes = service.history.took_effect & ~reads
+        keys, key_numbers = np.unique(service.keys, return_inverse=True)
+        written_ns = np.full(len(keys), NEVER, np.int64)
+        np.minimum.at(written_ns, key_numbers[writes], service.ended[writes])
+        follows: Booleans = service.started >= written_ns[key_numbers]
+        return follows
+
     def mark_unrelated(self, absence: Absence) -> Booleans:
         """Return the operations whose failure would have nothing to do with an absence."""
         service = self._service
-        unrelated = service.unserved & ~self._failed
+        unrelated = service.unserved & ~self._failed & ~self._follows_write
         for of_kind in service.kinds.values():
             tried = service.keys[of_kind & (service.started >= service.healed_ns)]
             served = service.keys[of_kind & service.ok & (service.started >= absence.until_ns)]

@@ -145,6 +145,13 @@ def test_timeouts_are_no_waiting_while_the_queue_fills_up(is_awaited):
 
 
 @pytest.mark.thorough
+def test_refused_reads_of_new_keys_do_not_pass_for_missing_keys():
+    defect = Defect(symptom="refusal", kind="read", shard=0)
+    case = Case(workload="DeclaredShop", defect=defect, has_new_keys=True, seed=74)
+    assert Failover(case=case, fault="pause", is_awaited=True).run().status is not Status.VALID
+
+
+@pytest.mark.thorough
 @pytest.mark.parametrize("has_new_keys", [False, True])
 def test_one_node_that_serves_is_enough(has_new_keys):
     defect = Defect(symptom="error", node="n2")
