@@ -40,7 +40,7 @@ class FaultSteps:
     _entries: dict[str, ScheduledFault] = field(default_factory=dict)
 
     def prepare(self, step: Inject) -> Inject:
-        """Give the scheduler the nemesis that a step names; return the step with its kind."""
+        """Add the nemesis that a step names to the scheduler; return the step with its kind."""
         if step.id in self._entries:
             raise UsageError(f"two faults have the id {step.id!r}")
         scheduler = self.pacer.scheduler

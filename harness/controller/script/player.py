@@ -142,7 +142,7 @@ class ScriptPlayer:
             self._is_over = True
 
     def finish(self) -> Plan:
-        """Give the clients back to the run after the load; return the plan that repeats the run."""
+        """Release the clients after the load, and return the plan that repeats the run."""
         self._workers.steering.takes_requests = False
         self._workers.steering.on_completion = None
         if self._has_begun:
