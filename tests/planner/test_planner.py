@@ -188,7 +188,7 @@ def test_a_declared_failover_wins_over_the_observed_one(tmp_path):
         steps = [step for scenario in plan.scenarios for step in scenario.steps]
         return {step.usual_s for step in steps if isinstance(step, AwaitFailover)}
 
-    assert (usual_s("redis"), usual_s("nats")) == ({0.7}, {9.0})
+    assert (usual_s("etcd"), usual_s("nats")) == ({0.7}, {9.0})
 
 
 @pytest.mark.thorough
