@@ -111,10 +111,19 @@ class Stats(HistoryChecker):
             judges=False,
         ).with_rules(records)
         verdict = with_blind_spots(verdict, history, evidence, load=of_load, during=during)
-        if has_too_few and not can_answer:
+        # The moments before a fault hits and after its restart have successes by chance.
+        is_blocked = bool(faults) and not can_answer
+        if is_blocked and _count_served_while_active(history, faults) < self.floor_during:
             text = "no operation had to succeed during faults: each hit all nodes, or all of a role"
             return Rule.NOTHING_COULD_SERVE.apply(verdict, text)
         return verdict
+
+
+def _count_served_while_active(history: History, faults: Sequence[FaultLife]) -> int:
+    """Return how many operations succeeded between the proof of a fault and its healing."""
+    periods = [fault.active for fault in faults if fault.active is not None]
+    spans = [(start, int(END) if end is None else end) for start, end in periods]
+    return int((_within(history, spans) & (history.outcome == OK_CODE)).sum())
 
 
 def _could_answer(history: History, evidence: Evidence, faults: Sequence[FaultLife]) -> bool:
