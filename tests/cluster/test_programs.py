@@ -14,7 +14,7 @@ from splitbrain.cluster import packages
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.cluster.programs import run_program
 from splitbrain.cluster.vagrant.vagrant_command import Vagrant
-from splitbrain.core.errors import InterruptedRunError
+from splitbrain.core.errors import InterruptedRunError, SetupError
 
 SLOW = """#!/bin/sh
 trap 'echo clean >>{folder}/events; exit 130' INT
@@ -91,6 +91,11 @@ def test_interrupt_ends_long_programs_and_their_children(
     assert not is_alive((slow / "child").read_text())
     if name == "apt-get" and os.geteuid() == 0:
         assert repaired == [("--configure", "-a")], "dpkg refuses to work when it was interrupted"
+
+
+def test_a_program_that_closes_its_outputs_is_ended_at_its_limit() -> None:
+    with pytest.raises(SetupError, match="did not end within"):
+        run_program(("sh", "-c", "exec sleep 10 >/dev/null 2>&1"), limit_s=0.3)
 
 
 def test_ctrl_c_in_the_line_callback_ends_the_program(slow: Path) -> None:

@@ -210,6 +210,24 @@ def test_counters_are_added_to_in_edn_as_in_jepsen(tmp_path, outcome):
     ]  # fmt: skip
 
 
+@pytest.mark.parametrize(
+    ("amount", "f"), [(0, "add"), (0.0, "increment"), (False, "increment"), ("", "increment")]
+)
+def test_only_increments_by_integers_become_additions(tmp_path, amount, f):
+    increment = Operation(
+        process=0,
+        session=0,
+        f="increment",
+        argument=amount,
+        outcome=Outcome.OK,
+        invoke_index=0,
+        complete_index=1,
+    )
+    path = tmp_path / "h.edn"
+    write_history(History.of([increment]), path, {})
+    assert f":f :{f}," in path.read_text()
+
+
 def test_inexpressible_operations_are_reported(tmp_path):
     history = History.of(
         [

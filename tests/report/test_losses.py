@@ -5,19 +5,22 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+from splitbrain.checkers.data_types.log import Log
 from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
+from splitbrain.core.meanings import BUILT_IN_MEANINGS
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Status
 from splitbrain.report.checker_text import checker_lines
 from splitbrain.report.explanation.account import Account
-from splitbrain.report.explanation.told_operations import told_operations
+from splitbrain.report.explanation.told_operations import missed_change, told_operations
 from splitbrain.report.explanation.what_happened import step_lines, what_happened
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.headline import verdict_reasons
+from splitbrain.report.page.fates import Fate, fates
 from splitbrain.verdicts.check import judge
 from splitbrain.verdicts.warnings import list_warnings
 
@@ -80,6 +83,35 @@ def test_only_a_later_read_of_its_key_has_missed_a_write():
     anomaly = Anomaly(name="stale-read", explanation="x was 2", operations=proof)
     told = told_operations(Account.of(run_of([*proof], [])), anomaly)
     assert [item.operation for item in told] == [write, after]
+
+
+def test_a_read_of_another_key_is_no_witness_of_a_write():
+    rival = operation(10, "write", key="x", argument=1, complete_index=25)
+    write = operation(20, "write", key="x", argument=2)
+    unrelated = operation(30, "read", key="y", result=2)
+    witness = operation(40, "read", key="x", result=2)
+    stale = operation(50, "read", key="x", result=1)
+    told = missed_change((rival, write, unrelated, witness, stale), BUILT_IN_MEANINGS)
+    assert [step.operation for step in told] == [write, witness, stale]
+
+
+def test_a_write_to_another_key_does_not_explain_a_miss():
+    write = operation(20, "write", key="x", argument=2)
+    unrelated = operation(30, "write", key="y", argument=1)
+    stale = operation(40, "read", key="x", result=1)
+    told = missed_change((write, unrelated, stale), BUILT_IN_MEANINGS)
+    assert [step.operation for step in told] == [write, stale]
+
+
+def test_a_loss_is_shown_although_a_later_poll_has_an_empty_entry():
+    """The report also covers the retries after the final reads, which the checker does not get."""
+    sends = [operation(10 * offset, "send", argument=offset, result=offset) for offset in (1, 2, 3)]
+    checked = [*sends, operation(9100, "poll", argument=1, result=[[1, 1], [3, 3]])]
+    verdict = Log().check(run_of(checked, []))
+
+    retry = operation(9200, "poll", argument=4, result=[[]])
+    fate_by_row = fates(History.of([*checked, retry]), {"log": verdict}, final=9000)
+    assert fate_by_row[:3].tolist() == [Fate.SEEN, Fate.LOST, Fate.SEEN]
 
 
 def test_the_headline_has_the_size_of_a_loss():

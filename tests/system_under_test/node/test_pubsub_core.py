@@ -268,6 +268,25 @@ def test_the_log_is_compacted_to_the_records_still_needed() -> None:
     assert brokers.kept("n1") == 1
 
 
+def test_a_retry_is_recognised_after_compaction_kept_only_an_older_message() -> None:
+    brokers = Brokers(compact_records=20)
+
+    def publish(publisher: str, sequence: int, topic: str) -> Any:
+        fields = {"topic": topic, "value": 0, "publisher": publisher, "sequence": sequence}
+        return brokers.ask("n1", f="publish", **fields)["index"]
+
+    brokers.subscribe("n1")
+    publish("p", 1, "t")
+    publish("p", 2, "unwanted")
+    for sequence in range(1, 21):
+        brokers.after(100)
+        publish("q", sequence, "unwanted")
+    assert ["publisher", "p", 2] in brokers.disks["n1"], "the log was compacted"
+
+    brokers.start("n1")
+    assert publish("p", 2, "unwanted") == 22, "the retry gets no new position"
+
+
 @pytest.mark.parametrize(
     ("request_fields", "code"),
     [
