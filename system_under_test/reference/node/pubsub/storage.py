@@ -43,7 +43,9 @@ class Stored:
             case ["message", value]:
                 published = from_json(Published, value)
                 self.messages.append(published)
-                self.publishers[published.publisher] = published.sequence
+                # A compacted log may keep a message that is older than its publisher's last one.
+                last_sequence = self.publishers.get(published.publisher, 0)
+                self.publishers[published.publisher] = max(last_sequence, published.sequence)
                 self.last = max(self.last, published.position)
             case ["subscription", value]:
                 self.table.take(from_json(Subscription, value))
