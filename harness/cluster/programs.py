@@ -183,12 +183,26 @@ def _read_output(
             file.flush()
             if process.poll() is not None and not selector.select(0):
                 break  # a child that outlives it may keep its outputs open forever
-    with contextlib.suppress(subprocess.TimeoutExpired):
-        process.wait(max(0.1, deadline_s - time.monotonic()))
+
+    if not _wait_for_exit(process, deadline_s, interrupted):
+        return None, lines[process.stderr]
+
     unfinished_lines = [bytes(buffer).decode(errors="replace") for buffer in buffers.values()]
     for stream, text in zip(buffers, unfinished_lines, strict=True):
         lines[stream] += [text] if text.strip() else []
     return lines[process.stdout], lines[process.stderr]
+
+
+def _wait_for_exit(
+    process: subprocess.Popen[bytes], deadline_s: float, interrupted: threading.Event
+) -> bool:
+    """Wait for a program, which may run on after closing its outputs; return whether it ended."""
+    while True:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(_POLL_S)
+            return True
+        if interrupted.is_set() or time.monotonic() > deadline_s:
+            return False
 
 
 def _split(buffer: bytearray, data: bytes) -> list[str]:
