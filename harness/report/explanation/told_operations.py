@@ -295,29 +295,30 @@ def missed_change(operations: Sequence[Operation], meanings: Meanings) -> Sequen
     completed.sort(key=lambda item: item.invoke_index)
     changes = [item for item in completed if item.f != "read" and is_change(item, meanings)]
     for change in reversed(changes[-CHANGES_COMPARED:]):
-        for read, remark in _find_misses(change, completed):
+        completed_on_key = [other for other in completed if same(other.key, change.key)]
+        for read, remark in _find_misses(change, completed_on_key):
             if not any(_may_overwrite(other, change, read) for other in operations):
                 return Told(change), Told(read, remark)
-            if witness := _find_witness(change, read, completed):
+            if witness := _find_witness(change, read, completed_on_key):
                 return Told(change), Told(witness), Told(read, remark)
     return ()
 
 
 def _find_misses(
-    change: Operation, completed: Sequence[Operation]
+    change: Operation, completed_on_key: Sequence[Operation]
 ) -> Iterator[tuple[Operation, str]]:
     """Yield each read that misses a change, with a remark that says so."""
-    for read in completed:
+    for read in completed_on_key:
         is_later = read.invoke_index > (change.complete_index or 0)
-        if is_later and same(read.key, change.key) and (remark := _describe_miss(change, read)):
+        if is_later and (remark := _describe_miss(change, read)):
             yield read, remark
 
 
 def _find_witness(
-    change: Operation, missing_read: Operation, completed: Sequence[Operation]
+    change: Operation, missing_read: Operation, completed_on_key: Sequence[Operation]
 ) -> Operation | None:
     """Return a read that saw the value of a change before another read missed it."""
-    for witness in completed:
+    for witness in completed_on_key:
         is_earlier = (witness.complete_index or 0) < missing_read.invoke_index
         if is_earlier and witness.f == "read" and same(witness.result, _get_written_value(change)):
             return witness
@@ -329,6 +330,7 @@ def _may_overwrite(other: Operation, change: Operation, read: Operation) -> bool
     is_earlier = other.took_effect and (other.complete_index or 0) < change.invoke_index
     return (
         other.f in _OVERWRITES
+        and same(other.key, change.key)
         and not is_earlier
         and same(_get_written_value(other), _get_observed_value(read))
     )
