@@ -304,7 +304,8 @@ def _collect_offsets(history: History, poll_rows: Sequence[int]) -> set[int]:
     """Return the offsets that polls returned. A result is a list of [offset, value] pairs."""
     results = [history.result.value(row) for row in poll_rows]
     pairs = [pair for result in results if isinstance(result, list) for pair in result]
-    return {pair[0] for pair in pairs if isinstance(pair, list) and isinstance(pair[0], int)}
+    offsets = [pair[0] for pair in pairs if isinstance(pair, list) and pair]
+    return {offset for offset in offsets if isinstance(offset, int)}
 
 
 def _find_proof_rows(
