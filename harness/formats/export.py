@@ -317,8 +317,10 @@ def _with_additions(history: History) -> History:
         return history
     operations = list(history)
     changes = [item for item in operations if item.f in _SIGNS]
-    if any(item.result is not None or type(item.argument or 1) is not int for item in changes):
-        return history
+    for change in changes:
+        has_integer_amount = change.argument is None or type(change.argument) is int
+        if change.result is not None or not has_integer_amount:
+            return history
     return History.of(map(_as_addition, operations))
 
 
