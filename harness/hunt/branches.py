@@ -3,6 +3,13 @@
 A branch is a snapshot of the machine. A state counts as rare if an operation has just ended in a
 way (an `Ending`) that at most half of the runs have seen. One run saves a branch at such a moment,
 and the next runs start from it with other seeds, as long as they show new behaviours.
+
+A *behaviour* is an event together with the faults that were active. For example, with `most` = 2:
+
+    runs 1 to 3  start from the beginning. Only one of them sees the error "no leader".
+    run 4        starts from the beginning, and saves a branch when it sees that error.
+    runs 5, 6    continue from the branch, each only if the run before it showed a new behaviour.
+    run 7        starts from the beginning again, and may save another branch.
 """
 
 from __future__ import annotations
@@ -66,7 +73,13 @@ class Branches:
         """
         self._runs_by_ending.update(result.endings)
         self._run_count += 1
-        self._continued_runs = 0 if self._branch_plan is None else self._continued_runs + 1
+
+        if self._branch_plan is None:
+            self._continued_runs = 0
+        else:
+            self._continued_runs += 1
+
+        # `branched` means that the run has saved a branch, or has continued from one.
         keeps_branch = result.branched and new > 0 and self._continued_runs < self.most
         self._branch_plan = result.plan if keeps_branch else None
 

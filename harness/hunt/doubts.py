@@ -3,6 +3,11 @@
 To *count* an outage is to report it as an anomaly. A run cannot count an outage if its machine was
 overloaded or the run was stopped. The hunt then repeats that plan with no other run beside it. The
 outage stays *open* until a repetition counts it, or the system recovers in enough repetitions.
+
+For example, the run of seed 7 ends during an outage, on an overloaded machine. If a repetition
+reports `no-recovery`, the hunt has a finding. If the system recovers in two repetitions, the outage
+is forgotten. If neither has happened after three, the outage stays open, and the hunt is unknown.
+`Rule.OPEN_OUTAGE` has these numbers.
 """
 
 from __future__ import annotations
@@ -32,6 +37,9 @@ class _OpenOutage:
     """The names of the anomalies that its run would have reported, had no rule excused them."""
     repetitions: int = 0
     recoveries: int = 0
+    """How many of the repetitions had a verdict, and no such outage."""
+    is_repetition_due: bool = True
+    """Whether it needs another repetition, which the hunt has not taken on yet."""
 
 
 @dataclass(slots=True)
@@ -40,22 +48,30 @@ class OpenOutages:
 
     _by_seed: dict[int, _OpenOutage] = field(default_factory=dict)
 
-    def record_run(self, result: TrialResult) -> bool:
-        """Take note of a run; return whether its plan should be repeated."""
+    def record_run(self, result: TrialResult) -> None:
+        """Take note of a run, which may open an outage, or be the repetition for an open one."""
         seed = result.plan.seed
         if seed in self._by_seed:
-            return self._record_repetition(result)
+            self._record_repetition(result)
+            return
         if result.undecided_outage is None:
-            return False
+            return
 
         records = () if result.run is None else result.run.rules
         withdrawn = frozenset(record.excused for record in records if record.excused)
         where = str(result.path or f"seed {seed}")
         self._by_seed[seed] = _OpenOutage(result.undecided_outage, where, withdrawn)
+
+    def take_due_repetition(self, seed: int) -> bool:
+        """Return whether the run of a seed should be repeated; True only once for each run."""
+        outage = self._by_seed.get(seed)
+        if outage is None or not outage.is_repetition_due:
+            return False
+        outage.is_repetition_due = False
         return True
 
-    def _record_repetition(self, result: TrialResult) -> bool:
-        """Note a repetition of a run with an open outage; return whether another one is needed."""
+    def _record_repetition(self, result: TrialResult) -> None:
+        """Close an outage if this repetition decides it, or else see whether another is due."""
         seed = result.plan.seed
         outage = self._by_seed[seed]
         outage.repetitions += 1
@@ -70,8 +86,8 @@ class OpenOutages:
         needed_recoveries = 1 if outage.undecided.is_over else Rule.OPEN_OUTAGE["recoveries"]
         if is_counted or outage.recoveries >= needed_recoveries:
             del self._by_seed[seed]
-            return False
-        return outage.repetitions < Rule.OPEN_OUTAGE["repetitions"]
+        else:
+            outage.is_repetition_due = outage.repetitions < Rule.OPEN_OUTAGE["repetitions"]
 
     def describe(self, reported: Collection[str]) -> Iterator[str]:
         """Yield a line for each of the first few outages that are still open.

@@ -7,6 +7,15 @@ nothing, so the time is not spread over all findings. The worst one gets enough 
 experiment, then the next one, and so on. If there is not enough for any, the hunt goes on to its
 end instead, and its report gives the command for the experiment.
 
+For example, a hunt of 600 s has one worker and two findings, and an experiment's runs take 10 s:
+
+    least_s        80 s  eight runs
+    set_aside_s   180 s  `SHRINK_SHARE` of the hunt, so the search for failures ends at 420 s
+    next_limit_s  160 s  twice `least_s`, since that is more than an equal share of 90 s
+
+If the first experiment takes 90 s, the second gets the other 90 s. If it takes 120 s, the remaining
+60 s could decide nothing, and the second finding is not shrunk.
+
 A finding's `example` is the failure that is shrunk; it has a `path` only if its run is stored.
 Afterwards the finding has either the result in `shrink_result`, or a reason in `why_not_shrunk`.
 """

@@ -5,21 +5,31 @@ there (`rechecks.py`). Then it performs the runs that a `Chooser` plans, and gro
 (`findings/`). In time set aside for it, experiments show which faults each finding needs
 (`experiments.py`). Last, each finding gets its evidence and its folder (`write_up.py`).
 
-The end of its time has three stages:
-
-1. Shortly before the limit, no further run is started (`_find_end_reason`).
-2. At the limit, `is_time_up` becomes true. The runs that are under way go on.
-3. Shortly after the limit, `is_late` becomes true, and those runs are stopped.
-
 `search.py` drives a `Hunt`: it calls `begin`, takes runs from `plans`, passes each result to
 `handle`, and ends with `finish`. `handle` calls `record_run` to group the run's failures, and
 `record_run` calls `count` to update the statistics.
 
-An *incident* is the anomalies of one run that seem to have one cause. A finding's `example` is the
-failure that is chosen for shrinking. A run's `path`
-is None if it was simulated, and so not stored. An outage is *open* if its run could not judge it,
-for example on an overloaded machine. `mistake` is an error in the user's own code or set-up, while
-`error` is one that kept the harness from going on.
+The end of its time has three stages. With a limit of 600 s, and runs that usually take 20 s:
+
+    590 s  `_find_end_reason` starts no further run; earlier if time is set aside for experiments.
+    600 s  `is_time_up` becomes true. The runs that are under way go on.
+    624 s  `is_late` becomes true, and those runs are stopped.
+
+Any of these attributes ends a hunt before its time:
+
+    error          The harness cannot go on, for example because it has lost its workers.
+    mistake        The user's own code or set-up is wrong, and would fail in every run.
+    interrupted    The user has pressed Ctrl-C.
+    unfit_service  The system was already running (`--attach`), and has not recovered from a run.
+
+Further terms:
+
+- An *incident* is the anomalies of one run that seem to have one cause.
+- A finding's `example` is the failure that is chosen for shrinking. Its `path` is None if its run
+  was simulated, and so not stored.
+- A *behaviour* is an event together with the faults that were active, and a *goal* is a condition
+  that some run should reach. `coverage` counts both.
+- An outage is *open* if its run could not judge it, for example on an overloaded machine.
 """
 
 from __future__ import annotations
@@ -51,13 +61,13 @@ from splitbrain.findings.failures import (
     NOT_RUN,
     UnknownReason,
     group_seeds_by_reason,
-    without_numbers,
 )
 from splitbrain.findings.grouping import Finding, Findings, Occurrence
 from splitbrain.findings.incidents import Incident, split_into_incidents
 from splitbrain.hunt.doubts import OpenOutages, describe_lack_of_verdicts, has_uncounted_outage
 from splitbrain.hunt.experiments import Experiments
 from splitbrain.hunt.rechecks import recheck_earlier
+from splitbrain.hunt.run_errors import FAILED_RUNS_LIMIT, RunErrors
 from splitbrain.hunt.run_warnings import RunWarnings
 from splitbrain.hunt.runner import PoolRunner, Runner
 from splitbrain.hunt.search import Search
@@ -87,8 +97,6 @@ LATE_SHARE = 1.04
 still need some time to heal their faults."""
 PATIENCE_SHARE = 0.1
 """The share of a hunt's time for which one run waits for a system that does not settle."""
-FAILED_RUNS_LIMIT = 3
-"""The hunt ends if the harness failed in all of its runs, and there were at least this many."""
 
 
 class Chooser(Protocol):
@@ -161,8 +169,7 @@ class Hunt(Search):
     _open_outages: OpenOutages = field(default_factory=OpenOutages)
     _started_s: float = field(default_factory=time.monotonic)
     _warnings: RunWarnings = field(default_factory=RunWarnings)
-    _is_repetition_due: bool = False
-    """Whether the latest run left an outage open. `record_run` sets it for `_repeat_if_due`."""
+    _run_errors: RunErrors = field(default_factory=RunErrors)
     pool: Pool | None = None
     """The workers of its runs on real nodes, which its experiments use too."""
     code: CodeCoverage = field(default_factory=CodeCoverage)
@@ -173,8 +180,6 @@ class Hunt(Search):
     """Whether the user has been told what the chooser observed about the system."""
     _end_reason: str | None = None
     """Why no further run is started."""
-    _failed_starts: dict[str, TrialResult] = field(default_factory=dict)
-    """The first run that did not start, for each error message without its numbers."""
     _run_lengths_s: list[float] = field(default_factory=list)
     """How long runs on real nodes took."""
 
@@ -269,7 +274,7 @@ class Hunt(Search):
     @property
     def patience_s(self) -> float | None:
         """For how long a run waits for a system that does not settle."""
-        return self.limit_s and PATIENCE_SHARE * self.limit_s
+        return None if self.limit_s is None else PATIENCE_SHARE * self.limit_s
 
     @property
     def _usual_run_s(self) -> float:
@@ -337,7 +342,8 @@ class Hunt(Search):
 
     def _find_end_reason(self) -> str | None:
         """Return why no further run should start; None if one should."""
-        if (left_s := self.left_s()) is not None and left_s <= self._usual_run_s / 2:
+        left_s = self.left_s()
+        if left_s is not None and left_s <= self._usual_run_s / 2:
             return "time is up"
         if self.limit_s is None and self.coverage.is_exhausted:
             return "no new behaviours are expected"
@@ -404,14 +410,14 @@ class Hunt(Search):
         if not is_cut_short and not self.chooser.admit_result(result):
             return ()
 
-        self._is_repetition_due = self._open_outages.record_run(result)
+        self._open_outages.record_run(result)
         if has_uncounted_outage(result):
             self.stopped_serving += 1
         if is_cut_short:
             self.cut_short += 1
             return ()
 
-        result = self._reclassify_error(result)
+        result = self._run_errors.reclassify(result, self.counts, has_worked=self.operations > 0)
         self.count(result)
         return self._group_incidents(result)
 
@@ -426,38 +432,6 @@ class Hunt(Search):
         current = dict.fromkeys(map(self.findings.follow_merges, findings))
         # A finding is new if its first occurrence is from this run.
         return [finding for finding in current if finding.occurrences[0].plan is result.plan]
-
-    def _reclassify_error(self, result: TrialResult) -> TrialResult:
-        """Decide whether a run's error is due to overload, a user's mistake, or a finding.
-
-        Return the result, adjusted accordingly. A result without an error is returned unchanged.
-        """
-        if result.run is None:
-            return result
-
-        has_worked_before = self.operations > 0
-        if result.run.failure and result.overloaded and has_worked_before:
-            return _downgrade_to_unknown(result) if result.status is Status.UNKNOWN else result
-        if result.run.refused and not result.mistake:
-            return self._reclassify_failed_start(result)
-        return result
-
-    def _reclassify_failed_start(self, result: TrialResult) -> TrialResult:
-        """Return a run whose system did not start, as the user's mistake or as a finding.
-
-        Until some run has had a verdict, the system is probably set up wrongly. Later it is a
-        finding, the same one for all errors that differ only in numbers, such as times.
-        """
-        assert result.run is not None
-        has_any_verdict = self.runs > self.counts[Status.UNKNOWN]
-        if not has_any_verdict:
-            # On an overloaded machine the start may just have been slow, so allow a few attempts.
-            may_be_slow = result.overloaded and self.runs + 1 < FAILED_RUNS_LIMIT
-            mistake = None if may_be_slow else result.run.failure
-            return replace(_downgrade_to_unknown(result), mistake=mistake)
-
-        first = self._failed_starts.setdefault(without_numbers(str(result.run.failure)), result)
-        return replace(result, failures=first.failures, incidents=first.incidents)
 
     def handle(self, result: TrialResult, runner: Runner) -> bool:
         """Count a run and announce its new findings; return whether there were any."""
@@ -483,8 +457,7 @@ class Hunt(Search):
 
     def _repeat_if_due(self, result: TrialResult, runner: Runner) -> None:
         """Repeat a run that left an outage open, with no other run beside it."""
-        is_due = self._is_repetition_due
-        self._is_repetition_due = False
+        is_due = self._open_outages.take_due_repetition(result.plan.seed)
         if not is_due or self.unfit_service is not None:
             return
 
@@ -623,13 +596,6 @@ class Hunt(Search):
             tested=self.chooser.summarize_tested(),
             code=summary_of(self.code),
         )
-
-
-def _downgrade_to_unknown(result: TrialResult) -> TrialResult:
-    """Return a run that ended with an error as merely unknown, without a finding."""
-    assert result.run is not None
-    reason = UnknownReason("", f"on an overloaded machine: {result.run.failure}")
-    return replace(result, failures=(), incidents=(), unknown_reason=reason, mistake=None)
 
 
 def _awaits_shrinking(finding: Finding) -> bool:
