@@ -1,24 +1,28 @@
 """Starts the daemons of a system in their order, and sets the system up.
 
-Daemons start in groups, each when the daemons that it names in `after` are ready. A role may be a
-system of its own, such as the ZooKeeper of a Kafka cluster. It is set up as soon as all of its
-daemons run, since later groups may need it.
+Daemons start in groups, each when the daemons that it names in `after` are ready. To *set up* a
+system is to call its `after_start`, which creates what clients need, such as a schema.
+
+A *role* is a named group of nodes. It may run a system of its own, which is set up as soon as all
+of its daemons run, since later groups may need it. For example, Kafka with a role for ZooKeeper:
+
+1. The ZooKeeper daemons start.
+2. ZooKeeper is set up, and is asked whether it has settled until it says so.
+3. The brokers start.
+4. Kafka is set up.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from graphlib import CycleError, TopologicalSorter
-from pathlib import Path
 
 from splitbrain.controller.clients.completion import one_line
 from splitbrain.controller.control import Control
 from splitbrain.controller.hosts import RunHosts, Specs
-from splitbrain.core.cluster import Cluster, can_mount
+from splitbrain.controller.mount_advice import advise_mount
+from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import (
     DaemonStartError,
     HarnessError,
@@ -37,8 +41,6 @@ from splitbrain.plugins.role_systems import parts_of
 from splitbrain.plugins.tracebacks import step_error_text
 
 _PAUSE_S = 0.5
-_PATH = re.compile(r"(?<![\w/])(?:/[\w.+-]*\w){2,}")
-"""Matches an absolute path with at least two components, such as /opt/db."""
 _PERMANENT_ERRORS = (HarnessError, AttributeError, ImportError, NameError, TypeError)
 """Errors after which a step is not retried: those that the harness raises deliberately, and
 mistakes in a system's code. `RemoteError`, a failed command on a node, is retried although it is a
@@ -70,6 +72,7 @@ class StartUp:
         began_s = DEBUG_CLOCK.now_s()
         unstarted = [(node, spec.name) for node in specs for spec in specs[node]]
         ready_s: dict[str, float] = {}
+        # An attached system was running before the run began, so its order does not matter.
         needs_order = not self.cluster.is_attached and bool(unstarted)
         groups = list(start_order(specs)) if needs_order else [unstarted]
 
@@ -90,77 +93,59 @@ class StartUp:
             for role in pending_roles.keys() - incomplete_roles:
                 self._set_up_role(role, pending_roles.pop(role), topology.of(role))
 
-        self._retry("after_start", implemented(system.after_start), topology)
+        self._set_up("after_start", system, topology)
         return {node: ready_s[node] for node in specs if node in ready_s}
 
     def _set_up_role(self, role: str, system: System, topology: Topology) -> None:
         """Set up a role that is a system of its own, and wait until it has settled."""
-        self._retry(f"after_start of {role}", implemented(system.after_start), topology)
-        self._retry(role, implemented(system.unsettled), topology, gives_reason=True)
+        self._set_up(f"after_start of {role}", system, topology)
+
+        self.show_wait(role)
+        if implemented(system.unsettled) is not None:
+            self._retry(role, lambda: system.unsettled(topology))
+
+    def _set_up(self, name: str, system: System, topology: Topology) -> None:
+        """Call a system's `after_start` until it no longer raises. Its result is ignored."""
+
+        def attempt() -> None:
+            system.after_start(topology)
+
+        self.show_wait(name)
+        if implemented(system.after_start) is not None:
+            self._retry(name, attempt)
 
     def _start(self, specs: Specs) -> Mapping[str, float] | None:
         try:
             return self.hosts.start(specs)
         except DaemonStartError as error:
-            if error.advice is not None or (path := self._find_unmounted_path(str(error))) is None:
+            advice = advise_mount(self.cluster, error)
+            if advice is None:
                 raise
-            advice = f"{path} is on this machine, but not on the nodes: add --mount {path}"
             raise DaemonStartError(str(error), advice=advice) from error
 
-    def _find_unmounted_path(self, message: str) -> str | None:
-        """Return a path in a daemon's last output that this machine has and its node lacks."""
-        if not can_mount(self.cluster) or "--mount" in message:
-            return None
-        node = message.partition(":")[0]  # as in "n1: ..."
-        if node not in self.cluster.topology.nodes:
-            return None
+    def _retry(self, name: str, attempt: Callable[[], str | None]) -> None:
+        """Repeat a call into the system until it returns None, for up to `limit_s`.
 
-        for path in _PATH.findall(message):
-            with suppress(HarnessError, OSError):
-                test = partial(self.cluster.host(node).run, ("test", "-e", path), check=False)
-                if Path(path).exists() and test().exit_status == 1:
-                    return str(Path(path).resolve() if self._is_link(node, path) else path)
-        return None
-
-    def _is_link(self, node: str, path: str) -> bool:
-        """Return whether a node has a link at a path, so that it lacks only the link's target."""
-        return self.cluster.host(node).run(("test", "-L", path), check=False).exit_status == 0
-
-    def _retry(
-        self,
-        name: str,
-        step: Callable[[Topology], str | None] | None,
-        topology: Topology,
-        *,
-        gives_reason: bool = False,
-    ) -> None:
-        """Call a method of the system until it succeeds, for up to `limit_s`.
-
-        step: the method, or None if the system does not define it.
-        gives_reason: the method returns a reason to keep waiting, as `unsettled` does, and has
-        succeeded only once it returns None. Otherwise it has succeeded if it does not raise.
+        name: what messages call the step.
+        attempt: fails by raising, or by returning a reason to keep waiting.
         """
         deadline_s = DEBUG_CLOCK.now_s() + self.limit_s
-        self.show_wait(name)
-        if step is None:
-            return
-
         while True:
             self.control.raise_if_stopped()
+            error_type: type[SetupError] = SetupError
             try:
-                with allowing(self.limit_s):
-                    reason = step(topology)
-                    is_plugin_error = False
-                if reason is None or not gives_reason:
-                    return
+                with allowing(self.limit_s):  # a single call may take the whole time
+                    reason = attempt()
             except Exception as error:
                 if isinstance(error, _PERMANENT_ERRORS) and not isinstance(error, RemoteError):
                     raise
                 reason = one_line(step_error_text(error))
-                is_plugin_error = as_plugin_error(error) is not None
+                if as_plugin_error(error) is not None:  # the user's own code has raised it
+                    error_type = PluginSetupError
 
+            if reason is None:
+                return
             if DEBUG_CLOCK.now_s() > deadline_s:
-                error_type = PluginSetupError if is_plugin_error else SetupError
                 raise error_type(f"waited {self.limit_s:g} s for {name}: {reason}")
             self.show_wait(f"{name}: {reason}")
             self.control.wait(_PAUSE_S)

@@ -1,19 +1,25 @@
 """Chooses and performs the rounds of retries in the final phase.
 
-A probe is a kind of operation that must succeed once, perhaps at a certain node or on certain keys
-(see `service/probes.py`). It is "direct" if we can make its operations: it is a read, or brings its
-own steps, or the workload's `retry_steps` supplies them. For all other probes the load is resumed
-for a moment, in the hope that it sends such an operation.
+After healing, a run must show that everything works again. The checklist lists the outages that
+have not been seen to end. One is *pending* if further attempts can still decide it.
 
-The checklist lists what has not yet been seen to work again. Such an outage is *pending* if further
-attempts can still decide it.
+A *probe* is a goal for these attempts (see `service/probes.py`). A *node probe* is like "a write
+must succeed at n2", and a *key probe* like "a write of key 7 must succeed". Trying every key would
+take as long as the load, so only a *sample* of the untried keys gets probes.
 
-A *node probe* tries a kind of operation at one node, and a *key probe* tries it on certain keys.
-Trying every key would take as long as the load, so the keys are *sampled*: a limited number of
-those that were not tried since healing get a key probe.
+For example, if n3 is slow to come back after the last fault, the rounds may be:
 
-A probe's *examples* are earlier operations of its kind. The workload turns an example into the
-*steps* of an attempt, which are the operations that are really sent.
+    round  what is known                 probes
+    1, 2   n3 serves nothing             only reads, since a write could hide what n3 has lost
+    3      n3 is back                    the untried kinds at each node, and the sample of keys
+    4      a write of key 7 has failed   that write, and the probes for which round 3 had no time
+    5      nothing is pending            none, which ends the retries
+
+A probe has *examples*, which are earlier operations of its kind. The operations that an attempt
+really sends are its *steps*. A probe is *direct* if its steps can be made here: it brings them
+along, or the workload's `retry_steps` makes them from an example, or the example is a read and can
+simply be repeated. For all other probes the load is resumed for a moment, in the hope that it sends
+such an operation.
 """
 
 from __future__ import annotations
@@ -104,18 +110,28 @@ class Prober:
             return read_probes
 
         if self._needs_new_sample(service):
-            key_probes += self._sample_keys(service)
-        elif not _has_pending_final_failure(checklist):
-            # Any outage that is still pending last failed during the load. Keep a key probe only if
-            # it would use the very keys that failed, and keep the node probes only if no write has
-            # been tried since healing.
-            key_probes = [probe for probe in key_probes if self._reaches_failed_keys(probe)]
-            if not probes.find_untried_writes(service):
-                node_probes = []
+            chosen = [*node_probes, *key_probes, *self._sample_keys(service)]
+        elif _has_pending_final_failure(checklist):
+            chosen = [*node_probes, *key_probes]
+        else:
+            chosen = self._select_still_useful(node_probes, key_probes, service)
 
-        chosen = [*node_probes, *key_probes, *probes.plan_stuck_lock_probes(checklist)]
+        chosen += probes.plan_stuck_lock_probes(checklist)
         chosen += [probe for probe in self._postponed if probe not in chosen]
         return [probe for probe in chosen if self._can_perform(probe)]
+
+    def _select_still_useful(
+        self, node_probes: Sequence[Probe], key_probes: Sequence[Probe], service: Service
+    ) -> list[Probe]:
+        """Return the probes that are worth a round if no pending outage has failed since the load.
+
+        A key probe is useful only if it would use the very keys that failed. The node probes are
+        useful only if no write has been tried since healing.
+        """
+        on_failed_keys = [probe for probe in key_probes if self._reaches_failed_keys(probe)]
+        if probes.find_untried_writes(service):
+            return [*node_probes, *on_failed_keys]
+        return on_failed_keys
 
     def _needs_new_sample(self, service: Service) -> bool:
         """Return whether keys were never sampled, or a node has come back since.
@@ -166,7 +182,7 @@ class Prober:
             nodes=self._nodes,
             tries=max(TRIES, len(self._nodes) + 1) if self.rounds else FIRST_TRIES,
             limit_s=round_s,
-            first_example=self.rounds * TRIES,
+            first_example=self.rounds * TRIES,  # each round begins with other examples
         )
         self._run(retries, limit_s)
 
@@ -185,7 +201,7 @@ class Prober:
         return [*on_fixed_keys, *itertools.islice(itertools.cycle(on_new_keys), NEW_KEYS)]
 
     def _is_direct(self, probe: Probe) -> bool:
-        return bool(probe.steps or self._make_steps(probe.examples[0], 0))
+        return bool(self._preview_steps(probe))
 
     def _is_direct_read(self, probe: Probe) -> bool:
         return self._meanings[probe.kind].only_reads and self._is_direct(probe)
@@ -199,8 +215,12 @@ class Prober:
 
     def _gets_new_keys(self, probe: Probe) -> bool:
         """Return whether the workload would attempt a probe on other keys than it asks for."""
-        steps = probe.steps or self._make_steps(probe.examples[0], 0)
-        return not probe.keys <= collect_keys(steps, self._meanings)
+        attempted_keys = collect_keys(self._preview_steps(probe), self._meanings)
+        return not probe.keys.issubset(attempted_keys)
+
+    def _preview_steps(self, probe: Probe) -> Sequence[Invocation]:
+        """Return what an attempt would send, without using up one of the unused numbers."""
+        return probe.steps or self._make_steps(probe.examples[0], unused_number=0)
 
     def _make_retry(self, operation: Invocation) -> Sequence[Invocation]:
         return self._make_steps(operation, next(self._unused_numbers))
@@ -208,7 +228,7 @@ class Prober:
     def _make_steps(self, operation: Invocation, unused_number: int) -> Sequence[Invocation]:
         """Return the operations that retry an earlier one; none if only the load can do that.
 
-        unused_number: a value that was never written. Callers that only inspect the steps pass 0.
+        unused_number: a value that was never written.
         """
         steps = self._experiment.workload.retry_steps(self._load, operation, unused_number)
         if steps is None:

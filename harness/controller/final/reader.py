@@ -1,4 +1,15 @@
-"""Performs the rounds of final reads, and knows which keys are to be read again."""
+"""Performs the rounds of final reads, and knows which keys are to be read again.
+
+The *final reads* come after healing, and show checkers which data has survived. A run may go:
+
+    read(ALL_KEYS)       The first round. All reads succeed, except that of key 7.
+    repeat([7], now_s)   `choose_failed_keys` has found key 7 on the checklist. Now it is read.
+    note_writes([3])     A write of key 3 was retried, to show that writing works again.
+    read_back()          Key 3 is read again, since its earlier read is out of date.
+
+An item of the checklist has an `outage`, whose `rows` are the failed operations in the history. The
+item is *pending* while further attempts can still decide it.
+"""
 
 from __future__ import annotations
 
@@ -94,7 +105,8 @@ class Reader:
         for outage in outages:
             # A workload may read other keys than it is given. If the last failed read of this key
             # is older than the last round, that round did not read the key although we asked.
-            was_skipped = checklist.service.started_ns[outage.rows[-1]] < self.last_repeat_s * NS
+            last_failure_ns = checklist.service.started_ns[outage.rows[-1]]
+            was_skipped = last_failure_ns < self.last_repeat_s * NS
             if was_skipped or not outage.keys:
                 self._can_read_single_keys = False
         return list_outage_keys(outages) if self._can_read_single_keys else ALL_KEYS

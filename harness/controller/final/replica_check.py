@@ -13,6 +13,13 @@ checker then judges them just like dumps from the end of a run.
 A replica may have caught up by receiving a snapshot, and still be unable to follow the log. So if
 the replicas are equal, one write is let through, and they are compared once more. Resuming the full
 load instead would soon cause another snapshot, which would hide the stuck replica.
+
+Replicas have *diverged* if they differ although they have applied the same part of the log. One is
+*stuck* if it stays behind the others without progress.
+
+Methods that return `Waiting` yield whenever they have to wait, so that the scheduler can go on.
+`pacer.service` follows the clients' operations: its `writes` are those that have succeeded since
+the last call of `count_from_now`.
 """
 
 from __future__ import annotations
@@ -116,20 +123,29 @@ class ReplicaCheck:
         self.workers.operations_to_admit = 0
 
     def _read(self) -> Waiting[ReplicaReader]:
+        """Read the replicas until they are equal, diverged or stuck, or time is up.
+
+        Return the reader, whose attributes have the result.
+        """
         yield from self.pacer.wait_until(lambda: not self.pacer.service.open_requests(), DRAIN_S)
+
+        # The reader's times are meant for the end of a run. Here they must count from now, and
+        # include the wait for settling, which has not taken place.
         bound_s = self.pacer.recovery_bound_s
         reader = replace(self.make_reader(), bound_s=max(bound_s, self.settle_limit_s))
         reader.settled_by_s = reader.now_s() + self.declared_limit_s
+
         for pause_s in reader.read_in_rounds(catch_up_s=bound_s):
-            yield from self.pacer.sleep(pause_s / self.pacer.pace)
+            yield from self.pacer.sleep(pause_s / self.pacer.pace)  # `sleep` multiplies by the pace
             self._record_hold()
         return reader
 
     def _settle(self, reader: ReplicaReader) -> Waiting[None]:
+        """Wait until the system reports that it has settled, for up to `declared_limit_s`."""
         deadline_s = self.pacer.now_s() + self.declared_limit_s
         while self.pacer.now_s() < deadline_s:
             yield from self.pacer.sleep(ASK_EVERY_S)
             self._record_hold()
-            with allowing(self.declared_limit_s):
+            with allowing(self.declared_limit_s):  # a single call may take the whole time
                 if reader.has_settled():
                     return

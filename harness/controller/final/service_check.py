@@ -9,6 +9,16 @@ The method: usually each node answers each kind of operation within a moment, wh
 If one keeps failing, the checklist of the final phase says whether that is excused. If it is not,
 and the bound passes, the run gets no more faults. The final phase then finds the outage as it is,
 and the checker `recovery` judges it. This step itself reports no anomaly.
+
+A *suspect* is a kind of operation at a node that hangs or keeps failing, such as ("write", "n2").
+The wait for it ends in one of four ways, of which only the last is an outage:
+
+- A write at n2 is answered, or only a few have failed and the load sends no more.
+- The checklist excuses the failures, for example because another node has taken over.
+- A daemon stays down, which is judged separately.
+- `pacer.outage_proof_s` passes: the recovery bound, plus the time for a last attempt to fail.
+
+Methods that return `Waiting` yield whenever they have to wait, so that the scheduler can go on.
 """
 
 from __future__ import annotations
@@ -77,7 +87,9 @@ class ServiceCheck:
         """Return kind and node of the operations that hang or keep failing."""
         pacer = self.pacer
         recent_ns = pacer.scheduler.now_ns() - round(RETRY_S * pacer.pace * 1e9)
-        return answers.find_failing(recent_ns) | (answers.missing & pacer.service.open_requests())
+        failing = answers.find_failing(recent_ns)
+        hanging = answers.missing & pacer.service.open_requests()
+        return failing | hanging
 
     def _has_open_outage(self) -> bool:
         """Return whether the checklist has an outage that still goes on and is not excused.

@@ -3,6 +3,15 @@
 A system has settled when its method `unsettled` returns None. Until then, that returns a reason
 such as "81 jobs are waiting". If the numbers in these reasons keep falling, the system is
 *draining* a backlog, and its time limit is extended by `DRAINING_BOUNDS` times the recovery bound.
+
+For example, a system has a recovery bound of 10 s, and declares that settling may take 60 s. A hunt
+that waits for only 20 s then gets these outcomes:
+
+    the system                        the wait ends at  has_settled  other fields that are set
+    settles at 5 s                    5 s               True
+    settles suddenly at 15 s          15 s              True         reason
+    drains a backlog until 45 s       45 s              True         reason, is_draining
+    never shows progress              20 s              False        reason, shortened_to_s
 """
 
 from __future__ import annotations

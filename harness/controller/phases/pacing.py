@@ -8,6 +8,8 @@
 
 A *player* decides while the load runs which faults come next. The *pacer* watches how the system
 responds, and drives the player; see `faults/pacer.py`. *Overtime* is load beyond the time limit.
+It lets a run go on that has tested too little. `experiment.overtime` holds the settings for that,
+and is None if the limit is strict.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
-from splitbrain.controller.faults.episode_player import EpisodePlayer
+from splitbrain.controller.faults.episode_player import EpisodePlayer, Overtime
 from splitbrain.controller.faults.pacer import Pacer
 from splitbrain.controller.faults.scenario_player import Check, ScenarioPlayer
 from splitbrain.controller.final.replica_check import ReplicaCheck
@@ -82,30 +84,35 @@ class Pacing:
         )
 
         if run.plan.script is not None:
+            # The player of a script passes its steps for faults on to a player of scenarios.
             scenario_player = self._make_scenario_player(pacer, played)
             self.script_player = make_script_player(run, scenario_player, self.watches.threads)
             pacer.set_player(self.script_player)
         elif run.plan.plays_scenarios:
             pacer.set_player(self._make_scenario_player(pacer, played))
         elif overtime is not None:
-            player = EpisodePlayer(
-                pacer,
-                overtime,
-                overtime.episodes([*self.faults.nemeses.values()], pacer.pace),
-                concurrency=load.concurrency,
-                count_successes=lambda: run.count_outcomes()["ok"],
-            )
-            # `awaits_kinds` prolongs the load if some kind of operation has never succeeded.
-            # `awaits_stalled_kind` prolongs it if one kind is failing at the end while others work.
-            # `legacy` recognises old stored plans, which must replay as they first ran.
-            pacer.set_player(
-                player,
-                awaits_kinds=self._is_service_judged() and not legacy.skips_recovery(run.plan),
-                awaits_stalled_kind=legacy.prolongs_load(run.plan),
-            )
+            self._set_episode_player(pacer, overtime, load)
         else:
             return None
         return pacer
+
+    def _set_episode_player(self, pacer: Pacer, overtime: Overtime, load: Load) -> None:
+        run = self.run
+        player = EpisodePlayer(
+            pacer,
+            overtime,
+            overtime.episodes([*self.faults.nemeses.values()], pacer.pace),
+            concurrency=load.concurrency,
+            count_successes=lambda: run.count_outcomes()["ok"],
+        )
+        # `awaits_kinds` prolongs the load if some kind of operation has never succeeded.
+        # `awaits_stalled_kind` prolongs it if one kind is failing at the end while others work.
+        # `legacy` recognises old stored plans, which must replay as they first ran.
+        pacer.set_player(
+            player,
+            awaits_kinds=self._is_service_judged() and not legacy.skips_recovery(run.plan),
+            awaits_stalled_kind=legacy.prolongs_load(run.plan),
+        )
 
     def record(self, pacer: Pacer, played: Played, schedule: Schedule) -> None:
         """Store the actual times of the faults, and by how much the load exceeded its limit."""
@@ -134,6 +141,7 @@ class Pacing:
         return self.run.experiment.workload_with_clients is None
 
     def _make_service_watch(self) -> ServiceWatch:
+        """Return the pacer's view of the system: it reads from the journal what succeeds where."""
         run = self.run
         groups = list_needed_groups(run.cluster.topology.client_nodes, run.experiment.roles)
         return ServiceWatch(

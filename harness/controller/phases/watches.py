@@ -1,4 +1,18 @@
-"""Starts, polls and ends everything in `evidence/` that watches the nodes during the load."""
+"""Starts, polls and ends everything in `evidence/` that watches the nodes during the load.
+
+Each *watch* gathers one thing that the history does not show, and that would be gone by the end:
+
+    observer   which files the daemons write, and which node seems to lead by its traffic
+    threads    where the fault `thread-pause` has stopped threads, and which code has run
+    leaks      how many file descriptors and threads each daemon has after each fault
+    fetcher    the beginnings of long logs and traces, which would fill a node's memory
+    own_logs   the log files that daemons write themselves, and may rotate or empty
+    _leaders   which nodes the system itself names as leaders
+    _rejoins   whether all nodes have *rejoined* after a fault: they could vote and take over again
+
+The system's report that all have rejoined is the *rejoin proof*. Some systems promise to survive
+the next fault only from then on.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,18 @@
 """The steps that concern clients: a test's own operations, and the load in the background.
 
+Besides the clients of the load, each node has a few that are *reserved* for the test. A test can:
+
+- send an operation with a reserved client, and wait for the reply;
+- wait until some of the load's operations have succeeded;
+- pause and resume the load, by a flag in `workers.steering` that the clients' threads read;
+- mark a period in which requests must meet *objectives*, such as a limit on failures.
+
+Each step returns an `Answer`, which is sent to the test.
+
+While the load is paused, the system cannot show that it has recovered. For example, take a healing
+at 10 s and a recovery bound of 30 s. After a pause from 15 s to 50 s, the bound is counted again
+from 50 s. A pause that begins at 45 s changes nothing, since the system has had its time.
+
 Methods that return `Waiting` yield whenever they have to wait, so that the scheduler can go on.
 """
 
@@ -11,12 +24,11 @@ from dataclasses import dataclass, field
 from splitbrain.controller.clients.event_interpreter import EventInterpreter, Request, Worker
 from splitbrain.controller.experiment import Experiment
 from splitbrain.controller.faults.pacer import Pacer, Waiting
+from splitbrain.controller.script.operation_checks import require_function, require_valid_operation
 from splitbrain.controller.script.setting import KeyNames
 from splitbrain.core.errors import UsageError
 from splitbrain.core.generator import Invocation
 from splitbrain.core.journal import Complete, FaultState
-from splitbrain.core.names import did_you_mean
-from splitbrain.core.operation import Kind
 from splitbrain.core.script import (
     Answer,
     AwaitOperations,
@@ -28,8 +40,7 @@ from splitbrain.core.script import (
     SourceLine,
     StepStatus,
 )
-from splitbrain.core.value import Value, canonical
-from splitbrain.values.shapes import ARGUMENT, LISTS, walks
+from splitbrain.core.value import canonical
 
 
 @dataclass(slots=True)
@@ -87,9 +98,8 @@ class ClientSteps:
     _requests: dict[int, Request] = field(default_factory=dict)
 
     def send(self, step: Send) -> Waiting[Answer]:
-        self._require_function(step.f)
-        self._require_argument(step)
-        self._require_integer_values(step)
+        """Begin an operation with a client that is reserved for the test; do not await its end."""
+        require_valid_operation(self.experiment, step)
         workers = self.workers.reserved_workers(step.node)
         if not workers:
             nodes = ", ".join(self.experiment.cluster.topology.client_nodes)
@@ -133,7 +143,7 @@ class ClientSteps:
     def await_operations(self, step: AwaitOperations) -> Waiting[Answer]:
         self.require_load()
         if step.f is not None:
-            self._require_function(step.f)
+            require_function(self.experiment, step.f)
 
         pacer = self.pacer
         counter = _OperationCounter(step, older=self.workers.load_in_flight())
@@ -171,7 +181,7 @@ class ClientSteps:
 
     def begin_objectives(self, step: BeginObjectives, line: SourceLine) -> Waiting[Answer]:
         if step.objectives.f is not None:
-            self._require_function(step.objectives.f)
+            require_function(self.experiment, step.objectives.f)
         self.blocks[step.id] = RequiredBlock(step.objectives, line, self.pacer.scheduler.now_ns())
         yield from self._await_load_in_flight()
         return Answer("the objectives began")
@@ -223,51 +233,6 @@ class ClientSteps:
             if counter.outcomes["ok"] > successes:
                 successes = counter.outcomes["ok"]
                 deadline_s = pacer.now_s() + pacer.outage_proof_s
-
-    def _require_function(self, f: str) -> None:
-        functions = self.experiment.vocabulary.functions
-        if functions and f not in functions:
-            workload = self.experiment.workload.name
-            hint = did_you_mean(f, sorted(functions))
-            raise UsageError(f"the workload {workload} has no operation {f!r} here; {hint}")
-
-    def _require_argument(self, step: Send) -> None:
-        """Refuse a call with a key that the workload does not use, or without a needed argument.
-
-        Both happen when a test passes the argument in the position of the key.
-        """
-        vocabulary = self.experiment.vocabulary
-        if step.key is not None and not vocabulary.keyed:
-            advice = f'write call("{step.f}", None, argument)'
-            raise UsageError("the operations of this workload have no key", advice=advice)
-
-        function = vocabulary.functions.get(step.f)
-        is_typed = function is not None and function.argument not in (Kind.NONE, Kind.VALUE)
-        stores_value = ARGUMENT in self.experiment.workload.opaque_values.get(step.f, {})
-        if step.argument is None and (is_typed or stores_value):
-            advice = f'write call("{step.f}", key, argument)'
-            raise UsageError(f"{step.f} needs an argument", advice=advice)
-
-    def _require_integer_values(self, step: Send) -> None:
-        """Refuse values other than integers, if this run sends values as generated texts.
-
-        Such a run verifies every text that is read, and would report any other value as corrupt.
-        """
-        settings = self.experiment.values
-        if settings is None:
-            return
-        # A walk calls `_refuse_non_integers` for each value in the argument that is sent as a text.
-        walk = walks(settings.opaque, ARGUMENT, _refuse_non_integers).get(step.f)
-        if walk is not None:
-            walk(step.key, step.argument, None)
-
-
-def _refuse_non_integers(kind: str, key: Value, value: object, state: None) -> None:
-    if isinstance(value, LISTS):
-        for item in value:
-            _refuse_non_integers(kind, key, item, state)
-    elif value is not None and type(value) is not int:
-        raise UsageError(f"this workload cannot check the {kind} {value!r}", advice="use integers")
 
 
 def _describe_completion(record: Complete, *, is_read: bool) -> str:
