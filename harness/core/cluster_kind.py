@@ -6,6 +6,20 @@ command imports only the cluster that it uses.
 
 The source is the value of `--cluster`: a name such as "embedded", or a file such as "hosts.toml".
 A function below that takes a string gets the source, except for `options_for`.
+
+Commands ask for a kind's properties, and not for its name. These examples show how they combine:
+
+    kind       its nodes                               the flags that it sets
+    sim        objects in the simulator                reproducible, has_programs
+    embedded   Linux namespaces on this machine        keeps_hosts
+    replay     embedded hosts in one emulated machine  reproducible, emulated
+    vagrant    one virtual machine each                has_lasting_hosts, is_virtual
+    inventory  the user's machines, reached by SSH     has_lasting_hosts
+
+Both `keeps_hosts` and `has_lasting_hosts` let hosts serve several runs. With the first, each worker
+of a hunt creates a set of its own. With the second there is only one set, so runs take turns.
+
+A run normally installs the system on the nodes. With `--attach` it tests one that already runs.
 """
 
 from __future__ import annotations

@@ -28,7 +28,18 @@ kill, a reboot whose machine went down at 11, and a trap that waited until 15:
     injected_ns  10    10      15    the start that reports show
 
 The other properties read details from two JSON values, `resolved` and `proof`. Their form depends
-on the nemesis, so any field may be absent.
+on the nemesis, so any field may be absent. `resolved` says what was asked for and what was chosen.
+Its *shape* is the variant of the kind, such as the way in which a partition divides the nodes:
+
+    {"fault": {"kind": "partition", "duration_s": 5, "params": {"shape": "one"}, ...},
+     "nodes": ["n2"], "detail": {"shape": "one", ...}}
+
+`proof` says what the nemesis then observed. This module reads these parts of it:
+
+    a trap          {"held": {"n2": {"call": "sync", "file": "wal-1"}}}
+    a thread pause  {"paused": {"n2": {"at": "store.go:141 in flush"}}}
+    a reboot        {"n2": {"away_s": 29}}
+    any fault       "unproved", "bypassed" and "unwatched", which cast doubt on its effect
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 Hunts use these observations to aim faults at a system that declares little. They are guesses, so
 no checker may rely on them. A trap (`FileTrap`) crashes a daemon at one of its file operations.
+
+For example, the daemon "db" may be seen to sync "wal-*" 900 times, and to rename "snapshot" twice.
+These are two `FileOperation`s. The rare one is listed first, since a crash at a random time would
+hardly ever hit it. If a daemon does not declare its data directories, they are *inferred* from the
+files that it writes. A hunt combines the observations of all its runs with `Observed.merged`.
 """
 
 from __future__ import annotations
@@ -37,10 +42,15 @@ class FileOperation(msgspec.Struct, frozen=True):
     # To trap such an operation, a fault has to restart the daemon.
     at_start: bool = False
     """Whether it was seen mostly while the daemon was starting, so that a restart brings it."""
-    # This is a number only in the mixed case, such as 3 of 10 calls. If all calls or no calls came
-    # during a start, it is None, and `at_start` says which of the two applies.
     count_at_start: int | None = None
-    """How many of the calls came during a start. None means all if `at_start`, and else none."""
+    """How many of the calls came during a start. It is None if `at_start` already tells:
+
+        calls during a start  at_start  count_at_start
+        0 of 10               False     None
+        3 of 10               False     3
+        9 of 10               True      9
+        10 of 10              True      None
+    """
 
     @property
     def name(self) -> str:

@@ -11,6 +11,13 @@ For example, `name: Annotated[str, STRICT]` declares an attribute whose type is 
 A plug-in is a user's or a built-in implementation of one of these classes. The harness may wrap it
 in an adapter, which keeps the original as `__wrapped__`. A promise is an attribute that states a
 guarantee, such as `recovery_bound_s`, and is stored as a fact for the checkers.
+
+A user's `class Mine(System)` meets this module at three times:
+
+1. When it is defined, `Plugin.__init_subclass__` notes which methods are the defaults of `System`.
+2. When it is loaded, the adapter compares its members with `members_of(System)`.
+3. During a run, the harness asks which optional features it has. For example,
+   `implemented(mine.primaries)` is None unless `Mine` overrides that method.
 """
 
 from __future__ import annotations
@@ -227,12 +234,13 @@ def list_user_defined_names(adapted: object) -> set[str]:
 
 
 @dataclass(frozen=True, slots=True)
-class _Derived:
+class _ComputedDefault:
     """A descriptor without `__set__`, so that an instance's own attribute overrides it."""
 
     compute: Callable[[Any], object]
 
     def __get__(self, plugin: object, owner: type) -> object:
+        # Python passes None for `plugin` if the attribute is read from the class, `owner`.
         return self.compute(owner if plugin is None else plugin)
 
 
@@ -241,7 +249,7 @@ def computed_default(compute: Callable[[Any], T]) -> T:
 
     Unlike a property, it can be assigned to.
     """
-    return cast("T", _Derived(compute))
+    return cast("T", _ComputedDefault(compute))
 
 
 def class_name(plugin: object) -> str:

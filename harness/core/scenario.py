@@ -6,6 +6,16 @@ actually began and ended.
 
 A scenario is a list of steps, such as: kill the leader, wait for a failover, heal. Its situation is
 the name of the state that these steps are meant to reach, by which hunts count their coverage.
+
+That example has these steps, in which "a" is the id by which later steps name the fault:
+
+    Inject("a", kind="kill", target="leader")
+    AwaitFault("a")                              # the leader is dead
+    AwaitFailover("a", within_s=10, usual_s=2)   # the other nodes serve again
+    Heal("a")                                    # the old leader is restarted
+
+The classes here are only data. To *play* a scenario is to take its steps during the load, which
+`controller/faults/scenario_player.py` does. It reports its measurements to the hunt in `Played`.
 """
 
 from __future__ import annotations

@@ -13,7 +13,8 @@ from heapq import nsmallest
 from math import ceil
 from typing import NamedTuple
 
-from splitbrain.core.evidence import Evidence, missing_evidence
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.missing_evidence import missing_evidence
 from splitbrain.coverage.behaviour import RUN_LIMIT, Behaviour, behaviours_of
 from splitbrain.coverage.goals import Goal, reached
 from splitbrain.coverage.summary import CoverageSummary, GoalReached, NewBehaviour

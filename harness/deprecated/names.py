@@ -150,7 +150,7 @@ MERGED: Mapping[str, str] = {
     "core.evidence": "core.message",
     "core.fault_slots": "nemeses.slots",
     "core.fault_targets": "nemeses.targets",
-    "core.history": "core.from_frame",
+    "core.history_frame": "core.from_frame",
     "core.names": "core.known_names core.listed_names",
     "analysis.node_time": "core.dated_lines",
     "core.run": "core.planned core.shrunk",

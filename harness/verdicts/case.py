@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
-from splitbrain.core.evidence import Evidence, MissingEvidence, missing_evidence
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import Schedule
+from splitbrain.core.missing_evidence import MissingEvidence, missing_evidence
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Verdict
 

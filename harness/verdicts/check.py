@@ -23,11 +23,12 @@ from typing import cast
 
 from splitbrain import catalog
 from splitbrain.core.errors import StoreError, UsageError
-from splitbrain.core.evidence import Evidence, MissingEvidence, from_history
+from splitbrain.core.evidence import Evidence, from_history
 from splitbrain.core.facts import Facts
 from splitbrain.core.history import History
 from splitbrain.core.journal import INTERRUPTED
 from splitbrain.core.literal_history import LiteralOperation, literal_history
+from splitbrain.core.missing_evidence import MissingEvidence
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.operation import Operation
 from splitbrain.core.rules import Rule

@@ -12,7 +12,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from splitbrain.checkers.shared.compose import prepare_checks
-from splitbrain.core.evidence import Evidence, missing_evidence, with_trace_gaps
+from splitbrain.core.evidence import Evidence
+from splitbrain.core.missing_evidence import missing_evidence, with_trace_gaps
 from splitbrain.core.rules import Action, AppliedRule, Rule, Stage
 from splitbrain.core.run import RunResult
 from splitbrain.core.script import read_transcript

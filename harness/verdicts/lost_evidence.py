@@ -11,7 +11,8 @@ from collections.abc import Collection, Mapping, Sequence
 from splitbrain import catalog
 from splitbrain.core.anomalies import anomaly_kind
 from splitbrain.core.errors import HarnessError
-from splitbrain.core.evidence import ExpectedEvidence, MissingEvidence, Need
+from splitbrain.core.evidence import ExpectedEvidence, Need
+from splitbrain.core.missing_evidence import MissingEvidence
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Status, Verdict, valid
 

@@ -14,8 +14,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from splitbrain.core.evidence import Evidence, MissingEvidence, Need
+from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.facts import Facts
+from splitbrain.core.missing_evidence import MissingEvidence
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Verdict, valid
 from splitbrain.service.record import FinalRecord

@@ -10,15 +10,9 @@ from timed_runs import op, timed_run
 
 from splitbrain.checkers.shared.compose import Limited, run_checker
 from splitbrain.core.errors import UsageError
-from splitbrain.core.evidence import (
-    DISTURBED_FACT,
-    LEFTOVER_FACT,
-    Evidence,
-    ExpectedEvidence,
-    MissingEvidence,
-    Need,
-)
+from splitbrain.core.evidence import DISTURBED_FACT, LEFTOVER_FACT, Evidence, ExpectedEvidence, Need
 from splitbrain.core.guarantee import UNPROMISED_CHECKERS_FACT
+from splitbrain.core.missing_evidence import MissingEvidence
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import (
     Anomaly,
