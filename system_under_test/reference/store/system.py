@@ -3,6 +3,10 @@
 Each key has N replicas, of which R must answer a read and W a write. A *cell* is a replica's state
 of one key, and *siblings* are concurrent versions in it. A *hint* is a write that is kept for an
 unreachable replica. *Anti-entropy* repairs replicas whose root hashes differ.
+
+The base class sorts the user's options: `own` has those of the clients, `common_options` those of
+all nodes, and `specific_options` those of each node with settings of its own. `_options` has only
+the options of nodes that the user has set, without defaults.
 """
 
 from __future__ import annotations
@@ -50,6 +54,7 @@ class StoreSystem(ReplicatedSystem[Options]):
     recovery_bound_s = 10.0
     functions = frozenset(STORE.functions)
     checkers: Sequence[str] = ("convergence", "ring")
+    # Events in the traces of the nodes that show which parts of the store a run has exercised.
     goals: Mapping[str, Value] = {
         "node offline": {"event": "peer", "status": "offline"},
         "read repaired": {"event": "repaired"},
@@ -67,6 +72,7 @@ class StoreSystem(ReplicatedSystem[Options]):
     @property
     def facts(self) -> Mapping[str, Value]:  # type: ignore[override]
         options = self.common_options
+        # A key can choose its level or its handling of conflicts by a prefix, as in "causal/x".
         prefixes: list[Value] = [*map(str, Level), *map(str, Conflict)]
         return {
             "initial": None,
@@ -155,7 +161,7 @@ class StoreSystem(ReplicatedSystem[Options]):
         if "add" in vocabulary and "remove" not in vocabulary:
             message = "the store has no sets: concurrent additions may be lost"
             raise UsageError(message, advice="use the workload cart")
-        self.options_at(topology)
+        self.options_at(topology)  # called only to validate the options
 
         def make() -> StoreClient:
             return StoreClient(
@@ -164,10 +170,12 @@ class StoreSystem(ReplicatedSystem[Options]):
 
         return make
 
-    # A node with many cells leaves them out of its answer, and reports in `parts` how many further
-    # requests are needed to fetch them.
     def dump(self, topology: Topology) -> Mapping[str, Value]:
-        """Return the state of each replica that answers. Long ones come in parts."""
+        """Return the state of each replica that answers.
+
+        A node with many cells leaves them out of its answer, and reports in `parts` how many
+        further requests are needed to fetch them.
+        """
         dumps = {node: {**answer} for node, answer in self.ask_all(topology, "dump").items()}
         parts = max((cast("int", dump.pop("parts", 0)) for dump in dumps.values()), default=0)
         if not parts:

@@ -3,6 +3,15 @@
 Each field of `Options` is declared as `option(name in the configuration, default, parser)`. Times
 are configured in milliseconds, and stored in nanoseconds. The level SEQUENTIAL orders its writes
 with an embedded Raft, which some of the options configure.
+
+The levels STRONG and EVENTUAL keep each key on N replicas, of which R must answer a read and W a
+write. A replica that has missed a write can catch up in three ways:
+
+- *Read repair*: a read that finds the replica stale sends it the newer version.
+- *Hinted handoff*: another node keeps the write as a *hint*, and delivers it later.
+- *Anti-entropy*: replicas regularly compare all their keys.
+
+A delete leaves a *tombstone*, so that none of these brings the value back.
 """
 
 from __future__ import annotations
@@ -44,9 +53,9 @@ class Replication(StrEnum):
 class Conflict(StrEnum):
     """How concurrent versions at EVENTUAL are resolved."""
 
-    SIBLINGS = "siblings"
-    MERGE = "merge"
-    LWW = "lww"
+    SIBLINGS = "siblings"  # a read returns all of them
+    MERGE = "merge"  # they are lists, and a read returns their union
+    LWW = "lww"  # last write wins: only the one with the greatest timestamp is kept
 
 
 class Timestamps(StrEnum):
@@ -61,8 +70,8 @@ class Availability(StrEnum):
     """How many replicas a write needs."""
 
     MAJORITY = "majority"
-    ANY = "any"
-    QUORUM = "quorum"
+    ANY = "any"  # one
+    QUORUM = "quorum"  # the option `w`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,8 +2,9 @@
 
 The core dispatches each request to the part that serves its consistency level:
 
-- STRONG and EVENTUAL go to the `Coordinator`, which asks a quorum of replicas. `Replica` holds this
-  node's state of each key (its *cell*), and `AntiEntropy` repairs that in the background.
+- STRONG and EVENTUAL go to the `Coordinator`, which asks the replicas through `Quorums`. `Replica`
+  holds this node's state of each key (its *cell*). `HintedHandoff` and `AntiEntropy` repair
+  replicas in the background.
 - CAUSAL goes to `Causal`.
 - SEQUENTIAL goes to the `Sequencer`, which orders writes with an embedded Raft.
 
@@ -28,6 +29,7 @@ from .bugs import BUGS
 from .causal import Causal
 from .config import Level, Options
 from .coordinator import Coordinator
+from .handoff import HintedHandoff
 from .messages import (
     Beat,
     CausalHave,
@@ -50,6 +52,7 @@ from .order import Sequencer
 from .outbox import Requester, StoreOutbox
 from .peers import Peers
 from .policy import Policy
+from .quorums import Quorums
 from .replica import Replica
 from .storage import Stored
 
@@ -78,7 +81,9 @@ class StoreCore:
         policy = with_bugs(Policy, BUGS, options.bugs)(options)
         self.peers = Peers(outbox)
         self.replica = Replica(outbox, policy, stored)
-        self.coordinator = Coordinator(outbox, policy, self.replica, self.peers)
+        self.handoff = HintedHandoff(outbox, policy, self.replica, self.peers)
+        self.quorums = Quorums(outbox, policy, self.replica, self.peers, self.handoff)
+        self.coordinator = Coordinator(outbox, policy, self.replica, self.peers, self.quorums)
         self.anti_entropy = AntiEntropy(outbox, self.replica, self.peers)
         self.causal = Causal(outbox, policy, self.peers, stored)
         self.sequencer = Sequencer(outbox, stored.order)
@@ -93,10 +98,10 @@ class StoreCore:
         self._handlers: dict[type, Callable[[str, Any], None]] = {
             # A heartbeat only shows that its sender is alive, which every message does.
             Beat: lambda _sender, _message: None,
-            Get: self.coordinator.on_get,
-            Got: self.coordinator.on_got,
-            Put: self.coordinator.on_put,
-            PutAck: self.coordinator.on_put_ack,
+            Get: self.quorums.on_get,
+            Got: self.quorums.on_got,
+            Put: self.quorums.on_put,
+            PutAck: self.quorums.on_put_ack,
             Forward: self._on_forward_request,
             Forwarded: self._on_forward_answer,
             Root: self.anti_entropy.on_root,
@@ -124,14 +129,14 @@ class StoreCore:
         for event in events:
             self._handle_event(event)
 
-        self.coordinator.on_time()
+        self.quorums.on_time()
         self.causal.on_time()
         self.sequencer.on_time()
         self.anti_entropy.on_time()
         heartbeat_was_due = self.peers.on_time()
         if heartbeat_was_due:
             # Once per heartbeat, deliver the writes that were kept for unreachable replicas.
-            self.coordinator.hand_off()
+            self.handoff.hand_off()
         self.replica.delete_tombstones()
         self._expire_sent_forwards()
         self._forget_received_forwards()
@@ -191,7 +196,7 @@ class StoreCore:
         return self.coordinator.choose_delegate(request)
 
     def _on_stop(self) -> None:
-        self.coordinator.stop()
+        self.quorums.stop()
         self.causal.stop()
         self.sequencer.stop()
         for forwarded in self._sent_forwards.values():
@@ -259,7 +264,7 @@ class StoreCore:
         times = [
             self.peers.beat_ns,
             self.causal.next_ns(),
-            self.coordinator.next_ns(),
+            self.quorums.next_ns(),
             self.sequencer.next_ns(),
             self.anti_entropy.due_ns,
             *(forwarded.deadline_ns for forwarded in self._sent_forwards.values()),
@@ -279,7 +284,7 @@ class StoreCore:
             "node": self.options.node,
             "status": self.peers.statuses(),
             "hints": len(self.replica.hints),
-            "open": self.coordinator.open + len(self._sent_forwards),
+            "open": self.quorums.open + len(self._sent_forwards),
             "roots": roots,
             "causal": dict(self.causal.applied),
             "role": raft_status["role"],
