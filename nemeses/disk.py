@@ -89,7 +89,12 @@ P = TypeVar("P", bound=DiskParameters | FsyncParameters)
 
 
 class _FailingDisk(UniformFault[P]):
-    """Base class of disk faults; the proof is the result of a test write to each data folder."""
+    """Base class of disk faults; the proof is the result of a test write to each data folder.
+
+    `UniformFault` does the injecting. It calls the parameters' `to_instruction`, stores the result
+    under `detail_key` in the resolved fault for replays, and passes it to the facet's `fail`.
+    This class adds the restarts that healing needs.
+    """
 
     facet = "disks"
     unavailable_reason = "this cluster does not support faults of disks"

@@ -15,18 +15,17 @@ is set, and schedules each further request in virtual time.
 
 The scheduler repeats `inject` and `heal` while they raise NotInjectedYetError or NotHealedYetError.
 `BackgroundAttempts` runs `_inject` and `_heal` in the thread, and raises that error for as long as
-they are busy. Both use `_MemberChanges`, which compares the members with the wish and sends the
+they are busy. Both use `MemberChanges`, which compares the members with the wish and sends the
 next request.
+
+For example, take the removal of n3 on real nodes. The first `_inject` finds n3 among the members,
+requests its removal, and raises. A later one finds n3 gone, and returns the proof. `_heal` then
+requests that n3 be added, until it is a member again.
 """
 
 from __future__ import annotations
 
-import logging
-import threading
-import time
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
-from enum import Enum, auto
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Literal
 
@@ -40,22 +39,14 @@ from splitbrain.core.fault_slots import in_turn
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.attempts import BackgroundAttempts
+from splitbrain.nemeses.member_requests import UNAVAILABLE_REASON, MemberChanges, RepeatedTransfer
 from splitbrain.nemeses.node_fault import NodeFault, get_valid_nodes, read_detail, require_facet
 
-logger = logging.getLogger(__name__)
-
-STEP_S = 0.1
-"""The pause between two requests."""
-_UNAVAILABLE_REASON = "this system cannot change its members"
-PATIENCE_S = 15.0
-"""In virtual time, how long the remaining changes are retried."""
 ANSWER_S = 0.5
 """How long one call of `inject` waits for its thread, before the scheduler can serve other
 faults."""
 TURN_S = 1.0
 """The same limit for one call of `heal`. The thread goes on after the call has ended."""
-ATTEMPT_S = 2.5
-"""How long the thread of `heal` sends requests before other membership faults may send theirs."""
 
 
 class MembershipParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,7 +67,7 @@ class Membership(NodeFault[MembershipParameters]):
     effects = (Effect.CHANGES_MEMBERS,)
     parameters = MembershipParameters
     facet = "members"
-    unavailable_reason = _UNAVAILABLE_REASON
+    unavailable_reason = UNAVAILABLE_REASON
 
     def __init__(self) -> None:
         self._removed_nodes: dict[str, frozenset[str]] = {}
@@ -87,7 +78,7 @@ class Membership(NodeFault[MembershipParameters]):
         self._faults_with_request: set[str] = set()
         """The faults that have sent a request."""
         self._attempts = BackgroundAttempts()
-        self._transfers: dict[str, _RepeatedTransfer] = {}
+        self._transfers: dict[str, RepeatedTransfer] = {}
         """The transfers with `"wait": false`, by fault id."""
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
@@ -148,7 +139,7 @@ class Membership(NodeFault[MembershipParameters]):
 
     def _start_background_transfer(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
         node = get_valid_nodes(testbed, resolved)[0]
-        transfer = _RepeatedTransfer(testbed, node)
+        transfer = RepeatedTransfer(testbed, node)
         self._transfers[resolved.fault.id] = transfer
         transfer.start()
         return Injection(resolved=resolved, proof={"wish": "transfer", "requested": node})
@@ -158,7 +149,7 @@ class Membership(NodeFault[MembershipParameters]):
         nodes = get_valid_nodes(testbed, resolved)
         fault_id = resolved.fault.id
         wish = read_detail(resolved, "wish", str)
-        members = require_facet(testbed.members, _UNAVAILABLE_REASON)
+        members = require_facet(testbed.members, UNAVAILABLE_REASON)
         current_members = members.current()
         if wish == "remove":
             if not self._is_under_way(fault_id):
@@ -176,7 +167,7 @@ class Membership(NodeFault[MembershipParameters]):
             # fault is healed, the empty result makes them stop.
             return nodes if self._is_under_way(fault_id) else ()
 
-        changes = _MemberChanges(testbed, wish, list_nodes_until_healed)
+        changes = MemberChanges(testbed, wish, list_nodes_until_healed)
         is_injected = changes.request_next()
         if changes.has_requested:
             self._faults_with_request.add(fault_id)
@@ -214,6 +205,7 @@ class Membership(NodeFault[MembershipParameters]):
         )
 
     def _heal(self, testbed: Testbed, injection: Injection) -> None:
+        """Forget the fault, and request every member that no other fault keeps out."""
         self._removed_nodes.pop(injection.layer, None)
         self._members_before.pop(injection.layer, None)
         if self.read_parameters(injection.resolved.fault).wish == "transfer":
@@ -224,7 +216,7 @@ class Membership(NodeFault[MembershipParameters]):
             possible_members = _list_possible_members(testbed, injection.resolved.nodes)
             return tuple(node for node in possible_members if node not in still_removed)
 
-        changes = _MemberChanges(testbed, "add", list_wanted_members)
+        changes = MemberChanges(testbed, "add", list_wanted_members)
         if not changes.request_all():
             raise NotHealedYetError(f"the members are not all back: {changes.reason}")
 
@@ -241,140 +233,3 @@ def _list_possible_members(testbed: Testbed, nodes: Sequence[str]) -> Sequence[s
         if any(node in role.nodes for node in nodes):
             return role.nodes
     return testbed.nodes
-
-
-@dataclass(slots=True)
-class _RepeatedTransfer:
-    """Requests a transfer of leadership in the background, until it is accepted or stopped."""
-
-    testbed: Testbed
-    node: str
-    _ending: threading.Event = field(default_factory=threading.Event)
-    _thread: threading.Thread | None = None
-
-    def start(self) -> None:
-        if self.testbed.later is None:
-            self._thread = threading.Thread(
-                target=self._repeat_in_thread, name="transfer", daemon=True
-            )
-            self._thread.start()
-        else:
-            self._repeat_in_virtual_time()
-
-    def stop(self) -> None:
-        """Send no further request. Raises: NotHealedYetError while one is still open."""
-        self._ending.set()
-        if self._thread is not None and self._thread.is_alive():
-            raise NotHealedYetError("a request to transfer leadership is still open")
-
-    def _repeat_in_thread(self) -> None:
-        while not self._request_transfer():
-            if self._ending.wait(STEP_S):
-                return
-
-    def _repeat_in_virtual_time(self) -> None:
-        assert self.testbed.later is not None
-        if self._ending.is_set():
-            return
-        if not self._request_transfer():
-            self.testbed.later(STEP_S, self._repeat_in_virtual_time)
-
-    def _request_transfer(self) -> bool:
-        """Send one request, and return whether the system accepted it."""
-        members = require_facet(self.testbed.members, _UNAVAILABLE_REASON)
-        try:
-            return members.change("transfer", self.node) is None
-        except Exception as error:  # noqa: BLE001 - the system's own code, called during a fault
-            logger.debug("the transfer of leadership to %s failed: %s", self.node, error)
-            return False
-
-
-class _StepOutcome(Enum):
-    """The result of one step: nothing is left to do, or a request was accepted or refused."""
-
-    DONE = auto()
-    ACCEPTED = auto()
-    REFUSED = auto()
-
-
-@dataclass(slots=True)
-class _MemberChanges:
-    """Sends the requests that fulfil a wish, for one node after the other."""
-
-    testbed: Testbed
-    wish: str
-    list_nodes: Callable[[], tuple[str, ...]]
-    """Returns the nodes concerned now, as faults may start or end before all changes are done."""
-    reason: str = "no node answers"
-    """Why the work is not done."""
-    steps: int = 0
-    has_requested: bool = False
-
-    def request_next(self) -> bool:
-        """Send at most one request, and return whether the fault counts as injected.
-
-        On real nodes, all changes must be done for that. In virtual time one accepted request is
-        enough, and timers send the remaining ones.
-        """
-        outcome = self._step()
-        if self.testbed.later is not None and outcome is _StepOutcome.ACCEPTED:
-            self.testbed.later(STEP_S, self._step_in_virtual_time)
-            return True
-        return outcome is _StepOutcome.DONE
-
-    def request_all(self) -> bool:
-        """Send requests for up to `ATTEMPT_S`, and return whether all changes are done.
-
-        In virtual time, timers send the requests, and the result is True at once.
-        """
-        if self.testbed.later is not None:
-            self._step_in_virtual_time()
-            return True
-        until_s = time.monotonic() + ATTEMPT_S
-        while self._step() is not _StepOutcome.DONE:
-            if time.monotonic() >= until_s:
-                return False
-            time.sleep(STEP_S)
-        return True
-
-    def _step_in_virtual_time(self) -> None:
-        assert self.testbed.later is not None
-        if self._step() is not _StepOutcome.DONE and self.steps * STEP_S <= PATIENCE_S:
-            self.testbed.later(STEP_S, self._step_in_virtual_time)
-
-    def _step(self) -> _StepOutcome:
-        """Request the next change. An empty list of members means that no node has answered."""
-        self.steps += 1
-        members = require_facet(self.testbed.members, _UNAVAILABLE_REASON)
-        current_members = members.current()
-        nodes = self.list_nodes()
-        if not nodes:
-            return _StepOutcome.DONE
-
-        unchanged = self._list_unchanged_nodes(current_members, nodes)
-        if not unchanged:
-            return _StepOutcome.DONE if current_members else _StepOutcome.REFUSED
-
-        self.has_requested = True
-        refusal = members.change(self.wish, unchanged[0])
-        self.reason = refusal or f"{self.wish} {unchanged[0]} is not through"
-        return _StepOutcome.ACCEPTED if refusal is None else _StepOutcome.REFUSED
-
-    def _list_unchanged_nodes(self, current: Sequence[str], nodes: Sequence[str]) -> list[str]:
-        """Return the nodes that still need a change, as far as that is known."""
-        if self.wish == "transfer":
-            new_leader = nodes[0]
-            return [] if self._is_known_leader(new_leader) else [new_leader]
-        if not current:
-            return list(nodes)
-        if self.wish == "add":
-            return [node for node in nodes if node not in current]
-        return [node for node in nodes if node in current]
-
-    def _is_known_leader(self, node: str) -> bool:
-        # A transfer can be confirmed only if the system itself names its leader, through
-        # `primaries`. If `hub` is set, the leader is merely guessed from network traffic.
-        if self.testbed.hub or not self.testbed.primaries:
-            return False
-        leaders = self.testbed.primaries()  # the most recent one comes first
-        return leaders[:1] == (node,)

@@ -6,6 +6,10 @@ that names none takes that of `--upgrade-to`, or else the newest release.
 
 Healing does not undo an upgrade; another fault with `rollback` does. The group of nemeses "all"
 does not include this fault, since it needs a second build: request it by name.
+
+A `Build` holds only what differs from the start of the run, so an empty one is the first build. Its
+`home` is the directory of the programs. In a system with *roles* (named groups of nodes), a build
+may be for one role only. A `Move` is the pair of a node's old and new build.
 """
 
 from __future__ import annotations
@@ -109,13 +113,7 @@ class Upgrade(NodeFault[UpgradeParameters]):
             options=parameters.options,
             role=parameters.role,
         )
-        if parameters.release is not None and parameters.home is not None:
-            raise UsageError("`release` and `home` cannot be combined")
-        if parameters.home == "":
-            raise UsageError("`home` is empty", advice="name the directory of the build")
-        if parameters.rollback and not build.is_empty:
-            message = "`rollback` returns to the build that the run began with"
-            raise UsageError(message, advice="leave out `release`, `home` and `options`")
+        _reject_contradictions(parameters, build)
 
         # The first that applies is used: the build that the parameters name, the run's first build
         # for a rollback (an empty `Build`), the release of a stored run, or the default.
@@ -162,6 +160,11 @@ class Upgrade(NodeFault[UpgradeParameters]):
         require_ready(testbed, injection.resolved.nodes)
 
     def _inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
+        """Restart each node with the new build in turn. This runs in a background thread.
+
+        In the proof, "moves" lists which node changed its build when, and "stays" says that healing
+        does not undo that.
+        """
         upgrade = require_facet(testbed.upgrade, self.unavailable_reason)
         builds = self._get_builds()
         build = self.read_build(resolved.fault, resolved.detail)
@@ -209,23 +212,38 @@ class Upgrade(NodeFault[UpgradeParameters]):
         return {"release": release}
 
 
+def _reject_contradictions(parameters: UpgradeParameters, build: Build) -> None:
+    if parameters.release is not None and parameters.home is not None:
+        raise UsageError("`release` and `home` cannot be combined")
+    if parameters.home == "":
+        raise UsageError("`home` is empty", advice="name the directory of the build")
+    if parameters.rollback and not build.is_empty:
+        message = "`rollback` returns to the build that the run began with"
+        raise UsageError(message, advice="leave out `release`, `home` and `options`")
+
+
+def _list_nodes_for_build(build: Build, view: ClusterView) -> tuple[str, ...]:
+    """Return the nodes of the build's role, or else all nodes of the tested system."""
+    if build.role is not None:
+        return require_role(build.role, view.roles).nodes
+
+    # A role with a `system` runs a different one, such as a database behind the tested service.
+    nodes_of_other_systems = {
+        node for role in view.roles.values() if role.system for node in role.nodes
+    }
+    return tuple(node for node in view.everyone if node not in nodes_of_other_systems)
+
+
 def _choose_nodes(fault: Fault, view: ClusterView, build: Build) -> tuple[str, ...]:
     """Return the nodes of a fault's target among those that the build is for.
 
+    For example, with a build for the role "proxy", the target "one" means one of the proxies. A
+    target that lists a proxy and a database node is narrowed to the proxy.
+
     Raises: UsageError if the target has only other nodes.
     """
-    # A build without a role is for all nodes of the tested system. That excludes the roles that run
-    # a different system, for which `role.system` is set.
-    if build.role is not None:
-        nodes_for_build = require_role(build.role, view.roles).nodes
-    else:
-        nodes_of_other_systems = {
-            node for role in view.roles.values() if role.system for node in role.nodes
-        }
-        nodes_for_build = tuple(
-            node for node in view.everyone if node not in nodes_of_other_systems
-        )
-
+    nodes_for_build = _list_nodes_for_build(build, view)
+    # `view.everyone` is the whole cluster, and `view.nodes` are the nodes that this fault may hit.
     candidates = tuple(node for node in view.nodes if node in nodes_for_build)
     if not candidates:
         # The build is for none of the nodes that the fault may hit. If the build names a role, that

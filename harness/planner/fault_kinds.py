@@ -40,7 +40,7 @@ from splitbrain.nemeses.corruption import Corruption
 from splitbrain.nemeses.disk import Disk, Fsync
 from splitbrain.nemeses.rolling_restart import RollingRestart
 from splitbrain.nemeses.schedules.by_role import make_role_contexts
-from splitbrain.nemeses.schedules.even_schedule import validate_draw
+from splitbrain.nemeses.schedules.valid_faults import validate_draw
 from splitbrain.planner.design import Design
 from splitbrain.runs.preparation.prepare import make_draw_context, prepare
 

@@ -2,6 +2,16 @@
 
 Damage on a follower shows only once its data is used. Nothing else fails meanwhile, so the other
 nodes hold every acknowledged write.
+
+With the nemeses `corruption`, `stop` and `membership`, in this order, a schedule is:
+
+1. Stop a follower.
+2. Corrupt its files `DAMAGES` times while it is down. It then starts again.
+3. Stop the leader for a while, so that the damaged node may be elected.
+4. Transfer the leadership to the damaged node.
+
+The target {"same": ID} means the nodes of an earlier fault, and {"others": ID, "size": 1} one node
+that it did not hit. `After(ID)` starts a fault once that earlier one has taken hold.
 """
 
 from __future__ import annotations
@@ -50,6 +60,7 @@ def draw_damage(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -> 
         )
     faults = VariedFaults(nemeses, seed, context)
     rng = Keyed.of(seed, "damage")
+    # The power "primaries" means that the run can find out which node leads.
     has_leader = "primaries" in context.powers and len(context.nodes) > 1
     away_s = round(OUTAGE_LENGTH * context.time_limit_s, 3)
     damage = nemeses[0]
@@ -57,6 +68,7 @@ def draw_damage(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -> 
     outage = nemeses[1] if has_outage_nemesis else damage
 
     def draw_fault(nemesis: Nemesis, start: Start, lasts_s: float, target: Value) -> Fault:
+        # `add` chooses an id, a target and parameters. Its random target is not wanted here.
         fault = faults.add(nemesis.kind, start, lasts_s, rng.child(len(faults.drawn_faults)))
         return structs.replace(
             fault, target=target, params=_PARAMETERS.get(fault.kind, fault.params)

@@ -4,22 +4,24 @@ Up to `MAX_KINDS_WITHOUT_TURNS` kinds are active side by side throughout the run
 turns: the main phase is cut into stretches, in each of which a few kinds are active, as if it were
 a run of its own. After a round in which every kind had its turn comes a quiet stretch, in which the
 system can show that it recovers. (Jepsen's NATS suite changes its mix over time as well.)
+
+For example, five kinds need two stretches per round. In 70 s, three kinds are active up to 20 s,
+and the other two up to 40 s. It is quiet up to 50 s, and then a new choice of three has the rest.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from msgspec import structs
 
-from splitbrain.core.errors import ContractError, HarnessError
+from splitbrain.core.errors import ContractError
 from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule, Start, When
 from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.randomness import Keyed
-from splitbrain.core.value import require_value
-from splitbrain.nemeses.schedules.by_role import draw_by_role
+from splitbrain.nemeses.schedules.valid_faults import draw_valid_faults, require_unique_ids
 
 MAX_KINDS_WITHOUT_TURNS = 4
 """With more kinds than this, the kinds take turns."""
@@ -61,55 +63,8 @@ def draw_schedule(nemeses: Sequence[Nemesis], seed: int, context: DrawContext) -
             )
             raise ContractError(message, advice="take more nodes, or a longer time limit")
         faults.extend(drawn)
-    _require_unique(faults)
+    require_unique_ids(faults)
     return Schedule(tuple(sorted(faults, key=by_start)))
-
-
-def draw_valid_faults(nemesis: Nemesis, rng: Keyed, context: DrawContext) -> tuple[Fault, ...]:
-    """Let one nemesis draw, and check its faults. Raises: ContractError for an invalid one."""
-
-    def draw(role_context: DrawContext) -> tuple[Fault, ...]:
-        return validate_draw(nemesis.kind, lambda: nemesis.draw(rng, role_context))
-
-    if context.roles:
-        return draw_by_role(nemesis.kind, draw, rng.child("roles"), context)
-    return draw(context)
-
-
-def validate_draw(kind: str, draw: Callable[[], Iterable[Fault]]) -> tuple[Fault, ...]:
-    """Return the faults that `draw` yields, and check that they can be stored as JSON.
-
-    Raises: ContractError where they cannot.
-    """
-    try:
-        drawn = tuple(draw())
-    except HarnessError:
-        raise
-    except Exception as error:
-        message = f"the nemesis {kind!r} failed in `draw`: {type(error).__name__}: {error}"
-        raise ContractError(message) from error
-
-    for fault in drawn:
-        if not isinstance(fault, Fault):
-            raise ContractError(f"the nemesis {kind!r} drew {fault!r}, which is not a Fault")
-        if fault.kind != kind:
-            raise ContractError(f"the nemesis {kind!r} drew a fault of the kind {fault.kind!r}")
-
-    _require_unique(drawn)
-    try:
-        return Schedule.from_value(require_value(Schedule(drawn).to_value())).faults
-    except (HarnessError, TypeError, ValueError, AttributeError) as error:
-        message = f"the nemesis {kind!r} drew a fault that cannot be stored: {error}"
-        raise ContractError(message) from error
-
-
-def _require_unique(faults: Sequence[Fault]) -> None:
-    seen: set[str] = set()
-    for fault in faults:
-        if fault.id in seen:
-            message = f"the nemesis {fault.kind!r} drew a second fault with the id {fault.id!r}"
-            raise ContractError(message)
-        seen.add(fault.id)
 
 
 def _starts_in_time(fault: Fault, context: DrawContext) -> bool:

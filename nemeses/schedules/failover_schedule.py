@@ -49,7 +49,7 @@ from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.randomness import Keyed
 from splitbrain.nemeses.schedules.by_role import make_role_contexts
 from splitbrain.nemeses.schedules.coincidence import with_crashes
-from splitbrain.nemeses.schedules.even_schedule import draw_valid_faults
+from splitbrain.nemeses.schedules.valid_faults import draw_valid_faults
 
 LONG = (1.2, 1.6)
 """The length of a long fault, in failovers."""

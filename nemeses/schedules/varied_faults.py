@@ -22,7 +22,7 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.schedules.by_role import make_role_contexts
-from splitbrain.nemeses.schedules.even_schedule import draw_valid_faults, validate_draw
+from splitbrain.nemeses.schedules.valid_faults import draw_valid_faults, validate_draw
 
 _RELATED_SHARE = 0.6
 """The share of faults whose target refers to an earlier fault: its nodes, or other nodes."""

@@ -16,7 +16,7 @@ from splitbrain.core.errors import (
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import At, ClusterView, DrawContext, Fault, Injection
 from splitbrain.core.randomness import Keyed
-from splitbrain.nemeses import membership
+from splitbrain.nemeses import member_requests, membership
 from splitbrain.nemeses.membership import Membership
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
@@ -167,7 +167,7 @@ def test_healing_says_why_the_system_refuses(monkeypatch):
     nemesis, members = Membership(), Slow()
     injection = injected(nemesis, a_testbed(members), resolved(nemesis, ["n5"]))
     members.change = lambda wish, node: "not-leader"
-    monkeypatch.setattr(membership, "ATTEMPT_S", 0.0)
+    monkeypatch.setattr(member_requests, "ATTEMPT_S", 0.0)
     with pytest.raises(NotHealedYetError, match="the members are not all back: not-leader"):
         nemesis.heal(a_testbed(members), injection)
 
