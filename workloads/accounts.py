@@ -18,7 +18,8 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Floor, Load
 from splitbrain.generators.base import Numbered
-from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate, make_final_state_checker
+from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
+from splitbrain.workloads.standard_checkers import make_final_state_checker
 
 TRANSFER = Function(
     name="transfer",

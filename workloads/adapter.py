@@ -3,6 +3,16 @@
 The phases of a workload are its methods `setup`, `main` and `final`. Their defaults read other
 members: the default `main` calls `process`, for example. If a phase is overridden, by the user or
 by a built-in parent class, those members silently lose their effect. The adapter warns about that.
+
+For example, a user's class defines `process`:
+
+- If it inherits from the built-in `Register`, whose `main` never calls `process`, the warning says
+  how to get the default `main` back.
+- If it also defines `main`, the warning says to remove one of the two.
+- If one of its methods mentions `process`, it presumably calls that itself, and gets no warning.
+
+The base class of the adapter collects the members of the user's class, and then calls
+`_also_required` and `_completed` with them.
 """
 
 from __future__ import annotations

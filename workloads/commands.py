@@ -13,6 +13,10 @@ its kind, which says when it runs:
 A *driver* is a command that puts load on the system. Each execution of a command is one operation,
 whose `f` is the kind and whose argument is the name. Commands and daemons may also report
 assertions, which the last operation of the run collects for the checker.
+
+A run calls the workload in this order. `precheck` and `before_up` come before there are hosts.
+`clients` is entered once they are up, and only then are the commands inside containers known. After
+that, `setup`, `operations` and `final` supply the commands before, during and after the faults.
 """
 
 from __future__ import annotations
@@ -62,7 +66,14 @@ class CommandsParameters(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Drivers(msgspec.Struct, frozen=True):
-    """Random commands, of which serial and singleton drivers run without other drivers."""
+    """Random commands, of which serial and singleton drivers run without other drivers.
+
+    For example, a serial driver is drawn while two parallel ones run. It stays next in line, so no
+    other driver starts, and free workers run `anytime` commands or wait (`PENDING`). It starts when
+    both have ended, and the driver after it waits in the same way.
+
+    The generator is immutable: `step` and `update` return its next state.
+    """
 
     commands: tuple[Command, ...]
     rng: Keyed
@@ -102,6 +113,7 @@ class Drivers(msgspec.Struct, frozen=True):
         return _make_invocation(command), next_state
 
     def update(self, context: Context, event: Event) -> Generator:
+        """Note that a worker's command has ended."""
         return structs.replace(self, driving=self.driving - {event.worker})
 
 

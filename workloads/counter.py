@@ -16,9 +16,9 @@ from splitbrain.workloads.keyed import (
     KeyParameters,
     Positive,
     key_by_key,
-    make_final_state_checker,
     mix_by_weight,
 )
+from splitbrain.workloads.standard_checkers import make_final_state_checker
 
 
 class CounterParameters(KeyParameters, frozen=True, kw_only=True):

@@ -41,7 +41,14 @@ list is kept short because every step copies it."""
 
 
 class FinalOperation(msgspec.Struct, frozen=True):
-    """An operation of the final phase, and the attempts at it so far. Nodes are given by index."""
+    """An operation of the final phase, and the attempts at it so far. Nodes are given by index.
+
+    It goes through up to three stages, the last two only with `is_for_all`:
+
+    1. No `answers` yet: the nodes take turns, until one answers or the attempts are used up.
+    2. Some `answers`: each node that has not been tried gets one attempt.
+    3. `confirm_at` is set, since the answers differ or there is only one: that node is asked again.
+    """
 
     invocation: Invocation
     failed_at: tuple[int, ...] = ()
@@ -83,12 +90,11 @@ class FinalOperation(msgspec.Struct, frozen=True):
         failed_at = self.failed_at
         answers = self.answers
         if event.outcome is Outcome.OK:
+            if not self.is_for_all:
+                return None
             answers = (*answers, (node, event.result))
         else:
             failed_at = (*failed_at, node)
-
-        if answers and not self.is_for_all:
-            return None
 
         unfinished = msgspec.structs.replace(self, failed_at=failed_at, answers=answers)
         if not answers:

@@ -9,8 +9,9 @@ before a fault is used again after it.
 For example, with twelve workers and two keys at a time, six workers share "set/0" and six share
 "set/1". The group that finishes its turn first moves on to another set, while the other continues.
 
-A `Load` has flags, such as `checks_final_state`, that are off in the plans of earlier releases, so
-that those replay unchanged.
+A `Load` has flags that are off in the plans of earlier releases, so that those replay unchanged.
+To follow a new run, take `contended`, `uses_old_keys`, `checks_convergence` and
+`checks_final_state` as true.
 
 A workload has up to three groups of checkers. `judges` returns the main ones, which check the
 history. `make_final_checker` may add one that looks for lost or diverged data in the final reads.
@@ -25,15 +26,13 @@ import math
 from abc import ABC, abstractmethod
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from importlib import import_module
 from itertools import accumulate
-from typing import Annotated, Any, ClassVar, Generic, TypeVar
+from typing import Annotated, ClassVar, Generic, TypeVar
 
 import msgspec
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.generator import Generator, Invocation
-from splitbrain.core.guarantee import ANY_VERSION
 from splitbrain.core.options import options_of
 from splitbrain.core.plugin import list_user_defined_names
 from splitbrain.core.randomness import Keyed
@@ -46,6 +45,12 @@ from splitbrain.generators.limits import time_limit
 from splitbrain.generators.old_keys import KeySets
 from splitbrain.generators.timing import in_bursts, rate
 from splitbrain.workloads.final_reads import KEYS_READ_AT_EVERY_NODE, final_reads
+from splitbrain.workloads.standard_checkers import (
+    is_register_level,
+    level_checkers,
+    load_checker,
+    make_eventual_checker,
+)
 from splitbrain.workloads.workload import Workload
 
 P = TypeVar("P", bound=msgspec.Struct)
@@ -61,67 +66,12 @@ FIRST_BRIEF_KEY = 4
 full turns, because they may be the only ones that a short or slow run reaches."""
 
 
-_CHECKER_BY_LEVEL: Mapping[str, tuple[str, Mapping[str, Any]]] = {
-    "linearizable": ("splitbrain.checkers.registers.linearizable:Linearizable", {}),
-    "strong": ("splitbrain.checkers.registers.linearizable:Linearizable", {}),
-    "sequential": ("splitbrain.checkers.registers.sequential:Sequential", {}),
-    # "ccv" is causal convergence.
-    "causal": ("splitbrain.checkers.registers.causal:Causal", {"model": "ccv"}),
-    "regular": ("splitbrain.checkers.registers.regular:Regular", {}),
-    # With `ANY_VERSION`, a read may return any value that was written before, however old.
-    "eventual": ("splitbrain.checkers.registers.staleness:Staleness", {"k": ANY_VERSION}),
-}
-"""The checker of registers for each consistency level, with its parameters."""
-WITH_LINEARIZABLE_WRITES = {"linearizable-writes": "eventual", "ordered-sequential": "sequential"}
-"""Levels at which writes are linearizable, each with the level of its reads."""
-
-_EVENTUAL = "splitbrain.checkers.registers.eventual:Eventual"
-_FINAL_STATE = "splitbrain.checkers.data_types.final_state:FinalState"
 _DATA_TYPE_MEMBERS = frozenset({"checker", "judges", "vocabulary", "final"})
 """A user's subclass that replaces one of these may have another data type than its parent."""
-_SESSION_GUARANTEES = (
-    "splitbrain.checkers.registers.session_guarantees:ReadYourWrites",
-    "splitbrain.checkers.registers.session_guarantees:MonotonicReads",
-    "splitbrain.checkers.registers.session_guarantees:MonotonicWrites",
-    "splitbrain.checkers.registers.session_guarantees:WritesFollowReads",
-)
-
 _WRITES = frozenset({"add", "enqueue", "send", "write"})
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
 Positive = Annotated[int, msgspec.Meta(ge=1)]
-
-
-def level_checkers(level: str, *, sessions: bool = True) -> Sequence[Checker]:
-    """Return the checkers of a level, and with `sessions` those of the session guarantees."""
-    guarantees = [load_checker(path) for path in _SESSION_GUARANTEES] if sessions else []
-    if level in WITH_LINEARIZABLE_WRITES:
-        writes = load_checker(
-            "splitbrain.checkers.registers.linearizable_writes:LinearizableWrites"
-        )
-        level_of_reads = WITH_LINEARIZABLE_WRITES[level]
-        reads = load_checker(*_CHECKER_BY_LEVEL[level_of_reads])
-        return [reads, writes, *guarantees]
-    return [load_checker(*_CHECKER_BY_LEVEL[level]), *guarantees]
-
-
-def make_eventual_checker(level: str | None) -> Checker:
-    """Return the checker of registers' final values, for a level weaker than linearizability."""
-    parameters = {
-        "linearizable_writes": level in WITH_LINEARIZABLE_WRITES,
-        # A regular register may keep a write of unknown outcome on only some nodes.
-        "partial_writes": level == "regular",
-    }
-    return load_checker(_EVENTUAL, parameters)
-
-
-def make_final_state_checker(data_type: str, *, only_divergence: bool = False) -> Checker:
-    """Return the checker of the final state, for a data type other than registers.
-
-    only_divergence: report only keys on which nodes differ, and leave keys that are wrong at all
-    nodes to another checker.
-    """
-    return load_checker(_FINAL_STATE, {"data_type": data_type, "only_divergence": only_divergence})
 
 
 def read_at_every_node(load: Load, reads: Iterable[Invocation]) -> Generator:
@@ -132,13 +82,6 @@ def read_at_every_node(load: Load, reads: Iterable[Invocation]) -> Generator:
     return final_reads(
         load, reads, everywhere=KEYS_READ_AT_EVERY_NODE if load.checks_final_state else 0
     )
-
-
-def load_checker(path: str, parameters: Mapping[str, Any] | None = None) -> Checker:
-    """Return a checker, given as `module:Name`, with these parameters."""
-    module, _, name = path.partition(":")
-    checker: Checker = getattr(import_module(module), name)(**(parameters or {}))
-    return checker
 
 
 class KeyParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -193,8 +136,7 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
     def make_final_checker(self, load: Load) -> Checker | None:
         """Return a checker of lost and diverged data, if the main checkers would miss those."""
         level = self.level(load)
-        is_register_level = level in _CHECKER_BY_LEVEL or level in WITH_LINEARIZABLE_WRITES
-        has_registers = self.checker is None and is_register_level
+        has_registers = self.checker is None and is_register_level(level)
         if not has_registers:
             return None
         # The check for linearizability covers the final reads too.
@@ -217,7 +159,11 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
         return time_limit(operations, load.time_limit_s)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
-        """Return a read of every key, the last used first."""
+        """Return a read of every key, the last used first.
+
+        One answer is enough for a key, except for the first few, which every node is asked for. A
+        workload that sets `read_everywhere` may get that for all its keys.
+        """
         reads = (Invocation("read", key) for key in reversed(keys))
         if not self.read_everywhere:
             return read_at_every_node(load, reads)
@@ -384,7 +330,8 @@ def _choose_key_count(load: Load) -> int:
     """Return how many keys are in use at a time, so that each has two workers at every node.
 
     If that puts more than `MOST_CONTENDERS` workers on a key, its history is too hard to check.
-    More keys are then used, as long as each keeps one worker at every node.
+    More keys are then used, as long as each keeps one worker at every node. For example, twelve
+    workers on three nodes use two keys, or four in an old plan that is not `contended`.
     """
     workers = load.concurrency
     nodes = len(load.nodes)

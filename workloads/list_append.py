@@ -27,10 +27,10 @@ from splitbrain.workloads.keyed import (
     KeyedWorkload,
     Positive,
     at_rate,
-    make_final_state_checker,
     make_key_sets,
     read_at_every_node,
 )
+from splitbrain.workloads.standard_checkers import make_final_state_checker
 
 KEY_MARGIN = 1.5
 """If the used keys are unknown, the final reads cover this many times the expected number."""

@@ -24,10 +24,10 @@ from splitbrain.workloads.keyed import (
     KeyedWorkload,
     Positive,
     at_rate,
-    make_final_state_checker,
     make_key_sets,
     read_at_every_node,
 )
+from splitbrain.workloads.standard_checkers import make_final_state_checker
 
 
 class LongForkParameters(msgspec.Struct, frozen=True, kw_only=True):

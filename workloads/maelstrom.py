@@ -20,15 +20,10 @@ from splitbrain.core.workload import Floor, Load
 from splitbrain.generators import changed, each_worker, limit, once, repeat, until_ok
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.final_reads import FINAL_TRIES, final_reads
-from splitbrain.workloads.keyed import (
-    KeyedWorkload,
-    at_rate,
-    load_checker,
-    make_final_state_checker,
-    make_key_sets,
-)
+from splitbrain.workloads.keyed import KeyedWorkload, at_rate, make_key_sets
 from splitbrain.workloads.list_append import ListAppend, ListAppendParameters
 from splitbrain.workloads.log import LogParameters, Logs
+from splitbrain.workloads.standard_checkers import load_checker, make_final_state_checker
 
 _CHECKERS = "splitbrain.checkers"
 _FLOOR = Floor(during=1, after=1)

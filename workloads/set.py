@@ -11,15 +11,9 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.values.shapes import OF_SETS
-from splitbrain.workloads.keyed import (
-    Count,
-    KeyedWorkload,
-    KeyParameters,
-    Positive,
-    key_by_key,
-    make_final_state_checker,
-)
+from splitbrain.workloads.keyed import Count, KeyedWorkload, KeyParameters, Positive, key_by_key
 from splitbrain.workloads.retry_steps import retry_with_new_value
+from splitbrain.workloads.standard_checkers import make_final_state_checker
 
 
 class SetParameters(KeyParameters, frozen=True, kw_only=True):

@@ -50,6 +50,7 @@ class WithStalledHolder(Wrapper, frozen=True):
         return f"{_PREFIX}{self.number}"
 
     def step(self, context: Context) -> Step:
+        """Let a holder stall or release. Others try the extra lock if due, or work as usual."""
         now_ns = context.time_ns
         for hold in self.holds:
             if hold.process == context.process:
@@ -65,22 +66,22 @@ class WithStalledHolder(Wrapper, frozen=True):
         return (None, DONE) if step is None else (step, replace(self, generator=generator))
 
     def update(self, context: Context, event: Event) -> Generator:
-        is_granted = event.f == "acquire" and event.outcome is Outcome.OK and event.applied
-        is_release_refused = event.f == "release" and event.outcome is Outcome.FAIL
-        if not str(event.key).startswith(_PREFIX):  # an ordinary lock
-            if is_granted or is_release_refused:
-                busy = self.busy | {event.worker}
-            else:
-                busy = self.busy - {event.worker}
-            return replace(self, generator=self.generator.update(context, event), busy=busy)
+        if str(event.key).startswith(_PREFIX):
+            return self._update_extra_lock(context, event)
 
-        if is_granted:
+        holds_ordinary_lock = _is_granted(event) or _is_refused_release(event)
+        busy = self.busy | {event.worker} if holds_ordinary_lock else self.busy - {event.worker}
+        return replace(self, generator=self.generator.update(context, event), busy=busy)
+
+    def _update_extra_lock(self, context: Context, event: Event) -> Generator:
+        """Begin or end a hold. The wrapped generator never sees these events."""
+        if _is_granted(event):
             # The lock has a new holder, so the earlier ones wake up and release it.
             woken = [replace(hold, until_ns=0) for hold in self.holds]
             new_hold = Hold(event.process, str(event.key), context.time_ns + self.longest_ns)
             return replace(self, holds=(*woken, new_hold))
-        if is_release_refused:
-            return self
+        if _is_refused_release(event):
+            return self  # the hold stays, so `step` repeats the release
 
         # The process has released the extra lock or failed to acquire it, or the outcome of its
         # operation is unknown.
@@ -89,3 +90,11 @@ class WithStalledHolder(Wrapper, frozen=True):
             # The lock may now be held forever without anyone knowing, so use a new one.
             return replace(self, holds=holds, number=self.number + 1)
         return replace(self, holds=holds)
+
+
+def _is_granted(event: Event) -> bool:
+    return event.f == "acquire" and event.outcome is Outcome.OK and event.applied
+
+
+def _is_refused_release(event: Event) -> bool:
+    return event.f == "release" and event.outcome is Outcome.FAIL

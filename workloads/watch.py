@@ -16,6 +16,10 @@ The operations all have the same key, and these arguments:
 For `watch` and `receive`, "progress" asks for notifications of the revision that a watch has
 reached.
 
+For example, take a `watch` with the "items" [256, 512], the "width" 64 and the "start" -30, at a
+node with the revision 1000. It opens four watches on one stream, the first for the items 256 to
+319. Each delivers the changes from revision 970 on.
+
 The last argument of `rng.integer(n, label)` and `rng.choice(values, label)` is an arbitrary label:
 different labels give independent draws. So `rng.integer(3, 6)` is 0, 1 or 2, and the 6 is no bound.
 """

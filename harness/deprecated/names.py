@@ -179,7 +179,7 @@ MERGED: Mapping[str, str] = {
     "system_under_test.node.raft.store",
     "system_under_test.reference.node.store.messages": "system_under_test.node.store.requests",
     "workloads.derived": "workloads.new_keys workloads.replay workloads.replayed",
-    "workloads.keyed": "workloads.consistency_levels workloads.level_checkers",
+    "workloads.standard_checkers": "workloads.consistency_levels workloads.level_checkers",
 }
 """For each module of today, the former modules that were merged into it."""
 

@@ -28,7 +28,7 @@ from splitbrain.core.workload import Load
 from splitbrain.verdicts.implied_levels import IMPLIED_LEVELS, RELATED_WORKLOADS
 from splitbrain.verdicts.options import Recipe
 from splitbrain.workloads.derived import WorkloadWrapper
-from splitbrain.workloads.keyed import WITH_LINEARIZABLE_WRITES
+from splitbrain.workloads.standard_checkers import WITH_LINEARIZABLE_WRITES
 from splitbrain.workloads.workload import Workload
 
 _PARAMETERS: Mapping[str, str] = {
