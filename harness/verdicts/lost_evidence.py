@@ -2,6 +2,17 @@
 
 A checker that depends on the lost evidence gets the verdict unknown instead of valid. Anomalies
 that the loss itself could explain are withdrawn.
+
+Each checker declares its `needs`, the kinds of evidence that it reads. Suppose that the traces of a
+stored run were deleted, and the run is checked again:
+
+- A checker that needs only the history keeps its verdict (`select_relevant`).
+- A checker that needs traces can no longer be valid (`limit_verdict`).
+- If that checker had found an anomaly before, its stored verdict is kept (`with_earlier_findings`).
+- An extra verdict, "evidence", lists the loss (`with_missing_evidence`).
+
+No function here sets a status. Recording a rule about missing evidence on a valid verdict is what
+makes it unknown, so a new unknown verdict starts as an empty `valid()`.
 """
 
 from __future__ import annotations

@@ -33,29 +33,47 @@ from splitbrain.verdicts.client_fit import is_builtin_with_default_model
 def missing_data(checkers: Sequence[Checker], evidence: Evidence) -> MissingData | None:
     """Return what is to be read again; None if no checker misses anything.
 
-    The first checker that misses something decides. There are three ways to ask one: a quick search
-    for lost writes of registers, its own `keys_to_read_again`, or running it. `needs_bound` in the
-    result means that the data may take the whole recovery bound to appear.
+    The first checker that misses something decides.
     """
+    # The retry phase follows the final reads, and tests that operations work again. Once it has
+    # begun, further reads cannot help a checker that is not shown that phase.
     is_retrying = evidence.phase_start_ns("retry") is not None
-    for checker in map(adapt_checker, map(unwrap_limited, checkers)):
-        # In the retry phase, further reads cannot help a checker that is not shown that phase.
+    for checker in map(_normalize_checker, checkers):
         if is_retrying and not sees_retries(checker):
             continue
-        if is_builtin_with_default_model(checker) and (
-            keys := _find_lost_registers(checker, evidence)
-        ):
-            return MissingData(keys)
-        if implemented(checker.keys_to_read_again):
-            if keys := checker.keys_to_read_again(evidence):
-                return MissingData(keys, needs_bound=True)
-        elif _may_rely_on_final_reads(checker, evidence):
-            # If a user's checker fails, that is reported once, when it judges the run.
-            with supervised(replace(supervision(), report=lambda _: None)):
-                verdict = run_checker(checker, evidence)
-            # Its anomalies may name only a few of the keys, so all are read again.
-            if anomalies := find_curable_anomalies(checker, verdict, evidence):
-                return MissingData(anomalies=len(anomalies), needs_bound=is_users(checker))
+        missing = _ask_checker(checker, evidence)
+        if missing is not None:
+            return missing
+    return None
+
+
+def _normalize_checker(checker: Checker) -> Checker:
+    """Return a checker without its resource limits, and with defaults for its optional members."""
+    return adapt_checker(unwrap_limited(checker))
+
+
+def _ask_checker(checker: Checker, evidence: Evidence) -> MissingData | None:
+    """Return what one checker misses, in the cheapest of three ways that it allows.
+
+    `needs_bound` in the result means that the data may take the whole recovery bound to appear.
+    """
+    # 1. For ordinary registers, a quick search for lost writes stands in for the checker.
+    if is_builtin_with_default_model(checker) and (keys := _find_lost_registers(checker, evidence)):
+        return MissingData(keys)
+
+    # 2. The checker may have a method that names the keys.
+    if implemented(checker.keys_to_read_again):
+        keys = checker.keys_to_read_again(evidence)
+        return MissingData(keys, needs_bound=True) if keys else None
+
+    # 3. Run the checker. If a user's checker fails, that is reported once, when it judges the run.
+    if not _may_rely_on_final_reads(checker, evidence):
+        return None
+    with supervised(replace(supervision(), report=lambda _: None)):
+        verdict = run_checker(checker, evidence)
+    # Its anomalies may name only a few of the keys. A result without keys has all read again.
+    if anomalies := find_curable_anomalies(checker, verdict, evidence):
+        return MissingData(anomalies=len(anomalies), needs_bound=is_users(checker))
     return None
 
 
@@ -69,7 +87,7 @@ def find_curable_anomalies(
     out if its operations include a read, and all began before the final phase: repeating the final
     reads cannot change those.
     """
-    checker = adapt_checker(unwrap_limited(checker))
+    checker = _normalize_checker(checker)
     if not _may_rely_on_final_reads(checker, evidence):
         return ()
     if not is_users(checker):
@@ -96,6 +114,11 @@ def find_curable_anomalies(
 
 
 def _may_rely_on_final_reads(checker: Checker, evidence: Evidence) -> bool:
+    """Return whether repeating the final reads might change a checker's verdict.
+
+    A built-in checker must declare that. For a user's checker it is assumed unless denied, except
+    in replays of releases that did not ask such checkers.
+    """
     if is_users(checker):
         may_rely = checker.relies_on_final_reads is not False
         return may_rely and not legacy.skips_users_checkers(evidence)

@@ -8,6 +8,10 @@ The rules differ in when the overload must have occurred:
 - `OVERLOAD_IN_TIMING`: during the interval that the anomaly itself has measured.
 - `OVERLOAD_IN_RECOVERY` and `OVERLOAD_IN_SETTLING`: during one of the anomaly's periods, for at
   least a certain share of the recovery bound.
+
+For example, let the recovery bound be 20 s, and the share a quarter. An anomaly whose period is
+`AFTER_HEALING` is withdrawn if 5 of the 20 s after the last healing were *starved*: the machine was
+overloaded, or the controller was paused. The same 5 s before that healing do not excuse it.
 """
 
 from __future__ import annotations
@@ -54,6 +58,7 @@ def withdraw_overload_anomalies(
         if excused := _find_excused(rule, verdict, evidence, began_ns):
             first = excused[0]
             reason = f"{first.name} does not count, since {cause}"
+            # Keep the explanation among the reasons, so that the user still sees what was found.
             verdict = replace(verdict, reasons=(first.explanation, *verdict.reasons))
             verdict = rule.withdraw(verdict, reason, excused)
             if not verdict.anomalies:
@@ -147,7 +152,11 @@ def _find_run_periods(rule: Rule, evidence: Evidence, began_ns: int, bound_ns: i
 
 
 def _find_anomaly_periods(anomaly: Anomaly, bound_ns: int) -> _Spans:
-    """Return the periods that follow from the operations of an anomaly, if it has any."""
+    """Return the periods that follow from the operations of an anomaly, if it has any.
+
+    These are the *attempts* in which the system did not do what it should. With attempts from 10 s
+    to 60 s and a bound of 20 s, the three periods are 10 to 60, 10 to 30, and 40 to 60.
+    """
     if not anomaly.operations:
         return {}
     first_ns = anomaly.operations[0].start_ns

@@ -62,6 +62,7 @@ def _discard_if_disturbed(rule: Rule, verdicts: Verdicts, checked: Checked) -> V
 
 
 def _discard_if_leftover_data(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    """Discard the verdicts with anomalies if old data, which no client wrote, may explain them."""
     if not Facts(checked.evidence.facts).has_leftover_data:
         return verdicts
     why = "the run started with data from before it"
@@ -84,6 +85,7 @@ def _withdraw_unpromised(rule: Rule, verdicts: Verdicts, checked: Checked) -> Ve
 
 
 def _withdraw_small_samples(rule: Rule, verdicts: Verdicts, _: Checked) -> Verdicts:
+    """Withdraw the anomalies about timing, such as a latency, that rest on too few samples."""
     remaining = dict(verdicts)
     for name, verdict in verdicts.items():
         for anomaly in verdict.anomalies:
@@ -106,6 +108,11 @@ def _withdraw_if_overloaded(rule: Rule, verdicts: Verdicts, checked: Checked) ->
 
 
 def _withdraw_if_draining(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    """Withdraw losses if the run ended while the system was still working off a backlog.
+
+    The missing data may simply not have arrived yet. `FinalRecord` holds what the run saw in its
+    final phase, and its `draining` is a text that describes such a backlog.
+    """
     backlog = FinalRecord.from_facts(checked.evidence.facts).draining
     if backlog is None:
         return verdicts
@@ -118,6 +125,7 @@ def _withdraw_if_draining(rule: Rule, verdicts: Verdicts, checked: Checked) -> V
 
 
 def _withdraw_after_short_wait(rule: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    """Withdraw losses if a hunt, to save time, did not give the system its full time to settle."""
     record = FinalRecord.from_facts(checked.evidence.facts)
     if record.shortened_wait_s is None:
         return verdicts
@@ -138,7 +146,8 @@ def _withdraw_final_state(
 ) -> Verdicts:
     """Withdraw the anomalies that a longer wait might have cured.
 
-    with_dumps: also withdraw `diverged-replicas` if a checker of dumps has found it.
+    These are data that the final reads missed, and replicas that differ (`diverged-replicas`).
+    with_dumps: if False, a difference still counts if a checker of dumps has found it.
     """
     from splitbrain.verdicts.missing_data import find_curable_anomalies  # noqa: PLC0415 - slow to import
 
@@ -155,6 +164,7 @@ def _withdraw_final_state(
 
 
 def _discard_if_client_unfit(_: Rule, verdicts: Verdicts, checked: Checked) -> Verdicts:
+    """Discard anomalies if the client's answers show that it was written for another workload."""
     if not checked.evidence.phases:  # a history file has no client of ours
         return verdicts
     from splitbrain.verdicts.client_fit import discard_anomalies_of_unfit_client  # noqa: PLC0415 - slow to import

@@ -2,6 +2,11 @@
 
 A checker may have found the outage, but its anomaly was withdrawn because the machine was
 overloaded. Or the run may have ended before the recovery bound had passed.
+
+For example, with a bound of 30 s, a run ends after 12 s in which every write failed. That proves no
+outage, but is too long to ignore. A hunt repeats such a run in order to decide.
+
+Outages are judged by the checker `recovery`. Its `reasons` say why its verdict is unknown.
 """
 
 from __future__ import annotations
@@ -72,6 +77,7 @@ def _find_outage_at_end(result: RunResult, recovery: Verdict) -> UndecidedOutage
                 f"{what} succeeded in its last {failing_s:.1f} s; {why}", is_over=False
             )
 
+    # Shorter failures count only if a complete run never saw the system serve again.
     ran_to_end = not result.interrupted and result.failure is None
     if failing and ran_to_end and _saw_no_recovery(recovery):
         return UndecidedOutage(recovery.reasons[0], is_over=False)

@@ -40,6 +40,7 @@ from splitbrain.formats.read import read_history, read_logs_of_clients
 from splitbrain.formats.source import STANDARD_INPUT
 from splitbrain.util.resource_limits import within
 from splitbrain.verdicts.case import Case
+from splitbrain.verdicts.checker_building import build_checkers
 from splitbrain.verdicts.files.jepsen_store import compare_with_results, read_test_description
 from splitbrain.verdicts.files.misfit import (
     extract_unaffected_part,
@@ -57,13 +58,7 @@ from splitbrain.verdicts.files.reading import HistoryFile, Reading, interpret_fi
 from splitbrain.verdicts.files.weaker_levels import OPERATION_LIMIT, list_weaker_checks
 from splitbrain.verdicts.judge import judge_all, judge_run, overall
 from splitbrain.verdicts.nothing_changed import why_nothing_changed
-from splitbrain.verdicts.options import (
-    INITIAL,
-    CheckOptions,
-    adjust_facts,
-    build_checkers,
-    with_facts,
-)
+from splitbrain.verdicts.options import INITIAL, CheckOptions, adjust_facts, with_facts
 
 _WITHOUT_REAL_TIME = {
     "strict-serializable": "strong-session-serializable",
