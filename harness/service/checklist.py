@@ -12,8 +12,12 @@ this module, so a run waits for exactly what it is judged by.
 An outage between two faults is over before the final phase, and so cannot be retried. It becomes an
 item only if enough operations of the load failed to prove it.
 
-`exemptions` has the reasons for which an item is excused, and `doubts` those for which it is
-unproved.
+For example, say that writes at n2 have only failed since healing, and the bound is 10 s:
+
+- The item is *excused* if `exemptions` has a reason, such as that n2 was removed from the cluster.
+- Otherwise it is *pending* at first. If a retry succeeds, it disappears from the list.
+- If retries still fail after 10 s, it has *failed*, and the system is to blame.
+- But it is only *unproved* if `doubts` has an objection, such as that the client raised the errors.
 
 The *kind* of an operation is its name, such as `read`. An `Outage` is a series of failures with no
 answer between them. Its `kind` or `node` is None if it concerns all of them. It is *open* if it
@@ -57,12 +61,13 @@ from splitbrain.service.keys import find_key_outages
 from splitbrain.service.kinds import MIN_ATTEMPTS, UNUSUAL_CHANCE
 from splitbrain.service.locks import find_stuck_locks
 from splitbrain.service.model import Outage, Service
+from splitbrain.service.usual_failures import (
+    are_failures_usual,
+)
 
 SCATTERED_SHARE = 0.05
 """The share of operations in the last round of retries that must fail, on top of an allowance for
 the usual failures, to suggest that some keys are out of service."""
-_ASSUMED_FAILURE_SHARE = 0.5
-"""The usual share of failures for a mix of all kinds, for which it is not measured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +169,7 @@ class Checklist:
                     yield outage
 
     def _is_proved_by_load(self, outage: Outage) -> bool:
+        """Return whether an outage that cannot be retried has enough evidence to become an item."""
         if outage.node is None:
             follows_fault = bool(outage.period.after_fault)
             return follows_fault and outage.is_significant
@@ -183,7 +189,8 @@ class Checklist:
             if node is None and not outage.is_relapse:
                 failing_everywhere.add(kind)
             # A whole node is singled out only if other nodes serve what fails there.
-            if kind is not None or others_serve(self.service, str(node), outage):
+            is_whole_node = kind is None
+            if not is_whole_node or others_serve(self.service, str(node), outage):
                 yield outage
 
     def _find_open_outage(self, kind: str | None, node: str | None) -> Outage | None:
@@ -213,62 +220,7 @@ class Checklist:
 
         chance = service.estimate_chance(len(rows), successes, attempts & ~successes, worked_ns)
         outage = service.build_open_outage(kind, node, rows, chance=chance, worked_ns=worked_ns)
-        return None if self._is_usual(outage) else outage
-
-    def _is_usual(self, outage: Outage) -> bool:
-        """Return whether the failures of an outage are normal for the system and need no retry.
-
-        The healthy system must be likely enough to fail so often in a row. That alone is not
-        sufficient, because the errors of a broken node look just like frequent aborts. So the
-        operation must also have succeeded since healing, or be one that this node usually refuses.
-        """
-        service = self.service
-        mostly_fails = self._measure_usual_failure_share(outage) > 1 / 2
-        if legacy.retries_only_reads(service.evidence):
-            return legacy.treats_failures_as_normal(outage, mostly_fails=mostly_fails)
-        if self._estimate_lowest_chance(outage) <= UNUSUAL_CHANCE:
-            return False
-
-        has_worked_since_healing = outage.is_relapse
-        last_row = int(outage.rows[-1])
-        if self._is_proper_refusal(outage.kind, last_row):
-            node_usually_refuses = outage.node is not None and mostly_fails
-            return has_worked_since_healing or node_usually_refuses
-
-        has_failed_retry = (
-            outage.kind is not None and service.started_ns[last_row] >= service.retry_start_ns
-        )
-        return has_worked_since_healing and not has_failed_retry
-
-    def _measure_usual_failure_share(self, outage: Outage) -> float:
-        """Return the share of such operations that failed on the healthy system."""
-        if outage.kind is None:
-            return _ASSUMED_FAILURE_SHARE
-        return self.service.measure_usual_failure_share(outage.kind, outage.node)
-
-    def _estimate_lowest_chance(self, outage: Outage) -> float:
-        """Return a low estimate of the probability that a healthy system has these failures.
-
-        This is normally `outage.chance`. For a relapse without any proper reply, a second estimate
-        treats the failures as independent: three failures at a usual share of 0.1 give 0.001. The
-        lower estimate is used, since one that is too low only causes a needless retry.
-        """
-        if not outage.is_relapse or self.service.is_proper_reply[outage.rows].any():
-            return outage.chance
-        return min(outage.chance, self._measure_usual_failure_share(outage) ** len(outage.rows))
-
-    def _is_proper_refusal(self, kind: str | None, row: int) -> bool:
-        """Return whether the operation in `row` was refused as a healthy system may refuse it.
-
-        Either its function is declared as `may_be_refused`, or the function is undeclared and the
-        client returned the refusal with the outcome ok.
-        """
-        service = self.service
-        if kind is None or service.shows_outage[row] or not service.ended_without_client_bug[row]:
-            return False
-        function = service.meanings[kind]
-        client_returned_ok = bool(service.is_ok[row])
-        return function.may_be_refused and (function.is_declared or client_returned_ok)
+        return None if are_failures_usual(service, outage) else outage
 
     @cached_property
     def _reads_of_unreadable_keys(self) -> Booleans:
@@ -325,7 +277,11 @@ class Checklist:
                 yield outage
 
     def _find_often_failing_kinds(self) -> set[str]:
-        """Return the kinds that failed far more often in the last round than when healthy."""
+        """Return the kinds that failed far more often in the last round than when healthy.
+
+        The limit is twice the usual share of failures plus `SCATTERED_SHARE`. If 10% of the writes
+        failed on the healthy system, 25% must fail now.
+        """
         service = self.service
         in_last_round = service.started_ns >= service.last_retry_round_ns
         failures_by_kind: Counter[str] = Counter()

@@ -9,6 +9,15 @@ limited. Every `_doubt_` function returns the text of a doubt, or None if it has
 A failure may be a proper *answer*, which a healthy system gives too, such as the refusal of a
 compare-and-set. A failure that cannot be an answer is *clear*. `Service` has masks with one element
 for each operation. `shows_outage` marks the clear failures.
+
+`find_doubt` first asks whether the clear failures alone outlast the bound. With a bound of 10 s,
+errors for 2 s and then possible answers for 20 s do not. It then looks for an innocent cause that
+fits the extent of the outage: a key may be deleted, a node may only be slow to recover, and a kind
+may be served only by a node that nobody asked.
+
+A run ends with final reads of all keys, and then, from `retry_start_ns` on, with *retries* of what
+has failed. `is_final` marks both. A system `is_unsettled_but_serving` if it answers some of them,
+but has itself reported that it is not settled. That admission removes several doubts.
 """
 
 from __future__ import annotations
@@ -89,26 +98,36 @@ def _explain_unclear_failures(service: Service, outage: Outage, *, is_last_clear
     if not function.is_declared:
         return DECLARE_REFUSALS.format(kind=outage.kind)
 
-    if is_declared_by_workload(function):
-        last_row = outage.rows[-1]
-        if service.is_proper_reply[last_row]:
-            return _NOTHING_LEFT_TO_TAKE.format(kind=outage.kind)
-        if service.history.outcome[last_row] == FAIL_CODE and not is_last_clear:
-            return "that may be a proper answer: if so, return `Ok(applied=False)`"
+    if not is_declared_by_workload(function):
+        return _REFUSED_OR_LATE  # there is no advice for a built-in operation
+    return _advise_on_declared_kind(service, outage, is_last_clear=is_last_clear)
+
+
+def _advise_on_declared_kind(service: Service, outage: Outage, *, is_last_clear: bool) -> str:
+    """Return how the user could mark the last failure of their own operation as an answer."""
+    last_row = outage.rows[-1]
+    if service.is_proper_reply[last_row]:
+        # The client has returned a refusal such as "sold out" as `Ok(applied=False)`.
+        return _NOTHING_LEFT_TO_TAKE.format(kind=outage.kind)
+    if service.history.outcome[last_row] == FAIL_CODE and not is_last_clear:
+        return "that may be a proper answer: if so, return `Ok(applied=False)`"
     return _REFUSED_OR_LATE
 
 
 def _may_be_chance(service: Service, outage: Outage) -> bool:
-    """Return whether a healthy system might have had so many failures in a row."""
-    # `outage.chance` is the probability of so many failures in a row. The loads of a hunt contain
-    # millions of such series, so some improbable ones are bound to occur, and the very low
-    # threshold `PROOF_CHANCE` applies. At its end, a run retries what has failed. There are few
-    # such retries, so the higher threshold `UNUSUAL_CHANCE` is enough for a series that includes
-    # them. If a healthy system is sure to accept the retries, their failure is never put down to
-    # chance.
-    if service.started_ns[outage.rows[-1]] < service.retry_start_ns:
+    """Return whether a healthy system might have had so many failures in a row.
+
+    `outage.chance` is the probability of that.
+    """
+    was_retried = service.started_ns[outage.rows[-1]] >= service.retry_start_ns
+    if not was_retried:
+        # The loads of a hunt have millions of series of failures, so improbable ones are bound to
+        # occur. This threshold is therefore very low.
         return outage.chance > PROOF_CHANCE
-    return outage.chance > UNUSUAL_CHANCE and not service.must_retries_succeed(outage.kind)
+    if service.must_retries_succeed(outage.kind):
+        return False  # these retries were built so that a healthy system accepts them
+    # There are few retries, so a higher threshold is enough.
+    return outage.chance > UNUSUAL_CHANCE
 
 
 def _doubt_kind(run: Circumstances, outage: Outage) -> str | None:

@@ -14,9 +14,13 @@ that a broken system would not give. Any other row is a *guess*. If only a guess
 the final phase keeps retrying the failing operations. If they never succeed, the verdict is
 unknown, and the report says what the user can declare to settle the question.
 
-The evidence often comes in pairs: `_is_provably_replaced` is a proof, and `_looks_replaced` the
-matching guess. A node is *replaced* if it has handed the role of primary over to another node. An
-`Outage` is a series of failed operations, and a *kind* is the name of an operation, such as `read`.
+An `Outage` is a series of failed operations, and a *kind* is the name of an operation, such as
+`read`. A node is *replaced* if it has handed the role of primary over to another node. The evidence
+often comes in pairs of a proof and a guess. For example, if n1 refuses all writes after healing:
+
+- n2 refused writes at first, and serves them now: n1 `_is_provably_replaced`, and is excused.
+- The others merely succeed more often than before: n1 `_looks_replaced`, which is a guess.
+- The same, in a system that declares `followers_refuse`: `_is_declared_follower` excuses n1.
 
 Older releases accepted guesses as proofs. The functions of `legacy` return True only for the plans
 of those releases, so that they are still judged in the same way.
@@ -63,7 +67,11 @@ class Circumstances:
     def __init__(self, service: Service) -> None:
         self.service = service
         self.nodes = NodeEvents(service)
+        """Sets of nodes. A daemon of those in `exited` ended by itself at some time. At the end of
+        the run, one is `down_at_end` if it could not be restarted, and `down_without_blame` if its
+        exit is excused, for example because a fault has `damaged` its files."""
         self.refusals = Refusals(service)
+        """Tests whether failures may be proper answers, such as "sold out" or "no such key"."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -142,10 +150,13 @@ def _is_declared_follower(run: Circumstances, outage: Outage) -> bool:
     """Return whether the node looks replaced, in a system that declares `followers_refuse`."""
     if _takes_writes_on_failing_keys(run, outage):
         return False
-    is_declared = Facts(run.service.evidence.facts).followers_refuse
-    is_follower = is_declared and not serves_leader_only_kind(run.service, str(outage.node))
-    is_trusted = is_follower or legacy.trusts_guesses(run.service)
-    return is_trusted and _looks_replaced(run, outage)
+    if legacy.trusts_guesses(run.service):
+        return _looks_replaced(run, outage)
+
+    if not Facts(run.service.evidence.facts).followers_refuse:
+        return False
+    still_leads = serves_leader_only_kind(run.service, str(outage.node))
+    return not still_leads and _looks_replaced(run, outage)
 
 
 def _is_explained_by_exit(run: Circumstances, outage: Outage) -> bool:

@@ -157,6 +157,12 @@ class _Takeover:
     The failing node has *lost* its whole initial share, and another node's *gain* is the growth of
     its own.
 
+    If n1 led at first and n2 has replaced it, the sets of operations lie like this:
+
+        first success      fault    n1's last reply              failed_ns
+        |-- _baselines ----|        |                            |
+        |-- _before_outage ---------|-- n2's early leadership ---|-- during_outage --
+
     node: the failing node.
     failed_ns: when the first failed operation of the outage began.
     during_outage: the operations of this kind at all nodes, while the outage lasted.
@@ -298,7 +304,11 @@ class _Takeover:
             yield np.isin(service.key_codes, served_keys)
 
     def _fails_unlike_primaries(self, at_follower: Booleans, at_primaries: Booleans) -> bool:
-        """Return whether nearly all of a node's operations failed, unlike those of primaries."""
+        """Return whether nearly all of a node's operations failed, unlike those of primaries.
+
+        If primaries failed in 2 of 9 operations, their rate is taken as 2.5 / 10. Three failures of
+        the node then have the chance 0.016, which is above `FOLLOWER_CHANCE`. Four are enough.
+        """
         if self._measure_share(at_follower) > FOLLOWER_SHARE:
             return False
 

@@ -10,6 +10,13 @@ that it has not settled: there the bound is counted from the healing.
 
 The *kind* of an operation is its name, such as `read`. The final phase has two parts: the final
 reads, and from `retry_start_ns` on the retries.
+
+For example, say that the final reads of key 7 fail at n1 and n2. That is one outage of the key, for
+the whole cluster. If a retry then succeeds at n1, what remains is an outage of the key at n2. But
+that counts only if reads hardly ever failed before the faults. Otherwise n2 may be right to refuse,
+because it does not lead the key's shard.
+
+Sets of operations are masks over the history, or arrays of its rows.
 """
 
 from __future__ import annotations
@@ -75,19 +82,21 @@ def _select_failures(service: Service, kind: str) -> Booleans:
     system itself reports a problem, that is, says that it has not settled.
     """
     function = service.meanings[kind]
-    if function.is_declared and function.may_be_refused and not service.is_unsettled_but_serving:
+    has_benefit_of_doubt = not service.is_unsettled_but_serving
+    if has_benefit_of_doubt and function.is_declared and function.may_be_refused:
         # Refusals are expected. Count only failures that prove a lack of service (`shows_outage`),
         # and programming errors in the client.
         return service.shows_outage | ~service.ended_without_client_bug
-    if function.only_reads and not service.is_unsettled_but_serving:
+    if has_benefit_of_doubt and function.only_reads:
         # A client may report a key that was never written as an error. So count failed reads only
         # for keys on which some operation took effect.
         return ~service.is_ok & np.isin(
             service.key_codes, service.key_codes[service.history.took_effect]
         )
-    # `is_ok` includes `Ok(applied=False)`, while `shows_service` excludes it for a write that a
-    # healthy system never refuses. Only for such a write is it a failure.
-    return ~(service.is_ok if function.may_be_refused else service.shows_service)
+    if function.may_be_refused:
+        return ~service.is_ok
+    # A write that a healthy system never refuses has also failed if it was ok but not applied.
+    return ~service.shows_service
 
 
 def _find_outages_of_kind(
@@ -98,16 +107,16 @@ def _find_outages_of_kind(
     nodes_serve_all_keys = _do_nodes_serve_all_keys(service, kind)
 
     for key, rows in _find_failed_keys(service, kind, attempts, failed):
-        # If all attempts of the last phase failed, the key has one outage for the whole cluster,
-        # whose node is None. Otherwise each node is examined separately, but only in a system where
-        # every node serves every key.
-        rows_by_node: dict[str | None, Integers] = {}
-        if failed[_keep_last_phase(service, rows)].all():
-            rows_by_node = {None: rows}
+        rows_by_node: dict[str | None, Integers]
+        fails_everywhere = failed[_keep_last_phase(service, rows)].all()
+        if fails_everywhere:
+            rows_by_node = {None: rows}  # None stands for the whole cluster
         elif nodes_serve_all_keys:
             rows_by_node = {
                 node: rows[at_node[rows]] for node, at_node in service.node_masks.items()
             }
+        else:
+            continue  # some node serves the key, and the others need not
 
         for node, node_rows in rows_by_node.items():
             failures = _keep_after_last_success(node_rows, failed)

@@ -20,7 +20,6 @@ counts from that healing.
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -42,6 +41,7 @@ from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.plugins.tracebacks import is_programming_error
 from splitbrain.service import legacy
+from splitbrain.service.chance import Baseline, Baselines
 from splitbrain.service.kinds import (
     MIN_ATTEMPTS,
     MIN_FAILURES_IN_A_ROW,
@@ -126,17 +126,21 @@ class Service:
     Each array has one element for each operation, and a "row" is an index into them. The "kind" of
     an operation is its function, such as `read`, as `Meanings.kind` refines it.
 
-    Five masks classify the outcomes:
+    Four masks classify the outcomes. `is_ok` marks every `Ok` of the client, applied or not.
+    `is_proper_reply` keeps those that a healthy system gives. `shows_service` also drops refusals
+    to hand something out, because a stuck system gives those too. `shows_outage` marks the failures
+    that a healthy system does not give for long. Typically:
 
-    - `is_ok`: the client returned `Ok`, whether or not the operation was applied.
-    - `is_proper_reply`: an `Ok` that a healthy system gives. The operation took effect, or it
-      is a read, or it may be refused, like a compare-and-set or a request for a held lock.
-    - `shows_service`: like `is_proper_reply`, but without refusals to hand something out
-      ("the lock is held", "sold out"), because a stuck system gives those too.
-    - `shows_outage`: a failure that a healthy system does not give for long (see `kinds`).
-    - `ended_without_client_bug`: the operation ended, and not by a programming error in the client.
+                                          is_ok  is_proper_reply  shows_service  shows_outage
+        a read or write succeeds            x           x               x
+        a compare-and-set is not applied    x           x               x
+        a held lock is not granted          x           x
+        a plain write is not applied        x
+        a dequeue times out (it may wait)
+        a read or write fails or times out                                            x
 
-    An operation may show neither service nor an outage: a `Fail` can be a proper refusal.
+    `meanings[kind]` is the `Function` that declares what a kind does: whether it `only_reads`,
+    `may_be_refused`, or `takes` something such as a lock or a job.
     """
 
     def __init__(self, history: History, evidence: Evidence, bound_s: float) -> None:
@@ -595,17 +599,12 @@ class Service:
 
         worked_ns: when the last success before these failures ended.
         """
-        from_ns = int(self.started_ns[rows[0]])
         is_relapse = worked_ns > self.healed_ns
-        # Failures that began before the final phase count from the healing, unless service had come
-        # back in between. Later ones count from the first failure, so that the system gets a whole
-        # recovery bound. If the system itself reported that it had not settled, failures of the
-        # final reads also count from the healing.
-        was_seen_early = from_ns < (
-            self.retry_start_ns if self.is_unsettled_but_serving else self.final_start_ns
-        )
-        if was_seen_early and not is_relapse:
+        first_failure_ns = int(self.started_ns[rows[0]])
+        if self._suggests_outage_since_healing(first_failure_ns) and not is_relapse:
             from_ns = self.healed_ns
+        else:
+            from_ns = first_failure_ns
         return Outage(
             kind=kind,
             node=node,
@@ -618,6 +617,16 @@ class Service:
             chance=chance,
             is_relapse=is_relapse,
         )
+
+    def _suggests_outage_since_healing(self, first_failure_ns: int) -> bool:
+        """Return whether a failure came so early that the bound may count from the healing.
+
+        That holds before the final phase. It also holds during the final reads if the system has
+        reported that it had not settled. A later failure gets a whole bound of its own.
+        """
+        if self.is_unsettled_but_serving:
+            return first_failure_ns < self.retry_start_ns
+        return first_failure_ns < self.final_start_ns
 
     def is_final_read_outage(self, outage: Outage) -> bool:
         """Return whether an outage is that of a key which the first final reads could not read."""
@@ -633,20 +642,29 @@ class Service:
         """
         return self._build_baselines(answered, failed).estimate_chance(length, at_ns)
 
-    def _build_baselines(self, answered: Booleans, failed: Booleans) -> _Baselines:
-        def build(sample: Booleans) -> _Baseline:
-            return _Baseline(
+    def _build_baselines(self, answered: Booleans, failed: Booleans) -> Baselines:
+        def build(sample: Booleans) -> Baseline:
+            return Baseline(
                 answers_ns=np.sort(self.ended_ns[answered & sample]),
                 failures_ns=np.sort(self.ended_ns[failed & sample]),
             )
 
-        return _Baselines(overall=build(self.has_ended), without_faults=build(self.met_no_fault))
+        return Baselines(overall=build(self.has_ended), without_faults=build(self.met_no_fault))
 
     def _split_into_series(self, failed: Booleans, answers_ns: Integers) -> Iterator[_Series]:
         """Yield the series of failures that are many, last for the bound, or have not ended.
 
         answers_ns: when the answers came, in order. An answer or a fault ends a series. Series are
         selected with arrays, because a run may have very many short ones.
+
+        For example, take answers at 1 s and 6 s, a fault from 3.5 s to 4 s, and these failures:
+
+            start of the failure         2 s  3 s  5 s  7 s
+            previous_answer_by_failure   0    0    0    1
+            period_by_failure            0    0    1    1
+
+        Equal columns form a series, so there are three. They count from 2 s, from the healing at
+        4 s, and from 7 s. Only the last is open.
         """
         rows, previous_answer_by_failure = self._match_previous_answers(failed, answers_ns)
         if not len(rows):
@@ -699,43 +717,6 @@ def _find_constant_slices(first: Integers, second: Integers) -> tuple[Integers, 
     changes = (first[1:] != first[:-1]) | (second[1:] != second[:-1])
     boundaries = np.flatnonzero(changes) + 1
     return np.append(0, boundaries), np.append(boundaries, len(first))
-
-
-@dataclass(frozen=True, slots=True)
-class _Baseline:
-    """A sample of answers and failures, as sorted times, that shows how usual failures are."""
-
-    answers_ns: Integers
-    failures_ns: Integers
-
-    def estimate_chance(self, length: int, at_ns: int) -> float:
-        """Return how likely so many failures in a row are, by the sample up to a time."""
-        answers = int(np.searchsorted(self.answers_ns, at_ns, "right"))
-        failures = int(np.searchsorted(self.failures_ns, at_ns, "right"))
-        return estimate_series_chance(length, answers, failures)
-
-
-class _Baselines(NamedTuple):
-    """The baseline of all operations, and that of the operations that met no fault."""
-
-    overall: _Baseline
-    without_faults: _Baseline
-
-    def estimate_chance(self, length: int, at_ns: int) -> float:
-        """Return the lower of the two baselines' estimates."""
-        return min(baseline.estimate_chance(length, at_ns) for baseline in self)
-
-
-def estimate_series_chance(length: int, answers: int, failures: int) -> float:
-    """Return how likely so many failures in a row are, after these answers and failures.
-
-    It is Laplace's rule of succession, applied to one failure after another.
-    """
-    failed = failures + 1
-    tried = failures + answers + 2
-    # This is the product of (failed + i) / (tried + i) for i below `length`, in logarithms.
-    numerator = math.lgamma(failed + length) - math.lgamma(failed)
-    return math.exp(numerator - math.lgamma(tried + length) + math.lgamma(tried))
 
 
 def select_client_bugs(history: History) -> Booleans:

@@ -1,5 +1,12 @@
 """What the final phase has measured beyond the journal, for those who judge the run.
 
+The final phase follows the healing of all faults, and has three stages:
+
+1. *Settling*. The run polls `System.unsettled`, which reports pending work in a text such as "81
+   jobs are waiting". While such a backlog shrinks, it is *draining*, and gets extra time.
+2. *Final reads*. Clients read all keys, and *repeat* the reads that failed or missed data.
+3. *Retries*. Clients send whatever has not worked since healing, including writes, in rounds.
+
 Each field is stored as a fact of the same name, so renaming one would break stored runs.
 """
 
@@ -20,28 +27,36 @@ class FinalRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     None means that the event did not happen.
     """
 
+    # Settling.
     last_start_ns: int | None = None
     """When the last daemon began to run, on a cluster whose healing does not wait for that."""
     drained: str | None = None
-    """The last report of `unsettled`, if the system settled late because of a backlog."""
+    """The last text about a backlog that outlasted the recovery bound, but was then finished."""
     draining: str | None = None
-    """What showed that a backlog was still draining when the run stopped waiting."""
+    """A text about a backlog that was still shrinking when the run stopped waiting for it."""
     shortened_wait_s: tuple[float, float] | None = None
-    """After how long a hunt stopped waiting for `unsettled`, and how long the system may take."""
+    """If a hunt cut settling short: how long it waited, and the limit that the system declares."""
+
+    # Final reads.
     last_reads_ns: int | None = None
-    """When the final reads were last repeated, before any retry."""
+    """When the last repetition of final reads began, not counting those after stage 3 began."""
     unread_keys: tuple[int, int] | None = None
     """How many keys the final reads had no time for, and how many keys were written."""
     unread_servers: tuple[str, ...] | None = None
     """The servers behind a load balancer that the final reads of some key could not reach."""
+
+    # Retries.
     last_retries_ns: int | None = None
     """When the last round of retries began."""
     sure_retries: tuple[str, ...] | None = None
-    """The kinds of operation whose retries a healthy system has no reason to refuse."""
+    """The operations, such as "write", whose retries were built so that a healthy system accepts
+    them. Others are retried by resuming the load, whose requests may rightly be refused."""
+
+    # During the load.
     clients_held_until_ns: tuple[int, ...] = ()
-    """When each pause ended in which the clients were held: to compare replicas, or by a test."""
+    """The end of each pause of the clients. A test may pause them, as does comparing replicas."""
     compared_in_load_ns: int | None = None
-    """When the dumps of the run were read, if that was during the load."""
+    """When a comparison of replicas found an anomaly. The dumps of the run are from that time."""
 
     @classmethod
     def from_facts(cls, facts: Mapping[str, Value]) -> FinalRecord:

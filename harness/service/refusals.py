@@ -7,8 +7,17 @@ elsewhere in the run. `exemptions` decides what follows from that.
 An `Outage` is a series of failed operations (its `rows`), usually of one *kind*, such as `read`. It
 is a *relapse* if there was a success between healing and its start.
 
-A *refusal* here is either `Fail` or `Ok(applied=False)`. The latter is called *marked*, since with
-it the client states that the reply was a proper answer.
+A *refusal* here is either `Fail` or `Ok(applied=False)`. With the latter, the client states that
+the reply was a proper answer. The methods gather evidence for three harmless explanations:
+
+- Sold out: `order` succeeded 100 times, and has been refused since. That is plausible if it
+  `takes_from_finite_stock`, and suspicious if the refusals `began_with_fault`.
+- No such key: reads of key 7 fail after a `delete` of it. `is_removed` checks the order of the
+  key's changes, and `seems_removed` whether this client fails for removed keys in general.
+- Empty: `dequeue` fails once the final reads have drained the queue (`seems_empty`).
+
+`meanings[kind]` is what the workload *declares* about a kind, such as that it `removes` its key.
+For an undeclared kind, `writes`, `takes`, `removes` and `may_be_refused` are all assumed true.
 
 `Service` has arrays with one element for each operation. Its `shows_outage` marks the failures that
 cannot be proper answers, and `shows_service` the replies that a stuck system would not give.
@@ -72,11 +81,7 @@ class Refusals:
         successes = attempts & service.shows_service
         last_success_ns = int(service.ended_ns[successes].max(initial=0))
         if outage.is_relapse:
-            # There were successes after healing. But the return of the last node is part of the
-            # fault too, so check whether they had stopped by then, within a margin of
-            # `fast_reply_limit_ns`.
-            stopped_by_rejoin = last_success_ns <= service.rejoined_ns + service.fast_reply_limit_ns
-            return service.had_faults and stopped_by_rejoin
+            return self._stopped_when_node_returned(last_success_ns)
 
         # Take the period without faults that has the last success, or else the next one.
         period = next(
@@ -94,6 +99,15 @@ class Refusals:
             int(refused.sum()), successes, attempts & ~successes, last_success_ns
         )
         return chance > PROOF_CHANCE
+
+    def _stopped_when_node_returned(self, last_success_ns: int) -> bool:
+        """Return whether successes went on after healing only until the last node was back.
+
+        That return is still part of the fault. The margin is the time that a quick reply may take.
+        """
+        service = self._service
+        margin_ns = service.fast_reply_limit_ns
+        return service.had_faults and last_success_ns <= service.rejoined_ns + margin_ns
 
     def takes_from_finite_stock(self, outage: Outage) -> bool:
         """Return whether a kind takes from a stock that nothing refills, so that it must run out.

@@ -10,6 +10,15 @@ request. A *step* of a fault is a change of its state, such as from injecting to
 The *kind* of an operation is its name, such as `read`. An operation ends in one of three ways: it
 *succeeds*, it is *properly refused* (as a healthy system may refuse it), or it *fails*. In the
 first two cases it is *answered*.
+
+Most counts take only operations that *began* after some moment, because a late reply to an older
+request says nothing about the present. For example:
+
+    index 40: a write is sent
+    index 41: a kill takes hold      a step, so `_since_step` starts afresh
+    index 42: a read is sent
+    index 43: the write succeeds     counts in `all_writes`, but not in `_since_step`
+    index 44: the read succeeds      counts in `_since_step` and `successes_during_faults`
 """
 
 from __future__ import annotations
@@ -62,6 +71,43 @@ class _KindState:
 
 
 @dataclass(slots=True)
+class _FaultStates:
+    """Where each fault stands, by id. A fault goes through injecting, active, healing, healed."""
+
+    lives: dict[str, FaultLife] = field(default_factory=dict)
+    unhealed: set[str] = field(default_factory=set)
+    """The faults that are injecting, active or healing."""
+    active: set[str] = field(default_factory=set)
+    active_since_index: int = 0
+    """The index from which some fault has been active without a break."""
+    _events_by_fault: dict[str, list[tuple[int, FaultEvent]]] = field(default_factory=dict)
+
+    def is_step(self, event: FaultEvent) -> bool:
+        """Return whether the next event begins, advances or ends a fault, unlike its planning."""
+        return event.state in _UNDER_WAY or event.fault in self.unhealed
+
+    def note(self, event: FaultEvent, index: int) -> FaultLife:
+        """Take note of an event, and return the life of its fault so far."""
+        events = self._events_by_fault.setdefault(event.fault, [])
+        events.append((index, event))
+        (life,) = fault_lives(events)
+        self.lives[life.id] = life
+
+        if event.state in _UNDER_WAY:
+            self.unhealed.add(event.fault)
+        else:
+            self.unhealed.discard(event.fault)
+
+        if event.state == FaultState.ACTIVE:
+            if not self.active:
+                self.active_since_index = index
+            self.active.add(event.fault)
+        elif event.state != FaultState.INJECTING:
+            self.active.discard(event.fault)
+        return life
+
+
+@dataclass(slots=True)
 class _SinceFaultStep:
     """The operations that began since the last step of a fault, by kind and node."""
 
@@ -75,6 +121,7 @@ class _SinceFaultStep:
     keys: KeyFailover | None = None
     """What became of each key; None until `follow_keys` is first called after this step."""
     new_failures: NewFailures = field(default_factory=NewFailures)
+    """The unsuccessful replies of the rest, to be compared with those before the first fault."""
 
 
 @dataclass(slots=True)
@@ -159,9 +206,10 @@ class ServiceWatch:
     resets_at_fault_steps: bool = False
     """Whether each step of a fault acts like `count_from_now`."""
     groups: Sequence[frozenset[str]] = ()
-    """The groups of nodes that the system needs."""
+    """The groups of nodes, such as its roles, of which the system needs at least one node each."""
     meanings: Meanings = BUILT_IN_MEANINGS
     quorum: Quorum = field(default_factory=Quorum)
+    """How many nodes may be away while the rest must serve."""
 
     # Public counts.
     fault_steps: int = 0
@@ -204,12 +252,7 @@ class ServiceWatch:
     _answers: NodeAnswers = field(default_factory=NodeAnswers)
 
     # Faults and leaders.
-    _events_by_fault: dict[str, list[tuple[int, FaultEvent]]] = field(default_factory=dict)
-    _lives: dict[str, FaultLife] = field(default_factory=dict)
-    _unhealed_faults: set[str] = field(default_factory=set)
-    _active_faults: set[str] = field(default_factory=set)
-    """The unhealed faults that have taken hold, and whose healing has not begun."""
-    _active_since_index: int = 0
+    _faults: _FaultStates = field(default_factory=_FaultStates)
     _serving_since_index: int | None = None
     """The index of the first success since all faults were healed."""
     _has_spared_sole_nodes: bool = False
@@ -265,7 +308,7 @@ class ServiceWatch:
     @property
     def has_faults(self) -> bool:
         """Whether a fault has begun and is not healed yet."""
-        return bool(self._unhealed_faults)
+        return bool(self._faults.unhealed)
 
     @property
     def has_worked(self) -> bool:
@@ -297,7 +340,7 @@ class ServiceWatch:
     def current_absence(self) -> Absence | None:
         """Return which nodes are away now, if the system promises to serve without them."""
         if self._cached_absence_step != self.fault_steps:
-            self._cached_absence = find_current_absence([*self._lives.values()], self.quorum)
+            self._cached_absence = find_current_absence([*self._faults.lives.values()], self.quorum)
             self._cached_absence_step = self.fault_steps
         return self._cached_absence
 
@@ -316,6 +359,8 @@ class ServiceWatch:
 
         A write must have succeeded. In addition, each kind of operation that once worked, and was
         tried often enough at these nodes, must have been answered.
+
+        Replies of *isolated* nodes, which run but are cut off from the rest, normally do not count.
         """
         recent = self._since_step
         answered = {kind for kind, node in recent.answered if node not in absence.isolated}
@@ -388,7 +433,7 @@ class ServiceWatch:
         self._in_flight[self._index] = kind, request.node
         self._kinds[kind].tried += 1
         self._since_step.tried[kind, request.node] += 1
-        if self._active_faults and self.current_absence():
+        if self._faults.active and self.current_absence():
             self._since_step.requests[self._index] = request
         if self._sample.is_open and request.node not in self._sample.down:
             self._sample.size += 1
@@ -469,11 +514,11 @@ class ServiceWatch:
 
     def _note_success(self, reply: Complete, kind: str, node: str | None) -> None:
         self._all_successes += 1
-        if self._serving_since_index is None and not self._unhealed_faults:
+        if self._serving_since_index is None and not self._faults.unhealed:
             self._serving_since_index = self._index
         if reply.invoke >= self._count_from_index:
             self.replies += 1
-        if self._active_faults and reply.invoke > self._active_since_index:
+        if self._faults.active and reply.invoke > self._faults.active_since_index:
             self.successes_during_faults += 1
 
         if not self.meanings[kind].only_reads:
@@ -489,31 +534,16 @@ class ServiceWatch:
                 self.calm.writing_s += gap_s
 
     def _note_fault_event(self, event: FaultEvent) -> None:
-        events = self._events_by_fault.setdefault(event.fault, [])
-        events.append((self._index, event))
-        (life,) = fault_lives(events)
-        self._lives[life.id] = life
-
-        # Events of a fault that has not begun, such as its planning, are no steps.
-        if event.state in _UNDER_WAY or event.fault in self._unhealed_faults:
+        if self._faults.is_step(event):
             self._begin_fault_step()
-
-        if event.state in _UNDER_WAY:
-            self._unhealed_faults.add(event.fault)
-        else:
-            self._unhealed_faults.discard(event.fault)
+        life = self._faults.note(event, self._index)
 
         if event.state == FaultState.INJECTING:
             self.longest_write_gap_s = 0.0
             self.calm.is_over = True
         elif event.state == FaultState.ACTIVE:
-            if not self._active_faults:
-                self._active_since_index = self._index
-            self._active_faults.add(event.fault)
             blocked = find_blocked_groups(life, self.groups)
             self._has_spared_sole_nodes |= all(len(group) > 1 for group in blocked)
-        else:
-            self._active_faults.discard(event.fault)
 
     def _begin_fault_step(self) -> None:
         self.fault_steps += 1

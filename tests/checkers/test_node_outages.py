@@ -16,9 +16,10 @@ from splitbrain.core.evidence import CLIENTS_FACT, RETRIES_FACT, Log
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import valid
 from splitbrain.service import probes
+from splitbrain.service.chance import estimate_series_chance
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.kinds import PROOF_CHANCE, UNUSUAL_CHANCE
-from splitbrain.service.model import Service, estimate_series_chance
+from splitbrain.service.model import Service
 
 BOUND, END = 10, 90
 PARTITION = fault("partition", 40, 45)
