@@ -171,7 +171,7 @@ def show_path(path: Path, limits: Limits = USUAL) -> RunResult:
         stored_result = result_from_value(stored.result)
 
     also_missing: tuple[MissingEvidence, ...] = ()
-    if _list_phases(stored)[-1:] != ["done"]:
+    if not _is_journal_complete(stored):
         also_missing = (MissingEvidence("the end of the journal is missing", None),)
     case = dataclasses.replace(
         _build_case(stored, stored_result),
@@ -248,21 +248,26 @@ def _scale_limits(limits: Limits, path: Path) -> Limits:
 
 
 def _check_run(path: Path, options: CheckOptions) -> RunResult:
-    """Judge a stored run again, and warn if the verdict differs from the stored one."""
+    """Judge a stored run again, and warn if the verdict differs from the stored one.
+
+    Most verdicts are computed anew. Two sorts are fixed beforehand: a checker that is not built in
+    is not run and stays unknown, and one that cannot judge an older run keeps its stored verdict.
+    The result is stored only if the run has none yet, and no option replaces checkers or facts.
+    """
     with within(options.limits, path):
         stored = load_run(path)
         stored = dataclasses.replace(stored, evidence=with_facts(options.facts, stored.evidence))
         recipes = _choose_recipes(path, stored.evidence)
-        # A stored checker that is not built in is not run. It gets an unknown verdict instead.
         checkers, untrusted_verdicts = build_checkers(recipes, options, path)
 
     facts = adjust_facts(stored.evidence.facts, options, checkers)
     stored_result = result_if_readable(stored.result)
     earlier_verdicts = _get_reusable_verdicts(stored_result, options)
+    legacy_verdicts = _select_legacy_verdicts(stored.plan, earlier_verdicts)
     case = dataclasses.replace(
         _build_case(stored, stored_result),
         evidence=dataclasses.replace(stored.evidence, facts=facts),
-        verdicts={**untrusted_verdicts, **_select_legacy_verdicts(stored.plan, earlier_verdicts)},
+        verdicts={**untrusted_verdicts, **legacy_verdicts},
         runs_only_some_checkers=bool(options.checkers),
         earlier_verdicts=earlier_verdicts,
         notes=(*stored.warnings, *_note_unfinished_run(stored)),
@@ -374,7 +379,7 @@ def _build_case(stored: StoredRun, stored_result: StoredResult | None) -> Case:
     """
     phases = stored.evidence.phases
     phase_names = _list_phases(stored)
-    is_done = phase_names[-1:] == ["done"]
+    is_done = _is_journal_complete(stored)
     # The phase "done" has a reason only if the run failed or was interrupted.
     reason = None
     if phases and is_done:
@@ -427,6 +432,11 @@ def _note_unfinished_run(stored: StoredRun) -> Iterator[str]:
     phases = _list_phases(stored)
     if phases and phases[-1] != "done":
         yield f"the run did not end: its last recorded phase is {phases[-1]}"
+
+
+def _is_journal_complete(stored: StoredRun) -> bool:
+    """Return whether the journal ends with the phase "done", as even that of a failed run does."""
+    return _list_phases(stored)[-1:] == ["done"]
 
 
 def _list_phases(stored: StoredRun) -> Sequence[str]:

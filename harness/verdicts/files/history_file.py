@@ -15,6 +15,14 @@ These principles apply, each with the module that supports it:
    a delete returned (`dropped_answers.py`, `delete_answers.py`).
 5. A history in which nothing was observed or changed is unknown. The report also says which
    anomalies the checkers did not look for.
+
+For example, a read that overlaps the first write returns 0, which nobody wrote. The first reading
+assumes that keys begin as null, and is invalid. `_reconsider` then tries the reading in which they
+begin as 0. If that has no anomaly, the verdict is unknown, and asks for `--initial 0` or `--initial
+null`. If several reads returned that 0, the second reading is *evident*, and its verdict counts.
+
+An `OtherReading` is only the proposal of such options, from which `interpret_file` makes a
+`Reading`. `file.test` is what is known about the Jepsen test that wrote the file.
 """
 
 from __future__ import annotations
@@ -216,7 +224,8 @@ def _judge_despite_misfit(
     assert reading.misfit is not None
     name = reading.checker
     certain_part = None
-    if name in _PER_KEY_CHECKERS and not reading.parameters and not options.parameters:
+    has_default_settings = not reading.parameters and not options.parameters
+    if name in _PER_KEY_CHECKERS and has_default_settings:
         certain_part = extract_unaffected_part(
             unwrap_limited(checkers[0]), reading.history, initial
         )
@@ -238,7 +247,8 @@ def _apply_to_all(rule: Rule, verdicts: Mapping[str, Verdict], text: str) -> Map
 
 def _reconsider(file: HistoryFile, judged: _JudgedReading, options: CheckOptions) -> _JudgedReading:
     """Test whether an invalid verdict, or a misfit, is only the result of a wrong guess."""
-    if not judged.anomalies:
+    has_only_misfit = not judged.anomalies
+    if has_only_misfit:
         return _suggest_fitting_reading(file, judged, options)
 
     if _is_allowed_by_elle(file, judged, options):
@@ -448,6 +458,7 @@ def _describe_strongest_level(
         return
 
     checks = list_weaker_checks(reading.checker, options)
+    strongest_valid = None
     undecided = []
     for level, option, weaker_options in checks:
         status = Status.UNKNOWN
@@ -456,12 +467,14 @@ def _describe_strongest_level(
                 file, interpret_file(file, weaker_options), weaker_options
             ).status
         if status is Status.VALID:
-            yield f"the strongest level that is known to hold: {level} ({option})"
+            strongest_valid = f"{level} ({option})"
             break
         if status is Status.UNKNOWN:
             undecided.append(f"{level} ({option})")
-    else:
-        if checks and not undecided:
-            yield f"no weaker level holds: not even {checks[-1].level}"
+
+    if strongest_valid is not None:
+        yield f"the strongest level that is known to hold: {strongest_valid}"
+    elif checks and not undecided:
+        yield f"no weaker level holds: not even {checks[-1].level}"
     if undecided:
         yield f"not decided: {listed(undecided)}"

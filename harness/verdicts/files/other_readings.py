@@ -23,26 +23,27 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.registers.linearizability.clusters import number_column
 from splitbrain.checkers.shared.numbering import mask_equal
 from splitbrain.checkers.shared.phrases import shown
-from splitbrain.core.columns import Booleans, Column, Integers, TransactionColumn, mark_present_rows
+from splitbrain.core.columns import mark_present_rows
 from splitbrain.core.facts import Facts
-from splitbrain.core.history import OK_CODE, OPEN, History
+from splitbrain.core.history import OPEN, History
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value, canonical, quoted, same
 from splitbrain.core.verdict import Anomaly
 from splitbrain.formats.field_names import LOGGER_FIELDS, to_snake_case
-from splitbrain.formats.operation_names import RESULT_ONLY_OPERATIONS
 from splitbrain.verdicts.files import final_reads
 from splitbrain.verdicts.files.delete_answers import DELETE_ANSWER_MEANINGS, list_plausible_meanings
 from splitbrain.verdicts.files.dropped_answers import has_informative_errors, may_return_previous
+from splitbrain.verdicts.files.field_guesses import (
+    ALL_GUESSES,
+    FLAG_GUESSES,
+)
 from splitbrain.verdicts.files.initial_value import (
     NOT_FOUND_MARKER,
     READ_STEP_NAMES,
@@ -55,16 +56,11 @@ from splitbrain.verdicts.files.initial_value import (
     may_be_initial,
 )
 from splitbrain.verdicts.files.meanings import (
-    ACKNOWLEDGED,
-    FAILURE_WORDS,
     IGNORED,
-    KEY,
-    OK,
     RESULT,
     VALUE,
     find_field,
 )
-from splitbrain.verdicts.files.misfit import select_named
 from splitbrain.verdicts.files.reading import HistoryFile, Reading
 from splitbrain.verdicts.options import CHECKERS_WITH_CONSISTENCY, INITIAL, CheckOptions
 
@@ -257,13 +253,13 @@ def _list_observed_values(operation: Operation) -> Iterator[Value]:
         return
 
     # A reading step of a transaction is ["r", key, value].
-    for micro in operation.result:
+    for step in operation.result:
         if (
-            isinstance(micro, list)
-            and len(micro) == 3
-            and str(micro[0]).removeprefix(":") in READ_STEP_NAMES
+            isinstance(step, list)
+            and len(step) == 3
+            and str(step[0]).removeprefix(":") in READ_STEP_NAMES
         ):
-            yield micro[2]
+            yield step[2]
 
 
 def _quote_for_shell(text: str) -> str:
@@ -272,7 +268,11 @@ def _quote_for_shell(text: str) -> str:
 
 
 def _may_begin_with(file: HistoryFile, reading: Reading, value: Value) -> bool:
-    """Return whether a value is plausible as the initial value of every key."""
+    """Return whether a value is plausible as the initial value of every key.
+
+    A usual default such as 0 (`ZERO_VALUES`) normally needs no evidence. A value such as 42 needs
+    signs in the history (`may_be_initial`), such as several reads of it before anybody wrote it.
+    """
     history = reading.history
     if reading.checker == "counter":
         return _was_read_before_counting(history, value)
@@ -281,9 +281,8 @@ def _may_begin_with(file: HistoryFile, reading: Reading, value: Value) -> bool:
     if is_assumed_already or has_read_of_unwritten_null(history):
         return False
 
-    # An empty value, such as 0, is normally plausible without evidence (see below). But these
-    # checkers cannot tell a written 0 from an initial 0. So if somebody wrote the value, the
-    # history must show signs that it was also the initial one, which `may_be_initial` looks for.
+    # These checkers cannot tell a written 0 from an initial 0. So if somebody wrote the value, even
+    # a usual default needs such signs.
     needs_unique_values = reading.checker in ("rw-register", "long-fork")
     is_ambiguous = needs_unique_values and mask_equal(collect_written_values(history), value).any()
     if is_ambiguous and not may_be_initial(history, value):
@@ -362,8 +361,8 @@ def _propose_weaker_level(
         return
     from splitbrain.verdicts.files.stated_levels import find_nearest_levels  # noqa: PLC0415 - slow to import
 
-    around = {model: find_nearest_levels(model, reading.checker) for model in models}
-    for model, (stronger, weaker) in around.items():
+    nearest_levels = {model: find_nearest_levels(model, reading.checker) for model in models}
+    for model, (stronger, weaker) in nearest_levels.items():
         if stronger != weaker:
             yield OtherReading(
                 replace(options, consistency=weaker),
@@ -380,9 +379,9 @@ def _propose_ignored_field(
     if options.preloaded:
         return
 
-    guesses_by_field = dict.fromkeys(_list_candidate_fields(file, reading), _ALL_GUESSES)
+    guesses_by_field = dict.fromkeys(_list_candidate_fields(file, reading), ALL_GUESSES)
     # The answer to a change, unlike a field of the file, is tried only as a flag.
-    guesses_by_field.setdefault(RESULT, _FLAG_GUESSES)
+    guesses_by_field.setdefault(RESULT, FLAG_GUESSES)
 
     for name, guesses in guesses_by_field.items():
         if name in options.fields:
@@ -417,83 +416,3 @@ def _list_candidate_fields(file: HistoryFile, reading: Reading) -> list[str]:
         # The argument of an acquire, which `--field` calls `VALUE`, may name the lock.
         names.append(VALUE)
     return names
-
-
-def _may_be_value(history: History, column: Column) -> bool:
-    """Return whether a field may hold the values that the history lacks.
-
-    That is so if reads have the field and none of them has a result, or if changes such as `add`
-    have the field and none of them has an argument.
-    """
-
-    def fills_gap(operations: Booleans, usual_column: Column) -> bool:
-        has_field = bool(mark_present_rows(column)[operations].any())
-        return has_field and not mark_present_rows(usual_column)[operations].any()
-
-    reads = select_named(history, *RESULT_ONLY_OPERATIONS)
-    changes = select_named(history, "add", "increment", "decrement", "incr", "decr")
-    return fills_gap(reads, history.result) or fills_gap(changes, history.argument)
-
-
-def _may_be_key(history: History, column: Column) -> bool:
-    """Return whether a field may be the key of the operations.
-
-    Every operation must have the field, and it must be neither constant nor a boolean. Also, some
-    value of it must occur with different functions, as when a key is both written and read.
-    """
-    if isinstance(history.argument, TransactionColumn) or not mark_present_rows(column).all():
-        return False
-
-    key, _ = number_column(column)
-    _, first_rows = np.unique(key, return_index=True)
-    key_count = len(first_rows)
-    # Three distinct values are enough to show that the field is not just true or false.
-    is_flag = {*column.take(first_rows[:3]).codes().dictionary} <= {"true", "false"}
-    has_one_function_per_key = _count_pairs(key, history.f.items.astype(np.int64)) == key_count
-    if is_flag or key_count == 1 or has_one_function_per_key:
-        return False
-
-    # A field that is constant in each process, and differs between all, names the client. As the
-    # key it would give each client a lock of its own, and hide every violation.
-    sessions, session_numbers = np.unique(history.session, return_inverse=True)
-    names_client = key_count == _count_pairs(key, session_numbers) == len(sessions)
-    return not (names_client and "acquire" in history.functions)
-
-
-def _count_pairs(first: Integers, second: Integers) -> int:
-    """Count the distinct pairs in two parallel arrays of small numbers that are not negative."""
-    second_limit = int(second.max(initial=0)) + 1
-    return len(np.unique(first * second_limit + second))
-
-
-def _may_be_flag(history: History, column: Column) -> bool:
-    """Return whether a field may say that operations which were imported as ok have failed.
-
-    Among those operations it must have at most two values. They must be 0 and 1, or include one of
-    the words for failure in `FAILURE_WORDS`.
-    """
-    flags = column.take(np.flatnonzero(history.outcome == OK_CODE)).codes()
-    texts = {flags.dictionary[code].lower() for code in np.unique(flags.items) if code >= 0}
-    return len(texts) <= 2 and (texts == {"0", "1"} or not texts.isdisjoint(FAILURE_WORDS))
-
-
-class _FieldGuess(NamedTuple):
-    """A meaning that `--field` could give to a field."""
-
-    meaning: str
-    wording: str
-    """What follows "the field NAME" in a message."""
-    is_plausible: Callable[[History, Column], bool]
-
-
-_FLAG_GUESSES: Sequence[_FieldGuess] = (
-    _FieldGuess(OK, "says whether an operation succeeded", _may_be_flag),
-    _FieldGuess(
-        ACKNOWLEDGED, "is false if an operation may or may not have happened", _may_be_flag
-    ),
-)
-_ALL_GUESSES: Sequence[_FieldGuess] = (
-    _FieldGuess(VALUE, "has the values that are missing", _may_be_value),
-    _FieldGuess(KEY, "names what an operation is on", _may_be_key),
-    *_FLAG_GUESSES,
-)

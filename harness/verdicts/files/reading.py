@@ -4,6 +4,17 @@ The checker is taken from the first of these that names one: the options, the fi
 folder of its Jepsen test, and a guess from the operations. A checker from the last two sources must
 understand every operation. Any operations that it does not understand become the reading's
 `misfit`.
+
+For example, take a file of `add` and `read` operations, checked without options:
+
+1. Its reads return lists, so the guess is the checker `set`.
+2. The jepsen.log beside it names the workload `g-set`. That confirms the checker, and adds the
+   parameter consistency=eventual.
+3. At that level only the *final reads*, made after the system has settled, must be up to date. So
+   these are found and marked.
+
+Such choices become `notes` for the user. `Imported` is the file as it was parsed. The fact
+`has_checked_level` marks a history that was exported from a run, with that run's consistency level.
 """
 
 from __future__ import annotations
@@ -97,15 +108,7 @@ def interpret_file(file: HistoryFile, options: CheckOptions) -> Reading:
         misfit=None,
     )
 
-    if not reading.recipes:
-        reading = _choose_checker(reading, file.test, options)
-    if options.checkers:
-        parameters_by_checker = dict(reading.recipes)
-        recipes = [(name, parameters_by_checker.get(name, {})) for name in options.checkers]
-        reading = replace(reading, recipes=recipes, misfit=None)
-    # `--deleted found` says that each delete returns whether its key existed.
-    if options.deleted == FOUND and options.model is None:
-        reading = _with_model_of_deletes(reading)
+    reading = _with_checkers(reading, file.test, options)
     if all(name in final_reads.CHECKERS for name, _ in reading.recipes):
         reading = _mark_final_reads(reading, file, options)
     if options.preloaded:
@@ -113,6 +116,21 @@ def interpret_file(file: HistoryFile, options: CheckOptions) -> Reading:
         reading = replace(
             reading, history=prepend_initial_writes(reading.history), notes=(*reading.notes, note)
         )
+    return reading
+
+
+def _with_checkers(reading: Reading, test: JepsenTest, options: CheckOptions) -> Reading:
+    """Return a reading with its checkers. So far it has only those of the file's header, if any."""
+    if not reading.recipes:
+        # This is done even with `--checker`, since it may find parameters for that checker.
+        reading = _choose_checker(reading, test, options)
+    if options.checkers:
+        parameters_by_checker = dict(reading.recipes)
+        recipes = [(name, parameters_by_checker.get(name, {})) for name in options.checkers]
+        reading = replace(reading, recipes=recipes, misfit=None)
+    # `--deleted found` says that each delete returns whether its key existed.
+    if options.deleted == FOUND and options.model is None:
+        reading = _with_model_of_deletes(reading)
     return reading
 
 
@@ -240,6 +258,7 @@ def _choose_transaction_levels(
         )
         return [(choice.checker, {"consistency": level}) for level in levels]
 
+    # The only parameter that a checker of transactions can have here is its level.
     is_level_guessed = bool(choice.parameters) and not Facts(reading.facts).has_checked_level
     has_user_chosen = options.consistency or options.checkers or options.parameters
     if is_level_guessed and not has_user_chosen:
