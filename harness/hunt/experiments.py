@@ -31,9 +31,10 @@ from statistics import median
 
 from splitbrain.findings.grouping import Finding
 from splitbrain.findings.stored_failure import StoredFailure
+from splitbrain.hunt.failing_trial import record_and_shrink, record_unshrunk, shrink_stored
 from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.state import HuntState
-from splitbrain.hunt.trial import TrialResult, record_and_shrink, record_unshrunk, shrink_stored
+from splitbrain.hunt.trial import TrialResult
 from splitbrain.hunt.write_up import recording_errors, remember_finding
 from splitbrain.runs.hosts.attached_service import UnfitServiceError
 from splitbrain.shrinking.excerpts import LEAD_S, TAIL_S

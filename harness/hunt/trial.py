@@ -1,11 +1,13 @@
 """Executes one run of a search, called a trial, and reduces its result.
 
 A trial may run in another process or on another machine, and its evidence is too large to send
-back. So the worker computes all that the search needs from it, and returns a `TrialResult`. The
-functions at the end repeat and shrink a failing trial.
+back. So the worker computes all that the search needs from it, and returns a `TrialResult`.
+
+There are two ways in. `try_plan` performs a trial in the calling process. `make_trial_call` wraps
+one for a *pool*, which performs runs on several clusters at once.
 
 A `Failure` is just the names of a checker and an anomaly. An `Incident` groups the anomalies of one
-run that seem to have one cause, each as a `Symptom`.
+run that seem to have one cause.
 
 What a trial does depends on these properties of its kind of cluster:
 
@@ -23,7 +25,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TypeAlias
 
 import msgspec
@@ -34,10 +35,9 @@ from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
 from splitbrain.core.code_coverage import CodeCoverage
 from splitbrain.core.effects import Effect
-from splitbrain.core.errors import HarnessError, PluginError, UsageError
+from splitbrain.core.errors import HarnessError, PluginError
 from splitbrain.core.facts import Facts
 from splitbrain.core.fault import BRANCH
-from splitbrain.core.findings import Symptom
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.journal import FaultState
 from splitbrain.core.observed import Observed, read_observed
@@ -55,19 +55,14 @@ from splitbrain.findings.failures import (
     list_failures,
 )
 from splitbrain.findings.incidents import Incident, split_into_incidents
-from splitbrain.findings.matching import find_recurring_symptom
-from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.parallel.clusters.call import Call
-from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import UnfitService, detect_unfit_service
 from splitbrain.runs.hosts.kept_hosts import KeptHosts, move_to_kept_hosts
 from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
-from splitbrain.shrinking.stored_run import shrink
 from splitbrain.store.places_files import read_coverage
-from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.run_directory import COVERAGE
 from splitbrain.util.setup_work import SETUP_WORK
 from splitbrain.verdicts.case import Case
@@ -362,82 +357,3 @@ def _collect_endings(operations: Iterable[Operation]) -> frozenset[Ending]:
         elif operation.outcome is not Outcome.OK and operation.error:
             endings.add((str(operation.outcome), "error", operation.error))
     return frozenset(endings)
-
-
-def record_and_shrink(plan: Plan, symptom: Symptom, limit_s: float) -> StoredFailure:
-    """Repeat a failing simulated run, and shrink it within a time limit.
-
-    Both runs are returned as copies: the store may be on another machine.
-    """
-    with TemporaryDirectory(prefix="splitbrain-hunt-") as folder:
-        original = execute(plan, store=Path(folder), monitor=NullMonitor())
-        shrunk = shrink_stored(plan, symptom, limit_s, original.path)
-        # The two paths are the same if the run could not be shrunk.
-        paths = dict.fromkeys((original.path, shrunk.path))
-        return replace(shrunk, copies=tuple(map(RunCopy.of, paths)))
-
-
-def record_unshrunk(plan: Plan) -> StoredFailure:
-    """Repeat a failing simulated run, and return it as a copy for the store."""
-    with TemporaryDirectory(prefix="splitbrain-hunt-") as folder:
-        path = execute(plan, store=Path(folder), monitor=NullMonitor()).path
-        return StoredFailure(plan=plan, path=path, copies=(RunCopy.of(path),))
-
-
-def shrink_stored(
-    plan: Plan, symptom: Symptom, limit_s: float, path: Path, pool: Pool | None = None
-) -> StoredFailure:
-    """Shrink a stored run that failed, within a time limit. plan: the plan of the run."""
-    if not symptom.checker:
-        return StoredFailure(plan=plan, path=path, why_not="the harness itself failed")
-
-    other_failures: list[Path] = []
-    try:
-        shrunk = shrink(
-            path,
-            store=path.parents[1],
-            monitor=NullMonitor(),
-            symptom=symptom,
-            pool=pool,
-            time_limit_s=limit_s,
-            other_failure=other_failures.append,
-        )
-    except UsageError as error:
-        why_not = str(error).replace(str(path), "it")
-        return StoredFailure(
-            plan=plan, path=path, why_not=why_not, other_failures=tuple(other_failures)
-        )
-    except KeyboardInterrupt:
-        return StoredFailure(plan=plan, path=path, why_not="interrupted", interrupted=True)
-
-    assert shrunk.result.plan is not None
-    counts = {"faults": shrunk.faults}
-    if shrunk.result.plan.operations is not None:  # clients on real nodes are not reproducible
-        counts |= {"operations": shrunk.operations, "nodes": shrunk.nodes}
-
-    preserved = Failure(shrunk.checker, shrunk.anomaly)
-    return StoredFailure(
-        needs=shrunk.needs,
-        incident=_find_incident(shrunk.result, preserved, symptom),
-        other_failures=tuple(other_failures),
-        plan=shrunk.result.plan,
-        path=shrunk.result.path,
-        counts=counts,
-        interrupted=shrunk.interrupted,
-    )
-
-
-def _find_incident(shrunk: RunResult, preserved: Failure, original: Symptom) -> Incident | None:
-    """Return the incident of a shrunk run that has the failure which shrinking has preserved.
-
-    If there are several, prefer one that shows the original symptom again.
-    """
-    candidates = [
-        incident
-        for incident in split_into_incidents(shrunk)
-        if any(symptom.failure == preserved for symptom in incident.symptoms)
-    ]
-    for incident in candidates:
-        if find_recurring_symptom(original, triggers=(), seen=incident) is not None:
-            return incident
-    return candidates[0] if candidates else None

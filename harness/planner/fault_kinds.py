@@ -42,7 +42,8 @@ from splitbrain.nemeses.rolling_restart import RollingRestart
 from splitbrain.nemeses.schedules.by_role import make_role_contexts
 from splitbrain.nemeses.schedules.valid_faults import validate_draw
 from splitbrain.planner.design import Design
-from splitbrain.runs.preparation.prepare import make_draw_context, prepare
+from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.runs.preparation.run_faults import make_draw_context
 
 # The values of `who`. These strings and the labels of effects below are saved in stores.
 LEADER = "leader"

@@ -12,7 +12,7 @@ from splitbrain.core.run import Plan
 from splitbrain.planner.design import Leadership, find_majority_design
 from splitbrain.planner.experience import Experience, locate_experience_file
 from splitbrain.plugins.role_systems import reports_leader
-from splitbrain.runs.preparation.prepare import get_failover_s
+from splitbrain.runs.preparation.run_faults import get_failover_s
 
 
 def with_learned(plan: Plan, store: Path) -> tuple[Plan, list[str]]:

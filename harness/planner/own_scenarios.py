@@ -17,7 +17,8 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import STEPS_NAMING_A_FAULT, Inject, Scenario, Step
 from splitbrain.planner.fault_kinds import UNAIMED, FaultKind
 from splitbrain.planner.situations import Situation, State
-from splitbrain.runs.preparation.prepare import make_draw_context, prepare
+from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.runs.preparation.run_faults import make_draw_context
 
 
 def draw_scenarios(usual: Experiment, rng: Keyed, failover_s: float) -> Sequence[Scenario]:

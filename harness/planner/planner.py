@@ -124,7 +124,7 @@ from splitbrain.planner.workload_turns import (
     TRANSACTIONS,
     WorkloadTurns,
 )
-from splitbrain.runs.preparation.prepare import get_failover_s
+from splitbrain.runs.preparation.run_faults import get_failover_s
 from splitbrain.runs.preparation.upgrade_path import with_upgrade_path
 from splitbrain.verdicts.client_fit import explain_unfit_client
 

@@ -11,7 +11,7 @@ from splitbrain.core.observed import FileOperation
 from splitbrain.core.system import System, recovery_bound_s
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.planner.experience import Experience
-from splitbrain.runs.preparation.prepare import get_failover_s
+from splitbrain.runs.preparation.run_faults import get_failover_s
 
 LEAST_FAILOVER_S = 0.3
 LEAST_RESTART_S = 0.1

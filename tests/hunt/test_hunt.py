@@ -31,10 +31,11 @@ from splitbrain.findings.incidents import Incident
 from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.experiments import SHRINK_SHARE
+from splitbrain.hunt.failing_trial import shrink_stored
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.runner import make_serial_runner
 from splitbrain.hunt.search import search
-from splitbrain.hunt.trial import TrialResult, shrink_stored, summarize_dead_worker
+from splitbrain.hunt.trial import TrialResult, summarize_dead_worker
 from splitbrain.report.summary_text import runs_text
 from splitbrain.report.terminal.many_runs import show_many_runs
 from splitbrain.runs.deadline import time_is_up
@@ -197,7 +198,7 @@ def test_ctrl_c_while_shrinking_ends_the_hunt(tmp_path, monkeypatch):
     def pressed(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("splitbrain.hunt.trial.shrink", pressed)
+    monkeypatch.setattr("splitbrain.hunt.failing_trial.shrink", pressed)
     kept = shrink_stored(PLAN, Symptom(*STALE), 1.0, tmp_path / "raft-register" / "run")
     assert (kept.interrupted, kept.why_not) == (True, "interrupted")
 
@@ -406,7 +407,7 @@ def test_hunt_shrinks_the_anomaly_that_it_reports(tmp_path, monkeypatch):
     def refuse(*_: object, symptom: Symptom, **__: object) -> None:
         raise UsageError(str(symptom))
 
-    monkeypatch.setattr("splitbrain.hunt.trial.shrink", refuse)
+    monkeypatch.setattr("splitbrain.hunt.failing_trial.shrink", refuse)
     assert shrink_stored(
         PLAN, Symptom(*STALE), 1.0, tmp_path / "raft-register" / "run"
     ).why_not == str(STALE)

@@ -14,7 +14,8 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS, Plan
 from splitbrain.nemeses.branch import Branch
 from splitbrain.runs.emulator.emulated import list_plans_of_saved_states
-from splitbrain.runs.preparation.prepare import draw_faults_after_branch, prepare
+from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.runs.preparation.run_faults import draw_faults_after_branch
 
 RARE = Fault(id="rare", kind="branch", start=At(1.0), params={"seed": 3})
 

@@ -31,7 +31,7 @@ from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.value import Value
-from splitbrain.hunt.trial import shrink_stored
+from splitbrain.hunt.failing_trial import shrink_stored
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.emulator.emulated import as_stored, make_set_up_plan
 from splitbrain.runs.preparation.prepare import prepare

@@ -1,26 +1,28 @@
 """Performs a run in an emulated machine, and brings its evidence into the run directory.
 
-The *guest* (`guest.py`) performs the run inside the machine, and sends its progress and files back
-in frames. A *message* is a pickled `GuestRequest`, which tells a resumed guest what to do.
+Emulation is slow, so runs share saved states of the machine. A run passes through up to three, and
+skips the work for those that are in the cache already:
 
-Emulation is slow, so runs share saved states of the machine, and each run resumes the latest state
-that fits its plan. The first state, the *image*, is the booted machine. The second has the system
-set up. There is a third if the schedule has a *branch*: an entry up to which all seeds share one
-run, and after which each seed gets its own faults.
+    image --(plan_to_set_up)--> system set up --(plan_to_branch)--> branch --(plan)--> end
 
-Two types have similar names. `Saved` names the files of a machine's state. `SavedState` is the
-entry in the cache that holds these files, and may not exist yet.
+The *image* is the booted machine. A *branch* is an optional entry in the schedule: all seeds share
+one run up to it, and get their own faults after it. At each arrow the machine is resumed with a
+*message*, which gives that plan to the *guest*, the program inside (`guest.py`).
+
+A state is cached under the plan that leads to it, so that plan must not have the run's own seed.
+`plan_to_set_up` has the seed 0 and no faults, and `plan_to_branch` has the seed that the branch
+names. Thus a run with seed 8 that follows one with seed 7 performs only the last arrow.
+
+`SavedState` is an entry in the cache, and `Saved` names its files. A `Step` records one arrow, for
+replays.
 """
 
 from __future__ import annotations
 
 import contextlib
 import pickle
-import shutil
-import tempfile
 import time
-import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any
@@ -33,12 +35,11 @@ from splitbrain.cluster.replay.guest_files import files_of_plugin, tree, used_mo
 from splitbrain.cluster.replay.image import (
     Image,
     SavedState,
-    boot_error,
     ensure_image,
     images_folder,
     saved_state,
 )
-from splitbrain.cluster.replay.machine import Machine, Saved, qemu_version
+from splitbrain.cluster.replay.machine import Saved, qemu_version
 from splitbrain.cluster.replay.own_machine import OwnMachine, Step
 from splitbrain.cluster.replay.private_files import apparent_secrets
 from splitbrain.controller.clients.completion import one_line
@@ -49,29 +50,19 @@ from splitbrain.core.evidence import MACHINE
 from splitbrain.core.fault import Schedule
 from splitbrain.core.journal import Header, Phase
 from splitbrain.core.plugin import implemented
-from splitbrain.core.run import Monitor, Plan, Progress
+from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.system import needed_packages
 from splitbrain.core.value import Value
 from splitbrain.nemeses.branch import Branch
 from splitbrain.nemeses.upgrade import Upgrade
 from splitbrain.plugins.calls import is_users
-from splitbrain.plugins.portable_files import plugin_files, require_relative, write_files
-from splitbrain.runs.emulator.guest import (
-    FILES_FRAME,
-    MESSAGE_FRAME,
-    OUTCOME_FRAME,
-    PROGRESS_FRAME,
-    Ended,
-    GuestRequest,
-    Settings,
-)
+from splitbrain.plugins.portable_files import plugin_files
+from splitbrain.runs.emulator.guest import Ended, GuestRequest, Settings
+from splitbrain.runs.emulator.machine_runner import MachineRunner
 from splitbrain.runs.preparation.plan import default_workload
 from splitbrain.store.run_directory import RunDirectory, load_run, plan_from_value, plan_to_value
 from splitbrain.util.sources import sources_hash
 
-CONSOLE = "machine.log"
-"""The file in the run directory with what the emulated machine wrote to its console."""
-_POLL_S = 0.1
 # The defaults of the fields that matter only to the load. `make_set_up_plan` resets these fields,
 # so that plans which differ only in them share a saved state.
 _DEFAULT_LOAD: Mapping[str, Any] = {
@@ -106,94 +97,6 @@ class _Workspace:
 
     def make_message(self, plan: Plan, *, stops_after_set_up: bool = False) -> bytes:
         return pickle.dumps(GuestRequest(plan, self.sources, self.folder, stops=stops_after_set_up))
-
-
-class MachineRunner:
-    """Continues emulated machines from saved states, and stores what they send in a run."""
-
-    def __init__(self, run: RunDirectory, monitor: Monitor, control: Control) -> None:
-        self._run = run
-        self._monitor = monitor
-        self._control = control
-
-    def ensure_state(self, state: SavedState, earlier: Saved, message: bytes) -> Ended | None:
-        """Create a saved state by running on from an earlier one, unless it exists already.
-
-        Return None on success, or the outcome of a run that ended before it reached the state.
-        """
-        ended = None
-        if not state.exists:
-            with state.creating(earlier) as private_copy:
-                if not state.exists:  # another process may have created it meanwhile
-                    ended = self.resume(state.image, private_copy, message, state)
-        if ended is None:
-            state.touch()  # the cache removes the least recently used states first
-        return ended
-
-    def resume(
-        self, image: Image, saved: Saved, message: bytes, keep: SavedState | None = None
-    ) -> Ended | None:
-        """Resume a saved machine. Return how its run ended, or None if it stopped to be saved.
-
-        keep: the cache entry for the state in which the guest stops. `saved` must then be a private
-            copy, because it is overwritten.
-        """
-        with (
-            tempfile.TemporaryDirectory(prefix="splitbrain-replay-") as folder,
-            Machine(Path(folder), memory_mb=image.memory_mb) as machine,
-        ):
-            machine.resume(image.kernel, message, saved, is_own=keep is not None)
-            try:
-                ended = self._follow(machine)
-            finally:
-                shutil.copyfile(machine.console, self._run.path / CONSOLE)
-            if ended is None and keep is not None:
-                machine.save(saved)
-                keep.keep()  # marks the cache entry as complete
-            return ended
-
-    def _follow(self, machine: Machine) -> Ended | None:
-        """Take what the guest sends until its run has ended; None if it stopped to be saved."""
-        for kind, data in self._read_frames(machine):
-            if kind == MESSAGE_FRAME:
-                self._monitor.message(data.decode())
-            elif kind == PROGRESS_FRAME:
-                self._monitor.progress(msgspec.json.decode(data, type=Progress))
-            elif kind == FILES_FRAME:
-                files = msgspec.msgpack.decode(zlib.decompress(data), type=dict[str, bytes])
-                for name in files:
-                    require_relative(Path(name))
-                write_files(files, self._run.path)
-            elif kind == OUTCOME_FRAME:
-                return msgspec.msgpack.decode(data, type=Ended)
-
-        if machine.state() == "stopped":
-            return None
-        raise boot_error(machine)
-
-    def _read_frames(self, machine: Machine) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the kind and content of each frame that the guest sends, until it stops.
-
-        A frame is a line with its kind and its length, followed by the content.
-        """
-        pending = b""
-        with machine.output.open("rb") as output:
-            while True:
-                # Check the state before reading, so that the last output is not missed.
-                is_over = machine.state(_POLL_S) != "running"
-                pending += output.read()
-                while (header_end := pending.find(b"\n")) >= 0:
-                    kind, _, size = pending[:header_end].partition(b" ")
-                    frame_end = header_end + 1 + int(size)
-                    if len(pending) < frame_end:
-                        break
-                    yield kind, pending[header_end + 1 : frame_end]
-                    pending = pending[frame_end:]
-                if is_over:
-                    return
-                if self._control.stopped:
-                    message = "stopped; an emulated run leaves nothing before its end"
-                    raise InterruptedRunError(message)
 
 
 class EmulatedLifecycle(MachineRunner):

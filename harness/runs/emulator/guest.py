@@ -40,7 +40,8 @@ from splitbrain.controller.hosts import FreshHosts, Specs
 from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.run import Plan, Progress
 from splitbrain.plugins.portable_files import Files, write_files
-from splitbrain.runs.preparation.prepare import draw_faults_after_branch, prepare
+from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.runs.preparation.run_faults import draw_faults_after_branch
 from splitbrain.store.run_directory import RunDirectory, resolved_of
 
 OUTPUT = Path("/dev/ttyS1")

@@ -34,7 +34,7 @@ from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.run import Monitor, RunResult
 from splitbrain.report.durations import NS_PER_S, moment_text
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.runs.emulator.emulated import MachineRunner
+from splitbrain.runs.emulator.machine_runner import MachineRunner
 from splitbrain.runs.execute import store_result
 from splitbrain.runs.hosts.held import require_node
 from splitbrain.runs.replay import RepeatedRun

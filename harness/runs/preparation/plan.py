@@ -29,7 +29,7 @@ from splitbrain.core.workload import LOAD_EDITION, MOST_CONTENDERS
 from splitbrain.nemeses.schedules.even_schedule import MAX_KINDS_WITHOUT_TURNS
 from splitbrain.nemeses.schedules.failover_schedule import compute_min_time_limit_s, draws_timetable
 from splitbrain.plugins.calls import with_timeout
-from splitbrain.runs.preparation.prepare import get_failover_s
+from splitbrain.runs.preparation.run_faults import get_failover_s
 from splitbrain.runs.preparation.upgrade_path import without_random_upgrades
 from splitbrain.store.run_directory import is_stored_schedule, read_resolved, read_schedule
 

@@ -49,8 +49,9 @@ from splitbrain.core.system import recovery_bound_s
 from splitbrain.nemeses.process import Stop
 from splitbrain.nemeses.schedules.failover_schedule import FailoverEpisodes
 from splitbrain.nemeses.upgrade import Upgrade
-from splitbrain.runs.preparation.prepare import make_draw_context, prepare
+from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.preparation.run_builds import find_system_for_build
+from splitbrain.runs.preparation.run_faults import make_draw_context
 
 STAGE_WRITES = 30
 """Each mix of versions gets this many writes."""

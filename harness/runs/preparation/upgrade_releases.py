@@ -7,6 +7,10 @@ one role, and a role may run another system; the build's *owner* is the system t
 Each fault of the kind `upgrade` may name its build. Those that do not get the *default* build,
 which is that of `--upgrade-to`, or else the newest release. All builds are fetched in advance,
 because the hosts get their files when they start.
+
+For example, take `--release 1.0` and a schedule with three upgrades: one names the release 1.1, one
+names nothing, and one is a rollback. Then 1.1 and the newest release are fetched here. The rollback
+has the empty build, which stands for the one that the run begins with.
 """
 
 from __future__ import annotations
@@ -18,6 +22,7 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
+from typing import NamedTuple
 
 from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.controller.faults.upgrade import have_same_commands
@@ -45,8 +50,16 @@ progress = logging.getLogger("splitbrain.progress")
 
 _FINAL_VERSION = re.compile(r"\d+(\.\d+)*")
 """Matches a final version such as 1.2.3, but not a preview such as 1.2.3-rc1."""
-_listed: dict[tuple[str, str], Sequence[str]] = {}
+_version_cache: dict[tuple[str, str], Sequence[str]] = {}
 """A cache of the versions of each origin and program, since each run of a hunt needs them."""
+
+
+class _ListedUpgrade(NamedTuple):
+    """A fault of the kind `upgrade` that is known before the run, unlike a randomly drawn one."""
+
+    fault: Fault
+    detail: Value = None
+    """For a fault that is replayed, the record of the release that it used in its first run."""
 
 
 def prepare_upgrades(
@@ -113,20 +126,16 @@ def fetch_upgrades(
     return homes
 
 
-def _list_upgrades(plan: Plan) -> list[tuple[Fault, Value]]:
-    """Return the upgrade faults that are known before the run, each with its detail.
-
-    Only a fault that is replayed from an earlier run has a detail, which records the release that
-    it used then. For all other faults the detail is None.
-    """
+def _list_upgrades(plan: Plan) -> list[_ListedUpgrade]:
+    """Return the upgrades in a plan's scenarios, script, schedule and resolved faults."""
     steps = [step for scenario in plan.scenarios for step in scenario.injects]
     if plan.script is not None:
         steps += plan.script.injects
 
-    faults: list[tuple[Fault, Value]] = [(step.fault(), None) for step in steps]
-    faults += [(fault, None) for fault in plan.schedule or ()]
-    faults += [(resolved.fault, resolved.detail) for resolved in plan.resolved or ()]
-    return [(fault, detail) for fault, detail in faults if fault.kind == Upgrade.kind]
+    candidates = [_ListedUpgrade(step.fault()) for step in steps]
+    candidates += [_ListedUpgrade(fault) for fault in plan.schedule or ()]
+    candidates += [_ListedUpgrade(stored.fault, stored.detail) for stored in plan.resolved or ()]
+    return [candidate for candidate in candidates if candidate.fault.kind == Upgrade.kind]
 
 
 def _list_builds(plan: Plan, system: System) -> list[Build]:
@@ -148,6 +157,7 @@ def _choose_default(plan: Plan, system: System) -> Build:
         return plan.upgrade_to
 
     upgrades = _list_upgrades(plan)
+    # This nemesis has no default yet, so it reads an empty build from a fault that names none.
     nemesis = Upgrade()
     for fault, detail in upgrades:
         with naming_fault_in_errors(fault):
@@ -221,8 +231,8 @@ def _list_final_versions(source: ReleaseSource) -> list[str]:
     key = source.origin, source.program
     try:
         with machine_network():
-            available = _listed.get(key) or source.versions()
-            _listed[key] = available
+            available = _version_cache.get(key) or source.versions()
+            _version_cache[key] = available
     except SetupError:
         available = fetched_versions(source)
         if not available:

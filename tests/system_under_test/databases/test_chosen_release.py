@@ -21,7 +21,7 @@ VERSIONS = {
 def newest(name: str, monkeypatch: pytest.MonkeyPatch, **programs: str) -> str:
     system = catalog.system(name, {}, seed=0)
     key = system.releases.origin, system.releases.program
-    monkeypatch.setitem(upgrade_releases._listed, key, VERSIONS[name])
+    monkeypatch.setitem(upgrade_releases._version_cache, key, VERSIONS[name])
     return upgrade_releases._find_newest_release(Plan(system=name, workload="", **programs), system)
 
 
