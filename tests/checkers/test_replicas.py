@@ -17,7 +17,8 @@ from splitbrain.checkers.replicas.durability import Contexts, Durability, Past
 from splitbrain.checkers.replicas.quorum import Quorum
 from splitbrain.checkers.replicas.ring import Ring, compute_points, replicas_of, shares
 from splitbrain.checkers.replicas.siblings import Siblings, Write, find_maximal
-from splitbrain.checkers.replicas.trace import StoredCell, StoredCells, Traces
+from splitbrain.checkers.replicas.stored_cells import StoredCell, StoredCells
+from splitbrain.checkers.replicas.trace import Traces
 from splitbrain.checkers.replicas.vector_clocks import VectorClocks
 from splitbrain.core.evidence import Evidence, Trace
 from splitbrain.core.history import History
