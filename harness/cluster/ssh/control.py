@@ -4,9 +4,9 @@ Each host has one connection, which threads share through separate channels. A c
 or timed out is retired: calls that are using it may finish, and the next call opens a new one. A
 command that may have run is never repeated.
 
-`SshHost` is the interface. `_Call` holds the deadline of one call, `_Connection` counts the users
-of a connection, and `_Exchange` moves the input and output of one command. `_AgentSession` is the
-long-lived channel on which `converse` talks to the node's agent.
+`SshHost` is the interface. `_Connection` counts the users of a connection, and `_AgentSession` is
+the long-lived channel on which `converse` talks to the node's agent. What happens on an open
+channel is in `exchange.py`, whose `Call` holds the deadline of one call and creates its errors.
 
 A command goes through these steps: `_acquire` returns the shared connection, after `_log_in` if
 there is none. `_open` opens a channel on it, and `_perform` starts the command there and collects
@@ -23,10 +23,8 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass, field
 
 import paramiko
-from paramiko.common import cMSG_CHANNEL_REQUEST
 
 from splitbrain.cluster.ssh.authentication import LoginRefusedError
 from splitbrain.cluster.ssh.connection import (
@@ -41,6 +39,13 @@ from splitbrain.cluster.ssh.connection import (
     describe_overload,
     open_transport,
 )
+from splitbrain.cluster.ssh.exchange import (
+    NO_EXIT_STATUS,
+    Call,
+    CommandExchange,
+    LineExchange,
+    start_command,
+)
 from splitbrain.cluster.ssh.passwords import Sudo
 from splitbrain.cluster.ssh.transport import SharedTransport
 from splitbrain.core.errors import RUN_IS_STOPPING, RemoteError
@@ -48,22 +53,11 @@ from splitbrain.core.host import Completed
 
 progress = logging.getLogger("splitbrain.progress")
 
-LINGER_S = 1.0
-"""How long to wait for more output after a command has exited."""
-SEND_PAUSE_S = 0.2
-"""How long a blocked sender waits before it checks whether it should stop."""
-_SENDER_STOP_LIMIT_S = 2.0
-OBSTACLE_POLL_S = 0.2
 PUT_TIMEOUT_S = 60.0
 GET_TIMEOUT_S = 60.0
 CHANNELS = 8  # sshd allows 10 sessions per connection by default
 _OVERLOAD_FACTOR = 4
 """How many times longer a login may take while this machine is overloaded."""
-_NO_EXIT_STATUS = -1  # paramiko's value until the command has exited
-_READ_BYTES = 1 << 20
-_SEND_INLINE_BYTES = 4096
-"""Input up to this size is sent by the calling thread. Larger input gets a thread of its own."""
-_PIECE_BYTES = 1 << 18
 
 # Arguments: file, offset, limit. `_GET_ERRORS` explains the exit statuses 74 and 75. The read has
 # succeeded if `tail` exits with 0, or with 141 (SIGPIPE) because `head` had reached the limit. A
@@ -154,15 +148,15 @@ class SshHost:
             call.require_success(completed)
         return completed
 
-    def _perform(self, call: _Call, argv: Sequence[str], stdin: bytes = b"") -> Completed:
+    def _perform(self, call: Call, argv: Sequence[str], stdin: bytes = b"") -> Completed:
         with self._as_file(stdin) as path, self._borrow_channel(call) as channel:
             # If the input is already in a file on the host, redirect from there instead of sending
             # it.
             if path is not None:
                 argv = ("sh", "-c", 'exec "$@" < "$0"', path, *argv)
                 stdin = b""
-            exchange = _Exchange(channel, self._get_preamble() + stdin)
-            _start_command(channel, self._make_command_line(argv))
+            exchange = CommandExchange(channel, self._get_preamble() + stdin)
+            start_command(channel, self._make_command_line(argv))
             try:
                 status = exchange.perform(call)
             finally:
@@ -226,7 +220,7 @@ class SshHost:
         finally:
             self._session_lock.release()
 
-    def _ensure_session(self, call: _Call, argv: Sequence[str]) -> _AgentSession:
+    def _ensure_session(self, call: Call, argv: Sequence[str]) -> _AgentSession:
         """Return the session of `converse`, and start its program unless that is still running."""
         session = self._session
         if session is not None and session.is_usable():
@@ -236,7 +230,7 @@ class SshHost:
         connection, channel = self._open(call)
         session = _AgentSession(connection, channel)
         self._session = session
-        _start_command(channel, f"exec {self._make_command_line(argv)}")
+        start_command(channel, f"exec {self._make_command_line(argv)}")
         session.send(self._get_preamble(), call)
         return session
 
@@ -253,11 +247,11 @@ class SshHost:
         """
         call = self._begin_call(argv, LOGIN_PATIENCE_S * self._endpoint.pace)
         with self._borrow_channel(call) as channel:
-            _start_command(channel, self._make_command_line(argv))
+            start_command(channel, self._make_command_line(argv))
             channel.settimeout(CONNECT_TIMEOUT_S)
             channel.sendall(self._get_preamble())
             for piece in pieces:
-                if channel.closed or channel.exit_status != _NO_EXIT_STATUS:
+                if channel.closed or channel.exit_status != NO_EXIT_STATUS:
                     raise call.make_error(reason="it ended before its input did")
                 channel.sendall(piece)
 
@@ -265,7 +259,7 @@ class SshHost:
     def session(self, argv: Sequence[str]) -> Iterator[paramiko.Channel]:
         """Start a command without a time limit, and yield its channel. Raises: RemoteError."""
         with self._borrow_channel(self._begin_call(argv, CONNECT_TIMEOUT_S)) as channel:
-            _start_command(channel, self._make_command_line(argv))
+            start_command(channel, self._make_command_line(argv))
             channel.settimeout(None)
             channel.sendall(self._get_preamble())
             yield channel
@@ -279,8 +273,8 @@ class SshHost:
         if connection is not None:
             connection.close()
 
-    def _begin_call(self, argv: Sequence[str], timeout_s: float) -> _Call:
-        call = _Call(self.node, tuple(argv), timeout_s, self._find_obstacle)
+    def _begin_call(self, argv: Sequence[str], timeout_s: float) -> Call:
+        call = Call(self.node, tuple(argv), timeout_s, self._find_obstacle)
         if self._is_interrupted:
             raise call.make_error(RUN_IS_STOPPING)
         return call
@@ -289,7 +283,7 @@ class SshHost:
         return RUN_IS_STOPPING if self._is_interrupted else self._obstacle()
 
     @contextlib.contextmanager
-    def _borrow_channel(self, call: _Call) -> Iterator[paramiko.Channel]:
+    def _borrow_channel(self, call: Call) -> Iterator[paramiko.Channel]:
         """Yield a channel; a call that ends without an answer retires its connection."""
         connection, channel = self._open(call)
         try:
@@ -305,7 +299,7 @@ class SshHost:
         finally:
             connection.release(channel)
 
-    def _open(self, call: _Call) -> tuple[_Connection, paramiko.Channel]:
+    def _open(self, call: Call) -> tuple[_Connection, paramiko.Channel]:
         """Open a channel. A stale connection is replaced once, since no command was sent yet."""
         attempts_left = 2
         while True:
@@ -320,7 +314,7 @@ class SshHost:
                 if connection.is_fresh or attempts_left == 0 or call.remaining_s() <= 0:
                     raise call.make_connection_error(error) from error
 
-    def _acquire(self, call: _Call) -> _Connection:
+    def _acquire(self, call: Call) -> _Connection:
         """Return the shared connection, replacing it if necessary. The caller must release it."""
         if not self._lock.acquire(timeout=max(0.0, call.remaining_s())):
             raise call.make_timeout_error()  # another thread is still trying to connect
@@ -336,7 +330,7 @@ class SshHost:
         finally:
             self._lock.release()
 
-    def _log_in(self, call: _Call) -> _Connection:
+    def _log_in(self, call: Call) -> _Connection:
         """Open a new connection within the call's deadline.
 
         The host must accept the TCP connection within `connect_limit_s`. After that it is known to
@@ -386,50 +380,6 @@ class SshHost:
         connection.retire()
 
 
-@dataclass(frozen=True, slots=True)
-class _Call:
-    """One call with its deadline; creates its errors."""
-
-    node: str
-    argv: tuple[str, ...]
-    timeout_s: float
-    obstacle: Callable[[], str | None]
-    started_s: float = field(default_factory=time.monotonic)
-
-    def remaining_s(self) -> float:
-        return self.started_s + self.timeout_s - time.monotonic()
-
-    def make_error(self, reason: str) -> RemoteError:
-        return RemoteError(self.node, self.argv, reason=reason)
-
-    def make_timeout_error(self) -> RemoteError:
-        return self.make_error(f"timed out after {self.timeout_s:g} s")
-
-    def make_connection_error(self, error: BaseException) -> RemoteError:
-        return (
-            self.make_timeout_error()
-            if self.remaining_s() <= 0
-            else self.make_error(describe_error(error))
-        )
-
-    def wait(self, event: threading.Event) -> None:
-        """Wait briefly for an event. Raises: RemoteError after the deadline, or for an obstacle."""
-        if self.remaining_s() <= 0:
-            raise self.make_timeout_error()
-        if not event.wait(min(OBSTACLE_POLL_S, self.remaining_s())):
-            self.check_obstacle()
-
-    def check_obstacle(self) -> None:
-        reason = self.obstacle()
-        if reason is not None:
-            raise self.make_error(reason)
-
-    def require_success(self, completed: Completed) -> None:
-        if completed.exit_status != 0:
-            text = completed.stderr.decode(errors="replace")
-            raise RemoteError(self.node, self.argv, exit_status=completed.exit_status, stderr=text)
-
-
 class _Connection:
     """A transport that counts its users; a retired one closes when its last user leaves."""
 
@@ -449,7 +399,7 @@ class _Connection:
         with self._lock:
             self._users += 1
 
-    def open(self, call: _Call) -> paramiko.Channel:
+    def open(self, call: Call) -> paramiko.Channel:
         if not self._slots.acquire(timeout=max(0.0, call.remaining_s())):
             raise paramiko.SSHException("no free channel")
         try:
@@ -482,147 +432,17 @@ class _Connection:
         self._transport.end()
 
 
-class _WakeUp(threading.Event):
-    """An event that several sources set and only its owner clears."""
-
-    def clear(self) -> None:
-        """Do nothing: paramiko calls this when one buffer is empty, but another may have data."""
-
-    def reset(self) -> None:
-        super().clear()
-
-
-class _ForwardingEvent(threading.Event):
-    """An event that also sets a shared one."""
-
-    def __init__(self, wake_up: _WakeUp) -> None:
-        super().__init__()
-        self._wake_up = wake_up
-
-    def set(self) -> None:
-        super().set()
-        self._wake_up.set()
-
-
-class _Exchange:
-    """Sends a command its input, and receives both its outputs as they come."""
-
-    def __init__(self, channel: paramiko.Channel, stdin: bytes) -> None:
-        self._channel = channel
-        self._stdin = stdin
-        self._sender: threading.Thread | None = None
-        self._should_stop = False
-        self._wake_up = _WakeUp()
-        self.stdout = bytearray()
-        self.stderr = bytearray()
-        # One event wakes us for the exit status, standard output and standard error.
-        channel.status_event = _ForwardingEvent(self._wake_up)
-        channel.in_buffer.set_event(self._wake_up)
-        channel.in_stderr_buffer.set_event(self._wake_up)
-
-    def perform(self, call: _Call) -> int:
-        """Send the input, collect output until the command ends, and return its exit status."""
-        self._send_stdin(call)
-        quiet_since_s: float | None = None  # the time of the exit, or of the last output after it
-        while True:
-            self._wake_up.reset()
-            has_new_output = self._drain()
-            channel = self._channel
-            now = time.monotonic()
-            if channel.exit_status != _NO_EXIT_STATUS and (has_new_output or quiet_since_s is None):
-                quiet_since_s = now
-
-            if channel.closed or (channel.exit_status != _NO_EXIT_STATUS and channel.eof_received):
-                self._drain()
-                return self._require_exit_status(call)
-            # A child that outlives the command may keep its output open forever.
-            if quiet_since_s is not None and now - quiet_since_s > LINGER_S:
-                return channel.exit_status
-            call.wait(self._wake_up)
-
-    def _require_exit_status(self, call: _Call) -> int:
-        if self._channel.exit_status != _NO_EXIT_STATUS:
-            return self._channel.exit_status
-        alive = self._channel.get_transport().is_active()
-        reason = "it was killed by a signal" if alive else "the connection was lost"
-        raise call.make_error(call.obstacle() or reason)
-
-    def _drain(self) -> bool:
-        """Read the output that has arrived, and return whether there was any."""
-        before = len(self.stdout) + len(self.stderr)
-        while self._channel.recv_ready():
-            self.stdout += self._channel.recv(_READ_BYTES)
-        while self._channel.recv_stderr_ready():
-            self.stderr += self._channel.recv_stderr(_READ_BYTES)
-        return len(self.stdout) + len(self.stderr) > before
-
-    def _send_stdin(self, call: _Call) -> None:
-        if len(self._stdin) <= _SEND_INLINE_BYTES:
-            self._send(call)
-        else:
-            # The command may write a lot before it has read all its input. This thread must stay
-            # free to receive that output, or both sides would block.
-            name = f"stdin of {call.node}"
-            self._sender = threading.Thread(target=self._send, args=(call,), name=name, daemon=True)
-            self._sender.start()
-
-    def _send(self, call: _Call) -> None:
-        # A command may end without reading its input; its exit status shows whether it succeeded.
-        with contextlib.suppress(OSError, EOFError, paramiko.SSHException):
-            position = 0
-            while position < len(self._stdin):
-                if self._should_stop or call.remaining_s() <= 0:
-                    return
-                self._channel.settimeout(SEND_PAUSE_S)
-                with contextlib.suppress(TimeoutError):
-                    position += self._channel.send(self._stdin[position : position + _PIECE_BYTES])
-            self._channel.shutdown_write()
-
-    def stop_sending(self) -> None:
-        """Stop sending, so that the channel may be closed."""
-        self._should_stop = True
-        if self._sender is not None:
-            self._sender.join(_SENDER_STOP_LIMIT_S)
-
-
-class _AgentSession:
-    """A channel to a program that answers each line with a line."""
+class _AgentSession(LineExchange):
+    """The channel to the node's agent. It counts as a user of its connection until it is closed."""
 
     def __init__(self, connection: _Connection, channel: paramiko.Channel) -> None:
+        super().__init__(channel)
         self.connection = connection
-        self._channel = channel
-        self._wake_up = _WakeUp()
-        self._received = bytearray()
         self._closed = False
-        channel.in_buffer.set_event(self._wake_up)
 
     def is_usable(self) -> bool:
         channel = self._channel
         return self.connection.is_usable() and not (channel.closed or channel.eof_received)
-
-    def exchange(self, line: bytes, call: _Call) -> bytes:
-        """Return the answer to a line. Raises: RemoteError when there is none in time."""
-        self.send(line + b"\n", call)
-        while b"\n" not in self._received:
-            self._wake_up.reset()
-            while self._channel.recv_ready():
-                self._received += self._channel.recv(_READ_BYTES)
-            if b"\n" in self._received:
-                break
-            if self._channel.closed or self._channel.eof_received:
-                raise call.make_error(call.obstacle() or "the connection was lost")
-            call.wait(self._wake_up)
-
-        answer, _, rest = bytes(self._received).partition(b"\n")
-        self._received = bytearray(rest)
-        return answer
-
-    def send(self, data: bytes, call: _Call) -> None:
-        try:
-            self._channel.settimeout(max(0.01, call.remaining_s()))
-            self._channel.sendall(data)
-        except (OSError, EOFError, paramiko.SSHException) as error:
-            raise call.make_connection_error(error) from error
 
     def close(self) -> None:
         """End the program by closing its input; idempotent."""
@@ -631,7 +451,7 @@ class _AgentSession:
             self.connection.release(self._channel)
 
 
-def _make_login_check(call: _Call, began_s: float, patience_s: float) -> Callable[[], None]:
+def _make_login_check(call: Call, began_s: float, patience_s: float) -> Callable[[], None]:
     """Return the function that is called repeatedly while a login waits for sshd.
 
     It ends the wait if the host cannot answer, and tells the user once if the wait is long.
@@ -647,18 +467,3 @@ def _make_login_check(call: _Call, began_s: float, patience_s: float) -> Callabl
             progress.info("%s: waiting up to %.0f s for SSH: %s", call.node, patience_s, why)
 
     return check
-
-
-def _start_command(channel: paramiko.Channel, command: str) -> None:
-    """Start a command without waiting for a reply.
-
-    `Channel.exec_command` waits for the reply without a timeout, and forever if sshd is paused.
-    """
-    message = paramiko.Message()
-    message.add_byte(cMSG_CHANNEL_REQUEST)
-    message.add_int(channel.remote_chanid)
-    message.add_string("exec")
-    message.add_boolean(b=False)  # the field "want reply"
-    message.add_string(command)
-    send = channel.get_transport()._send_user_message  # type: ignore[attr-defined]  # noqa: SLF001
-    send(message)

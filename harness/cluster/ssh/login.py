@@ -131,9 +131,19 @@ class Login:
         return self.trust is not None and self.trust.may_accept()
 
     def _load_client_keys(self) -> list[paramiko.PKey]:
-        """Return the keys to offer, in order. Raises: UsageError without a key or a password."""
-        # With `agent`, every key of the agent is offered. With only `keys_from_ssh`, the agent
-        # contributes just the keys that match one of `key_files`.
+        """Return the keys to offer, in the order that two settings determine.
+
+            keys_from_ssh  agent  keys
+            no             no     files
+            no             yes    files, copies, the agent's other keys
+            yes            no     copies, files (like ssh with IdentitiesOnly)
+            yes            yes    copies, the agent's other keys, files
+
+        A *copy* is a key in the agent that matches one of `key_files`. It needs no passphrase.
+
+        Raises: UsageError if there is neither a key nor a password. Without `keys_from_ssh`, also
+        for a file that cannot be used and has no copy.
+        """
         all_agent_keys: list[paramiko.PKey] = []
         if self.agent_socket is not None and (self.agent or self.keys_from_ssh):
             all_agent_keys = fetch_agent_keys(self.agent_socket)
