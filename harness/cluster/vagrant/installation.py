@@ -5,7 +5,9 @@ new package source, and runs them. The commands for root share one script, so th
 password only once.
 
 The *box* is the disk image of the machines. It is built either with debootstrap, which needs root,
-or in a container.
+or in a container. It is made for a *provider*, which is libvirt or VirtualBox, from a *suite*,
+which is a release of Debian. `Settings` has what the user has set in environment variables, and a
+`Choice` has the provider and the box after defaults were filled in.
 """
 
 from __future__ import annotations
@@ -67,7 +69,7 @@ def add_box(report: Callable[[str], None]) -> None:
 def set_up(report: Callable[[str], None], *, with_box: bool = True) -> None:
     """Install what is missing, and build the box.
 
-    with_box: if false, only the tools for building the box are installed.
+    with_box: if false, the box is not built, but the tools for building it later are installed.
 
     Raises: SetupError when a step fails, UsageError without consent to a new source of packages.
     """
@@ -77,23 +79,29 @@ def set_up(report: Callable[[str], None], *, with_box: bool = True) -> None:
     # On a new machine, apt must fetch its package lists before the other steps can be planned.
     _run_steps(steps_before_planning(), report)
 
-    should_build = with_box and lacks_box
-    wants_only_tools = not with_box
-    # The tools for building the box, such as debootstrap, are not needed on this machine if a
-    # container builds it. `builds_box` only makes `plan_steps` install them.
-    installs_tools = (should_build or wants_only_tools) and not _must_build_in_container()
-    steps = plan_steps(choice, builds_box=installs_tools)
+    if not with_box:
+        _run_steps(plan_steps(choice, with_build_tools=not _must_build_in_container()), report)
+    elif lacks_box:
+        _install_and_build(settings, choice, report)
+    else:
+        _run_steps(plan_steps(choice, with_build_tools=False), report)
 
-    uses_sudo = any(step.needs_root for step in steps)
-    if should_build and installs_tools and uses_sudo:
+
+def _install_and_build(settings: Settings, choice: Choice, report: Callable[[str], None]) -> None:
+    """Install what is missing, and then build the box if that has become possible."""
+    needs_build_tools = not _must_build_in_container()
+    steps = plan_steps(choice, with_build_tools=needs_build_tools)
+    if needs_build_tools and any(step.needs_root for step in steps):
         # Build within the same call of sudo, or it might ask for the password again.
         _run_steps([*steps, _make_build_step(settings, choice)], report)
         drop_old_boxes(settings.cache)
         return
 
     _run_steps(steps, report)
-    if should_build and has_program("vagrant"):
-        missing_tools = check_build_tools()
+    # Programs may still be missing, as on a machine without a known package manager. That is no
+    # error here: the checks in `preflight.py` report them, in `doctor` and before each run.
+    if has_program("vagrant"):
+        missing_tools = check_build_tools()  # either debootstrap or a container engine will do
         if not missing_tools:
             _build_box(settings, choice, report)
 
@@ -111,7 +119,7 @@ def _must_build_in_container() -> bool:
 
 
 def _build_box(settings: Settings, choice: Choice, report: Callable[[str], None]) -> None:
-    """Build the box, unless it is cached."""
+    """Unless the box is cached, build it and drop the boxes of other versions."""
     files = copy_files(settings.cache / "vagrant")
     ensure_box(settings.cache, files, settings.cache / "box.log", report, choice.suite)
 

@@ -98,8 +98,10 @@ def steps_before_planning() -> list[Step]:
     return [_UPDATE] if needs_apt_lists and not _list_apt_versions("debootstrap") else []
 
 
-def plan_steps(choice: Choice, *, builds_box: bool) -> list[Step]:
+def plan_steps(choice: Choice, *, with_build_tools: bool) -> list[Step]:
     """Return the steps for all that is missing; none without a known package manager.
+
+    with_build_tools: also install what it takes to build the box. No step builds it.
 
     Raises: SetupError if no source has a Vagrant for this machine.
     """
@@ -107,15 +109,18 @@ def plan_steps(choice: Choice, *, builds_box: bool) -> list[Step]:
     if manager is None:
         return []
     if manager == BREW:
-        return [Step(line, needs_root=False) for line in _plan_homebrew(builds_box=builds_box)]
+        return [
+            Step(line, needs_root=False)
+            for line in _plan_homebrew(with_build_tools=with_build_tools)
+        ]
 
-    return _plan_linux(manager, choice, builds_box=builds_box)
+    return _plan_linux(manager, choice, with_build_tools=with_build_tools)
 
 
-def _plan_linux(manager: str, choice: Choice, *, builds_box: bool) -> list[Step]:
+def _plan_linux(manager: str, choice: Choice, *, with_build_tools: bool) -> list[Step]:
     """Return the steps for apt or dnf: add a source, install packages, and set libvirt up."""
     is_libvirt = choice.provider == "libvirt"
-    needed = _list_missing_programs(choice, builds_box=builds_box)
+    needed = _list_missing_programs(choice, with_build_tools=with_build_tools)
     # An installed Vagrant must be replaced if it has no driver for this version of VirtualBox.
     is_outdated = not is_libvirt and software.vagrant_is_outdated()
     if is_outdated:
@@ -138,9 +143,9 @@ def _plan_linux(manager: str, choice: Choice, *, builds_box: bool) -> list[Step]
     return steps
 
 
-def _list_missing_programs(choice: Choice, *, builds_box: bool) -> list[str]:
+def _list_missing_programs(choice: Choice, *, with_build_tools: bool) -> list[str]:
     programs = ["vagrant", "ssh"]
-    if builds_box:
+    if with_build_tools:
         programs += BUILD_PROGRAMS
     if choice.provider == "libvirt":
         programs += software.libvirt_programs(choice)
@@ -171,14 +176,14 @@ def _list_packages(manager: str, needed: Sequence[str]) -> list[str]:
     return packages
 
 
-def _plan_homebrew(*, builds_box: bool) -> list[str]:
+def _plan_homebrew(*, with_build_tools: bool) -> list[str]:
     commands = []
     if not has_program(VIRTUALBOX):
         commands.append("brew install --cask virtualbox")
     if not has_program("vagrant") or software.vagrant_is_outdated():
         commands.append("brew install --cask vagrant")
 
-    if builds_box and not has_program("docker") and find_container_engine() is None:
+    if with_build_tools and not has_program("docker") and find_container_engine() is None:
         if platform.machine() == "x86_64" and not has_program("podman"):
             # Podman 6 needs an ARM Mac, so an Intel Mac gets Colima and Docker instead.
             return [*commands, "brew install colima docker", "colima start"]
