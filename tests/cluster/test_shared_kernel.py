@@ -32,7 +32,7 @@ def test_a_host_gets_what_its_entry_allows_only_if_no_other_machine_feels_it(
     cluster, condition = Inventory(str(file)), preflight.Condition(node="n1")
     preflight._check_kernel(output, condition)
     cluster._spare_shared_kernels({"n1": condition})
-    cluster._set_addresses({"n1": None})
+    cluster._rebuild_facets({"n1": None})
     assert type(cluster.clocks) is clocks
     assert (cluster.hosts is not None, cluster.hosts_reason is None) == (reboots, reboots)
 

@@ -16,27 +16,28 @@ time that they see. A `Condition` holds what the checks before a run found on on
 from __future__ import annotations
 
 import contextlib
-import functools
-import getpass
-import json
 import logging
 import os
 import secrets
-import socket
 import sys
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from importlib import resources
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import platformdirs
 
 from splitbrain.cluster.agent.tool import errors_as
-from splitbrain.cluster.agent_client import PRELOAD, find_python, put_agent
+from splitbrain.cluster.agent_client import PRELOAD, put_agent
 from splitbrain.cluster.clock_libraries import clock_libraries
 from splitbrain.cluster.clocks import ENVIRONMENT
+from splitbrain.cluster.inventory.claims import (
+    InventoryHost,
+    check_not_in_use,
+    claim_host,
+    clean_unless_in_use,
+)
 from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry, read_hosts
 from splitbrain.cluster.inventory.kind import KIND
 from splitbrain.cluster.inventory.preflight import (
@@ -48,16 +49,15 @@ from splitbrain.cluster.inventory.preflight import (
     require_ready,
     summarize_problems,
 )
-from splitbrain.cluster.lasting_cluster import LastingCluster, LastingHost
-from splitbrain.cluster.lease import LEASE_S
+from splitbrain.cluster.lasting_cluster import LastingCluster
 from splitbrain.cluster.network import AgentNetwork
 from splitbrain.cluster.packages import install_on, missing_on
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import SshHost
 from splitbrain.cluster.ssh.login import SshConnections
-from splitbrain.cluster.ssh_cluster import Running, clean, withdraw
+from splitbrain.cluster.ssh_cluster import Running, withdraw
 from splitbrain.core.cluster_kind import Examined
-from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
+from splitbrain.core.errors import HarnessError, SetupError, UsageError
 from splitbrain.core.facets import Hosts
 from splitbrain.core.host import Topology
 from splitbrain.core.value import Value
@@ -65,7 +65,6 @@ from splitbrain.core.value import Value
 logger = logging.getLogger(__name__)
 
 REBOOT_LIMIT_S = 300.0
-_CLAIM_LIMIT_S = 120.0
 _BOOT_MARKER = "/run/splitbrain/alive"
 """A file that is created before a reboot. A boot empties /run, so its absence proves the reboot."""
 
@@ -73,28 +72,11 @@ _BOOT_MARKER = "/run/splitbrain/alive"
 _REBOOT = """touch "$1" && setsid sh -c 'sleep 0.3; reboot' >/dev/null 2>&1 </dev/null &"""
 
 
-class HostInUseError(SetupError):
-    """Another run holds a host."""
-
-
 class _CleanupOutcome(NamedTuple):
     """What `cleanup` reports about one host."""
 
     line: str
     has_failed: bool = False
-
-
-class InventoryHost(LastingHost):
-    """A host that records files written outside the harness's own folders."""
-
-    records_files = True
-    chosen_python: str | None = None
-    """The path that the inventory names, or that the checks have found."""
-
-    @functools.cached_property
-    def python(self) -> str:
-        """Path of the Python that runs the agent on this host."""
-        return find_python(self, self.chosen_python)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -111,9 +93,16 @@ class InventoryRunning(Running):
 class Inventory(LastingCluster[InventoryRunning]):
     """The `Cluster` of hosts that are listed in a TOML file, or as `ssh:HOST,HOST`.
 
-    It starts with the facets that the inventory allows. `up` checks the hosts, and builds the
-    facets again from what it found. If `clocks`, `network` or `hosts` (which reboots) is missing,
-    `clocks_reason`, `network_reason` or `hosts_reason` says why.
+    The cluster starts with the facets that the inventory allows. `up` checks the hosts, and takes
+    away what they cannot support:
+
+        if a host                    then
+        shares its kernel            the real clock is not changed, and the library is used instead
+        would not reboot alone       that host is not rebooted; if none is left, `hosts` is None
+        has no nftables              `network` is None
+        cannot load the library      `clocks` is None, unless the real clock is used
+
+    Users are told why through `hosts_reason`, `network_reason` and `clocks_reason`.
 
     The base classes hold what the system needs, such as `_packages`, `_mounts` and `_memory_mb`.
     Their method `_show` tells the user what we are waiting for.
@@ -146,7 +135,7 @@ class Inventory(LastingCluster[InventoryRunning]):
         """By node, why it must not be rebooted although the inventory allows it."""
         self._reboot_locks = {node: threading.RLock() for node in self._entries}
         self.hosts_reason = None if self.hosts else "no host of the inventory has `reboot = true`"
-        self._set_addresses({node: entry.peer_address for node, entry in self._entries.items()})
+        self._rebuild_facets({node: entry.peer_address for node, entry in self._entries.items()})
 
     @property
     def hosts(self) -> Hosts | None:  # type: ignore[override]
@@ -158,8 +147,8 @@ class Inventory(LastingCluster[InventoryRunning]):
         """What two clusters must have in common for one to reuse the hosts of the other."""
         return self._host_list, tuple(self._mounts)
 
-    def _set_addresses(self, addresses: Mapping[str, str | None]) -> None:
-        """Set the addresses of the nodes; None means the address used for logging in."""
+    def _rebuild_facets(self, addresses: Mapping[str, str | None]) -> None:
+        """Build all facets anew for these addresses; None means the address for logging in."""
         resolved = {
             node: address or self._entries[node].login.address
             for node, address in addresses.items()
@@ -211,7 +200,7 @@ class Inventory(LastingCluster[InventoryRunning]):
 
     def _check_not_in_use(self, node: str) -> Problem | None:
         with contextlib.closing(self._open(node)) as host:
-            return _describe_live_owner(node, _run_lock_script(host, {"command": "look"}))
+            return check_not_in_use(host)
 
     def up(self) -> None:
         """Claim the hosts, and install what faults and daemons need.
@@ -248,7 +237,7 @@ class Inventory(LastingCluster[InventoryRunning]):
         """Build the facets for the addresses and abilities that the checks have found."""
         self._spare_shared_kernels(conditions)
         self._controller_addresses = [condition.came_from for condition in conditions.values()]
-        self._set_addresses({node: condition.address for node, condition in conditions.items()})
+        self._rebuild_facets({node: condition.address for node, condition in conditions.items()})
         self._drop_unsupported_facets(conditions)
 
     def _spare_shared_kernels(self, conditions: Mapping[str, Condition]) -> None:
@@ -425,29 +414,7 @@ class Inventory(LastingCluster[InventoryRunning]):
     def _claim_host(self, node: str, *, after_reboot: bool = False) -> None:
         """Claim a host; if a dead controller left anything there, remove that first."""
         host = self._require_running().hosts[node]
-        request: dict[str, Value] = {
-            "command": "take",
-            "owner": {
-                "token": self._token,
-                "user": getpass.getuser(),
-                "host": socket.gethostname(),
-                "pid": os.getpid(),
-            },
-            "lease_s": LEASE_S,
-            "directory": self._entries[node].directory,
-            "after_reboot": after_reboot,
-        }
-
-        answer = _run_lock_script(host, request)
-        is_blocked_by_dead_run = not answer["taken"] and _describe_live_owner(node, answer) is None
-        if is_blocked_by_dead_run:
-            logger.warning("%s", _remove_dead_run(host, answer))
-            answer = _run_lock_script(host, request)
-        if not answer["taken"]:
-            problem = _describe_live_owner(node, answer) or Problem(
-                node=node, what="another run has just taken it"
-            )
-            raise HostInUseError(summarize_problems([problem]))
+        claim_host(host, self._token, self._entries[node].directory, after_reboot=after_reboot)
         self._require_running().claimed.add(node)
 
     def _withdraw(self, running: InventoryRunning, node: str) -> None:
@@ -469,13 +436,7 @@ class Inventory(LastingCluster[InventoryRunning]):
         """Remove what a dead run has left on one host."""
         try:
             with contextlib.closing(self._open(node)) as host:
-                lock_state = _run_lock_script(host, {"command": "look"})
-                in_use = _describe_live_owner(node, lock_state)
-                if in_use is not None:
-                    return _CleanupOutcome(summarize_problems([in_use]))
-                if not lock_state["remains"]:
-                    return _CleanupOutcome(f"{node}: nothing was left behind")
-                return _CleanupOutcome(_remove_dead_run(host, lock_state))
+                return _CleanupOutcome(clean_unless_in_use(host))
         except HarnessError as error:
             text = str(error)
             line = text if text.startswith(node) else f"{node}: {text}"
@@ -514,51 +475,3 @@ def _ensure_state_folder() -> Path:
     with errors_as(SetupError, f"the directory {folder} cannot be created"):
         folder.mkdir(parents=True, exist_ok=True)
     return folder
-
-
-def _run_lock_script(host: InventoryHost, request: Mapping[str, Value]) -> dict[str, Any]:
-    """Query who holds a host, or claim it, in one atomic step.
-
-    The answer has the "owner", the seconds left of its lease ("left_s"), and any leftovers
-    ("remains"). After a claim, "taken" says whether we got the host. Raises: RemoteError.
-    """
-    script = (resources.files("splitbrain.cluster.agent") / "host_lock.py").read_text(
-        encoding="utf-8"
-    )
-    argv = (host.python, "-ISc", script, json.dumps(request))
-    completed = host.run(argv, timeout_s=_CLAIM_LIMIT_S)
-    try:
-        answer: dict[str, Any] = json.loads(completed.stdout)
-    except ValueError as error:
-        raise RemoteError(host.node, ("claim",), reason="its answer is not JSON") from error
-    return answer
-
-
-def _describe_live_owner(node: str, lock_state: Mapping[str, Any]) -> Problem | None:
-    """Return a problem that names the live run which holds a host; None if there is none."""
-    if lock_state["left_s"] <= 0:
-        return None
-    owner = _describe_owner(lock_state["owner"])
-    what = f"it is in use by the run of {owner}"
-    advice = f"wait until that ends; if it is dead, its lease runs out within {LEASE_S} s"
-    return Problem(node=node, what=what, advice=advice)
-
-
-def _describe_owner(owner: Mapping[str, Any] | None) -> str:
-    if owner is None:
-        return "an unknown user"
-    return f"{owner.get('user')} on {owner.get('host')}, process {owner.get('pid')}"
-
-
-def _remove_dead_run(host: InventoryHost, lock_state: Mapping[str, Any]) -> str:
-    """Remove what a dead run has left on a host, and return a line that reports it."""
-    owner = lock_state["owner"]
-    answer = clean(host, owner.get("token") if owner else None)
-
-    actions = []
-    if answer["undone"]:
-        actions.append(f"healed {', '.join(answer['undone'])}")
-    if answer["ended"]:
-        actions.append(f"ended {', '.join(answer['ended'])}")
-    details = f": {'; '.join(actions)}" if actions else ""
-    return f"{host.node}: removed what the dead run of {_describe_owner(owner)} left{details}"

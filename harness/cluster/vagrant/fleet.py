@@ -23,7 +23,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from splitbrain.cluster.agent.paths import read_text
-from splitbrain.cluster.inventory.cluster import InventoryHost
+from splitbrain.cluster.inventory.claims import InventoryHost
 from splitbrain.cluster.lasting_cluster import LastingHost
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import SshHost

@@ -18,12 +18,8 @@ from dataclasses import replace
 from functools import partial
 
 from splitbrain.cluster.inventory.attached import AttachedInventory
-from splitbrain.cluster.inventory.cluster import (
-    HostInUseError,
-    Inventory,
-    InventoryHost,
-    InventoryRunning,
-)
+from splitbrain.cluster.inventory.claims import HostInUseError, InventoryHost
+from splitbrain.cluster.inventory.cluster import Inventory, InventoryRunning
 from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry
 from splitbrain.cluster.inventory.preflight import (
     Condition,
@@ -56,7 +52,17 @@ _passed_checks: dict[tuple[HostList, HostNeeds], Mapping[str, Condition]] = {}
 
 
 class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
-    """The `Cluster` of some machines of a Vagrantfile, which stay up after the run."""
+    """The `Cluster` of some machines of a Vagrantfile, which stay up after the run.
+
+    Most methods here adjust one step of a base class:
+
+    - `Inventory.up` calls `_check_hosts` (with `_get_needs`), `_may_reboot` and `_create_facets`.
+      Then it calls `_open` and `_claim_host` for each machine. A claim is a lock on the machine,
+      which expires after `LEASE_S` unless the controller renews it.
+    - `VirtualCluster` cuts the power through `_power`, and calls `_await_reboot` after each boot.
+
+    Unlike an ordinary inventory, this one has only the machines' names until `reach` has run.
+    """
 
     _packages_advice = "add that to the provisioner, and run `vagrant provision`"
 
@@ -108,6 +114,7 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
         super().up()
 
     def renew(self) -> None:
+        """Prepare machines that were kept from one run for the next."""
         self._checked_ports.clear()
         super().renew()
 
@@ -205,6 +212,7 @@ class ProjectCluster(VirtualCluster[InventoryRunning], Inventory):
         return self._machines
 
     def _await_reboot(self, node: str, before: str) -> Mapping[str, Value]:
+        """Wait for a boot id other than `before`, and restore the claim that the boot erased."""
         proof = super()._await_reboot(node, before)
         self._claim_host(node, after_reboot=True)
         return proof
