@@ -12,7 +12,8 @@ from splitbrain import catalog
 from splitbrain.cluster.agent.files.data_finder import place_of
 from splitbrain.cluster.agent.files.data_names import pattern_of
 from splitbrain.cluster.embedded.cluster import Embedded
-from splitbrain.controller.evidence.observer import Observer, find_hub
+from splitbrain.controller.evidence.leader_guess import find_hub
+from splitbrain.controller.evidence.observer import Observer
 from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.facets import FileCorruption, FileTrap
 from splitbrain.core.observed import FileOperation, Observed

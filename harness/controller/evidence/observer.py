@@ -1,119 +1,51 @@
-"""Gathers what the nodes observe during a run, and guesses the leader from their traffic.
+"""Gathers what the nodes observe of their daemons' files and traffic during a run.
 
-The agent on each node reports which files its daemons write, and who has recently sent it packets.
-Faults that aim at the leader need a guess if the system cannot name one. Three methods are tried in
-this order, and the run records how often each was used:
+A system need not say where it keeps its data or which node leads, but faults need to know. So the
+agent on each node watches the daemons, and answers each request with a *report*:
 
-- `peers`: the *hub*, which is the node that exchanges clearly the most packets with the others.
-- `clients`: the node that gets far more packets from clients than any other.
-- `turn`: no node stands out, so the nodes take turns.
+    data_dirs    by daemon, the directories in which it was seen to keep data
+    files        the counts of file operations so far, from which a hunt chooses crash points
+    id           identifies the process that has counted them
+    untrappable  the file operations at which no crash can be triggered, each with the reason
+    reason       why something could not be observed
+    runs         whether any process of the daemons is alive and not paused
+    heard        by the sender's address, the number of recent packets and their bytes
+    sizes        by the sender's address, how many of them had each of the most common sizes
 
-Where only two nodes still talk, neither is a hub. The method `peers` then compares the sizes of
-their packets with a `LeaderProfile`, which has learnt what the leaders of this run send.
+The last three go to a `LeaderGuesser` whenever a fault asks for the leader. The others are merged
+into one `Observed` for the run. Each request in turn tells the node whether to keep watching, and
+which data directories are known so far.
 
-Each role of a system may have its own leader. The role None stands for a system without roles.
+A *role* is a group of nodes with the same job, and may have a leader of its own. The role None
+stands for a system without roles.
 """
 
 from __future__ import annotations
 
-import math
 import re
 import threading
 import time
-from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, wait
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
 from msgspec import structs
 
 from splitbrain.controller.background import in_background
-from splitbrain.controller.evidence.leader_profile import LeaderProfile, PacketSizes
+from splitbrain.controller.evidence.leader_guess import LeaderGuesser, Traffic
 from splitbrain.controller.hosts import Specs
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.facets import Testbed
 from splitbrain.core.observed import FileOperation, Observed
-from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.plugins.role_systems import reports_leader
 
-Heard = Mapping[str, Mapping[str, Sequence[int]]]
-"""By receiver and then by sender, the number of recent packets and their bytes."""
-_PACKETS = 0
-_BYTES = 1
-"""The positions of these two numbers."""
-
 _REPORT_TIMEOUT_S = 0.35
 """How long to wait for the reports of the nodes during the load."""
 _POLL_S = 3.0
-_HUB_MARGIN = 1.3
-"""The factor by which the score of a hub must exceed that of all other nodes."""
-_LARGE_MARGIN = 3
-"""The larger factor by which a node must exceed the others in bytes sent or in client packets."""
-_MIN_PACKETS = 4
-"""A node with fewer packets is taken to be idle."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Traffic:
-    """What the running nodes of one role have received in the last moments."""
-
-    heard: Heard
-    sizes: PacketSizes
-    """Only the packets between these nodes."""
-
-
-class _Guess(NamedTuple):
-    """The method that applies, and the leader that it finds; None for the method `turn`."""
-
-    method: str
-    node: str | None
-
-
-def find_hub(heard: Heard, former: str | None = None) -> str | None:
-    """Return the node that exchanges clearly the most packets with the most others, if any.
-
-    former: the hub of the previous guess. It wins a tie between two nodes if it is one of them.
-    Otherwise a tied node wins if it sends the other far more bytes than it gets back.
-    """
-
-    def count_packets(sender: str, receiver: str) -> int:
-        return heard[receiver].get(sender, (0, 0))[_PACKETS]
-
-    def count_bytes(sender: str, receiver: str) -> int:
-        return heard[receiver].get(sender, (0, 0))[_BYTES]
-
-    scores = {}
-    for node in heard:
-        link_packets = [
-            count_packets(node, peer) + count_packets(peer, node) for peer in heard if peer != node
-        ]
-        if sum(link_packets) >= _MIN_PACKETS:
-            # With the square root, many links count for more than one busy link.
-            scores[node] = sum(map(math.sqrt, link_packets))
-
-    candidates = _find_top_nodes(scores)
-    if len(candidates) == 2:
-        if former in candidates:
-            return former
-        first, second = candidates
-        sent_bytes = {first: count_bytes(first, second), second: count_bytes(second, first)}
-        candidates = _find_top_nodes(sent_bytes, _LARGE_MARGIN)
-    return candidates[0] if len(candidates) == 1 else None
-
-
-def _count_peers(heard: Heard, node: str) -> int:
-    """Return from how many of the other nodes a node has received packets."""
-    other_nodes = heard.keys() - {node}
-    return len(heard[node].keys() & other_nodes)
-
-
-def _find_top_nodes(scores: Mapping[str, float], factor: float = _HUB_MARGIN) -> list[str]:
-    """Return the nodes whose score is within a factor of the highest."""
-    return [node for node, score in scores.items() if score * factor >= max(scores.values())]
 
 
 class Observer:
@@ -138,11 +70,7 @@ class Observer:
         A node that reboots has a new such process, which counts from zero."""
         self._requests: dict[str, Future[Any]] = {}
         """The latest request for a report from each node, which may still be under way."""
-        self._guess_counts = Counter[str]()
-        """How often each of the three methods has chosen a leader."""
-        self._former_hubs: dict[str | None, str | None] = {}
-        """The last hub of each role."""
-        self._profiles = defaultdict[str | None, LeaderProfile](LeaderProfile)
+        self._guesser = LeaderGuesser(cluster, plan.seed)
         self._logs: list[str] = []
         self._fully_traced_nodes: set[str] = set()
         """The agents find a daemon's data directories by tracing it. The result holds for all
@@ -196,7 +124,7 @@ class Observer:
         return self._observed.merged(
             Observed(
                 file_operations=operations,
-                guesses=self._guess_counts,
+                guesses=self._guesser.method_counts,
                 declared=self._daemons_with_data_dirs,
             )
         )
@@ -216,7 +144,8 @@ class Observer:
         def primaries() -> tuple[str, ...]:
             by_role = self._read_traffic()
             guessed = [
-                self._guess_or_take_turns(role, traffic) for role, traffic in by_role.items()
+                self._guesser.guess_or_take_turns(role, traffic)
+                for role, traffic in by_role.items()
             ]
             # A role that is a system of its own may still report its leader.
             reported = () if testbed.primaries is None else testbed.primaries()
@@ -224,13 +153,13 @@ class Observer:
 
         def hub() -> str | None:
             for role, traffic in self._read_traffic().items():
-                if node := self._guess_leader(role, traffic).node:
+                if node := self._guesser.guess_leader(role, traffic).node:
                     return node
             return None
 
         return replace(testbed, primaries=primaries, hub=hub)
 
-    def _read_traffic(self) -> Mapping[str | None, _Traffic]:
+    def _read_traffic(self) -> Mapping[str | None, Traffic]:
         """Return the traffic of each role that may have a leader, or of a system without roles."""
         reports = self._fetch_reports(_REPORT_TIMEOUT_S)
         topology = self._cluster.topology
@@ -243,75 +172,9 @@ class Observer:
             if role.leader and role.system is None
         }
 
-    def _guess_or_take_turns(self, role: str | None, traffic: _Traffic) -> str:
-        """Return the likely leader of a role, or else the node whose turn it is."""
-        method, node = self._guess_leader(role, traffic)
-        if node is None:
-            node = self._choose_by_turns(role, traffic.heard)
-        self._guess_counts[method] += 1
-        return node
-
-    def _choose_by_turns(self, role: str | None, heard: Heard) -> str:
-        topology = self._cluster.topology
-        all_nodes = topology.nodes if role is None else topology.roles[role].nodes
-        running_nodes = list(heard)
-        connected_nodes = [node for node in running_nodes if _count_peers(heard, node)]
-        nodes = connected_nodes or running_nodes or list(all_nodes)
-
-        # Each round has its own order, so that a kind of fault does not always hit one node.
-        round_number, turn = divmod(self._guess_counts["turn"], len(nodes))
-        order = Keyed.of(self._plan.seed, "turn", round_number).sample(nodes, len(nodes))
-        return order[turn]
-
-    def _guess_leader(self, role: str | None, traffic: _Traffic) -> _Guess:
-        if (hub := self._guess_from_peers(role, traffic)) is not None:
-            return _Guess("peers", hub)
-        if (busiest := self._guess_from_clients(traffic.heard)) is not None:
-            return _Guess("clients", busiest)
-        return _Guess("turn", None)
-
-    def _guess_from_peers(self, role: str | None, traffic: _Traffic) -> str | None:
-        """Return the hub of a role, if any.
-
-        A hub is *reliable* if it receives packets from at least two other nodes. The role's profile
-        learns from a reliable hub which packet sizes a leader sends. Without a reliable hub, the
-        profile's choice is preferred.
-        """
-
-        def is_reliable(node: str) -> bool:
-            return _count_peers(traffic.heard, node) > 1
-
-        profile = self._profiles[role]
-        former_hub = self._former_hubs.get(role)
-        hub = find_hub(traffic.heard, former_hub)
-        if hub is not None and is_reliable(hub):
-            profile.learn(traffic.sizes, hub)
-        else:
-            hub = profile.choose_leader(traffic.sizes) or hub
-
-        # Remember the hub to break later ties. A new hub must be reliable for that, but the former
-        # one is kept even if it now hears only one peer.
-        if hub != former_hub:
-            self._former_hubs[role] = hub if hub and is_reliable(hub) else None
-        return hub
-
-    def _guess_from_clients(self, heard: Heard) -> str | None:
-        """Return the node that gets by far the most packets from senders that are not nodes."""
-        nodes = self._cluster.topology.nodes
-        client_packets = {}
-        for node, senders in heard.items():
-            client_packets[node] = sum(
-                totals[_PACKETS] for sender, totals in senders.items() if sender not in nodes
-            )
-
-        busiest = _find_top_nodes(client_packets, _LARGE_MARGIN)
-        if len(busiest) == 1 and client_packets[busiest[0]] >= _MIN_PACKETS:
-            return busiest[0]
-        return None
-
     # The reports of the nodes.
 
-    def _select_traffic(self, reports: Mapping[str, Any], nodes: Sequence[str]) -> _Traffic:
+    def _select_traffic(self, reports: Mapping[str, Any], nodes: Sequence[str]) -> Traffic:
         """Return what some nodes have received, with the addresses of nodes replaced by names."""
         addresses = self._cluster.topology.addresses
         names = {address: node for node, address in addresses.items()}
@@ -326,7 +189,7 @@ class Observer:
                 sender = names.get(address, address)
                 if sender in running and sender != receiver:
                     sizes[sender, receiver] = dict(counts)
-        return _Traffic(heard, sizes)
+        return Traffic(heard, sizes)
 
     def _fetch_reports(self, limit_s: float | None) -> dict[str, Any]:
         """Ask all nodes in parallel; return the reports that come within the limit, by node.
@@ -367,7 +230,6 @@ class Observer:
             for name, paths in report["data_dirs"].items()
         }
         with self._lock:
-            # The file operations at which no crash can be triggered, each with the reason.
             untrappable = report.get("untrappable", {})
             self._observed = self._observed.merged(
                 Observed(
