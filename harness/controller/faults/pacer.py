@@ -15,12 +15,13 @@ go on healing faults, and because virtual time must pass. The pacer has three jo
   The load goes on while the player has something left to test. Then comes the *last wait*, without
   faults, if the faults have left some kind of operation no chance to succeed.
 
-A *kind* is a kind of operation, such as reads or writes. An *absence* is a time in which faults
-keep some nodes away, and the system has promised that the *rest* of the nodes will serve. An outage
-is *proved* once operations have begun after the recovery bound, and failed.
+A *kind* is a kind of operation, such as reads or writes. An outage is *proved* once operations have
+begun after the recovery bound, and failed. The *hard limit* is the time at which the load ends even
+if the player has not finished. Only a check or an undecided failover may exceed it.
 
-For example, take a recovery bound of 10 s and a *margin* of 4 s, in which operations can begin and
-time out. An outage is then proved after 14 s. A missed failover takes two margins, and so 18 s.
+For example, the time limit is 30 s, and proving an outage takes 14 s. The player heals its last
+fault at 33 s, so the load goes on until then. No write has succeeded yet, so the last wait begins.
+The load ends with the first successful write, or else at 47 s, when the outage is proved.
 """
 
 from __future__ import annotations
@@ -30,11 +31,10 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias, TypeVar
 
+from splitbrain.controller.faults.failover_wait import FailoverWait
 from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
 from splitbrain.core.fault import Fault
 from splitbrain.core.journal import FaultState
-from splitbrain.service.absences import Absence
-from splitbrain.service.key_failover import SAMPLED_KEYS
 from splitbrain.service.watch import ServiceWatch
 
 T = TypeVar("T")
@@ -45,11 +45,6 @@ Condition: TypeAlias = Callable[[], bool]
 ASK_EVERY_S = 0.25
 """The interval for checking conditions that query the nodes. They are too expensive to check on
 every call of `Pacer.direct`."""
-SAMPLE_S = 1.0
-"""For how long the load is watched after a failover, in order to find shards that are still
-down."""
-STALL_S = 0.1
-"""The load counts as stalled after this long without a success."""
 FINISHED_STATES = (FaultState.HEALED, FaultState.MISSED)
 """The states of a fault that needs no further action."""
 
@@ -110,14 +105,14 @@ class Pacer:
     _last_fault_s: float = 0.0
     """The last time at which a fault was seen that was not healed yet."""
 
-    # What `awaits_failover` remembers between its calls.
-    _fault_steps_at_failover: int | None = None
-    """If `awaits_failover` last returned True, how many state changes of faults there had been by
-    then (`service.fault_steps`); otherwise None. The load goes on while that count is unchanged."""
-    _has_missed_failover: bool = False
-    """Whether this run has already proved that the rest does not take over."""
-    _has_proved_key_outage: bool = False
-    """Whether this run has already proved that some keys stay unavailable after a failover."""
+    def __post_init__(self) -> None:
+        self._failover = FailoverWait(
+            service=self.service,
+            now_ns=self._now_ns,
+            pace=self.pace,
+            recovery_bound_s=self.recovery_bound_s,
+            outage_proof_s=self.outage_proof_s,
+        )
 
     def set_player(
         self, player: Player, *, awaits_kinds: bool = False, awaits_stalled_kind: bool = False
@@ -161,18 +156,13 @@ class Pacer:
 
     def _explain_unfinished(self, now_s: float) -> str | None:
         """Return why the player still needs the load, or None if it gets no more time."""
-        if self._is_failover_undecided():
+        if self._failover.is_undecided():
             return "the system had not failed over yet"
         if self.is_checking:
             return "the nodes were still being checked"
         if self._is_last_wait or not self._is_within_hard_limit(now_s):
             return None
         return self._player.explain_unfinished()
-
-    def _is_failover_undecided(self) -> bool:
-        """Return whether `awaits_failover` last returned True, and no fault has changed since."""
-        # The counter `fault_steps` grows whenever a fault changes its state.
-        return self._fault_steps_at_failover == self.service.fault_steps
 
     def _is_within_hard_limit(self, now_s: float) -> bool:
         # A wait for recovery gets extra time: one `outage_proof_s` for healing the faults, which
@@ -216,6 +206,9 @@ class Pacer:
     def now_s(self) -> float:
         return self.scheduler.elapsed_s()
 
+    def _now_ns(self) -> int:
+        return self.scheduler.now_ns()
+
     def wait_until(self, holds: Condition, within_s: float) -> Waiting[bool]:
         """Wait up to `within_s` times the pace for a condition; return whether it holds."""
         deadline_s = self.now_s() + within_s * self.pace
@@ -257,8 +250,6 @@ class Pacer:
                 return False
         return True
 
-    # Waiting for a failover.
-
     def awaits_failover(self, *, samples_keys: bool = False) -> bool:
         """Return whether to keep the active faults, because the failover is not decided yet.
 
@@ -270,90 +261,4 @@ class Pacer:
         samples_keys: also keep the faults until the load has used enough keys to reach every shard,
             and while failures occur of a type that the healthy system did not have.
         """
-        self.service.read_new_records()
-        keeps_faults = self._should_keep_faults(samples_keys=samples_keys)
-        self._fault_steps_at_failover = self.service.fault_steps if keeps_faults else None
-        return keeps_faults
-
-    def _should_keep_faults(self, *, samples_keys: bool) -> bool:
-        absence = self.service.current_absence()
-        if absence is None or self._has_missed_failover:
-            return False
-
-        if not self.service.does_rest_serve(absence):
-            deadline_ns = self._find_failover_deadline_ns(absence)
-            self._has_missed_failover = self.scheduler.now_ns() >= deadline_ns
-            return not self._has_missed_failover
-
-        # The rest serves, but single shards may still be down.
-        if self._has_failing_keys(absence):
-            return True
-        if not samples_keys:
-            return False
-        return self._needs_more_keys(absence) or self._has_unusual_failures(absence)
-
-    def _find_failover_deadline_ns(self, absence: Absence) -> float:
-        """Return the time at which the failover counts as missed, unless the rest serves by then.
-
-        The time counts from the start of the absence, or from later if the rest first has to
-        recover from an earlier fault.
-        """
-        return absence.find_bound_start_ns(self._bound_ns) + self._failover_proof_ns
-
-    @property
-    def _bound_ns(self) -> int:
-        return round(self.recovery_bound_s * 1e9)
-
-    @property
-    def _failover_proof_ns(self) -> float:
-        """How long it takes to prove a missed failover: the recovery bound plus two margins.
-
-        That is one margin more than `outage_proof_s`, since each node has to fail after the bound.
-        """
-        return (2 * self.outage_proof_s - self.recovery_bound_s) * 1e9
-
-    def _has_failing_keys(self, absence: Absence) -> bool:
-        """Return whether some keys are failing, and not yet for long enough to prove an outage."""
-        now_ns = self.scheduler.now_ns()
-        # A series is a sequence of keys that began to fail closely after one another, oldest first.
-        series = self.service.follow_keys(absence).find_current_series(now_ns, self._bound_ns)
-        if not series or self._has_proved_key_outage:
-            return False
-
-        # The outage counts from the start of the series, clamped to these two times. Without the
-        # upper limit, one new series after another could keep the faults for ever.
-        earliest_ns = absence.find_bound_start_ns(self._bound_ns)
-        latest_ns = earliest_ns + self._failover_proof_ns
-        from_ns = min(max(earliest_ns, series[0].from_ns), latest_ns)
-        self._has_proved_key_outage = now_ns >= from_ns + self._failover_proof_ns
-        return not self._has_proved_key_outage
-
-    def _needs_more_keys(self, absence: Absence) -> bool:
-        """Return whether the load has used too few keys since the failover, and may use more."""
-        keys = self.service.follow_keys(absence)
-        # Sampling starts at the first successful write. If no key was served by then, the workload
-        # does not use keys, and there is nothing to sample.
-        if keys.first_write_ns is None or not 0 < keys.served_key_count < SAMPLED_KEYS:
-            return False
-
-        now_ns = self.scheduler.now_ns()
-        limit_s = SAMPLE_S * self.pace
-        is_stalled = now_ns - keys.last_success_ns > STALL_S * self.pace * 1e9
-        if is_stalled or keys.has_failure_since(now_ns - round(limit_s * 1e9)):
-            # A stall or a recent failure hints at a dead shard. Watch for one more margin, so that
-            # requests to that shard can time out and enough failures can accumulate.
-            margin_s = self.outage_proof_s - self.recovery_bound_s
-            limit_s += margin_s
-        return now_ns < keys.first_write_ns + limit_s * 1e9
-
-    def _has_unusual_failures(self, absence: Absence) -> bool:
-        """Return whether there are recent failures of a type that the healthy system lacked."""
-        now_ns = self.scheduler.now_ns()
-        if now_ns >= self._find_failover_deadline_ns(absence):
-            return False
-
-        # Look only at the last `SAMPLE_S`, and never before the first successful write: failures
-        # before that write belong to the election itself.
-        served_ns = self.service.follow_keys(absence).first_write_ns or now_ns
-        recent_ns = now_ns - SAMPLE_S * self.pace * 1e9
-        return self.service.has_new_failure_since(max(served_ns, recent_ns))
+        return self._failover.poll(samples_keys=samples_keys)
