@@ -37,6 +37,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, cast
 
 from splitbrain.controller.clients.completion import make_unknown_record, one_line
+from splitbrain.controller.clients.key_tracker import KeyTracker, make_hashable
 from splitbrain.core.client import ABSENT_ERROR_PREFIX
 from splitbrain.core.errors import (
     ERRORS_AND_EXITS,
@@ -47,7 +48,7 @@ from splitbrain.core.errors import (
 )
 from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
 from splitbrain.core.journal import LATE_REPLY, Complete, Invoke, Note, encode
-from splitbrain.core.meanings import BUILT_IN_MEANINGS, Meanings
+from splitbrain.core.meanings import BUILT_IN_MEANINGS
 from splitbrain.core.operation import Outcome
 from splitbrain.core.value import Value, canonical, require_value
 from splitbrain.generators.base import DONE
@@ -84,6 +85,14 @@ class Request:
 
 class Worker:
     """The state of one client thread: its current process and operation, and what it waits for.
+
+    During a phase, a worker of the load is in one of four states:
+
+        state      operation  invoke_index  is_waiting  goes on at
+        idle       None       None          False       its next turn, perhaps after a pause
+        waiting    None       None          True        an event, or its alarm
+        holding    set        None          False       a turn at the operation's time
+        in flight  set        set           False       the operation's completion
 
     operation: taken from the generator and not completed yet.
     invoke_index: index of its Invoke in the journal; None before that is written.
@@ -177,43 +186,6 @@ class Steering:
     """Called when one of the generator's operations has ended."""
 
 
-class _KeyTracker:
-    """Remembers which keys the operations of a run have used, for the final reads."""
-
-    def __init__(self) -> None:
-        self.used: dict[object, Value] = {}
-        """The key of each operation, by its hashable form."""
-        self.in_arguments: dict[object, Value] = {}
-        """The same for the keys that operations have in their arguments, and may have written."""
-        self.noted_writes: list[Value] | None = None
-        """The list that `collecting_written_keys` fills; None outside of that context."""
-        self.must_exist: set[str] = set()
-        """The keys that were certainly written, in canonical form."""
-        self.absent_at: dict[str, set[str]] = {}
-        """For each of those, the nodes that have said in this phase that it does not exist."""
-
-    def note_write(self, write: Invocation, meanings: Meanings, *, is_certain: bool) -> None:
-        """Remember the keys of a write. is_certain: its outcome was ok, and not unknown."""
-        function = meanings[write.f]
-        keys: Sequence[Value] = (write.key,)
-        # `function.keys` says where an operation has its keys. "key" means only in its field `key`;
-        # operations such as transactions have keys in their argument.
-        if function.keys != "key":
-            keys = meanings.written_keys(write.f, write.key, write.argument)
-            for key in keys:
-                self.in_arguments.setdefault(_make_hashable(key), key)
-        if self.noted_writes is not None:
-            self.noted_writes += keys
-
-        if not is_certain or canonical(write.key) in self.must_exist:
-            return
-        # A write that only takes data out, such as `drain`, does not show that its key exists. This
-        # is known only for functions that declare whether they read or write.
-        only_removes = function.is_declared and not meanings.stores_data(write.f, write.argument)
-        if not only_removes:
-            self.must_exist.add(canonical(write.key))
-
-
 class EventInterpreter(ABC):
     """All workers of a run, and the generator that they step.
 
@@ -268,7 +240,7 @@ class EventInterpreter(ABC):
         """Says which node each worker talks to. The run stores it as `CLIENTS_FACT`."""
 
         self._counts = {"ok": 0, "fail": 0, "info": 0}
-        self._keys = _KeyTracker()
+        self._keys = KeyTracker()
         self.exceptions = ClientExceptions()
         self.meanings = BUILT_IN_MEANINGS
 
@@ -434,7 +406,7 @@ class EventInterpreter(ABC):
             self._end_phase(cut=True)
 
     def _end_phase(self, *, cut: bool) -> None:
-        """Stop asking the generator, and wake the idle workers so that they leave the phase.
+        """Stop asking the generator, and wake the workers that can leave the phase now.
 
         cut: also drop the operations that workers hold for a later time.
         """
@@ -443,9 +415,9 @@ class EventInterpreter(ABC):
         self._generator = None
         self._is_cut = self._is_cut or cut
         for worker in self._workers:
-            is_idle = worker.invoke_index is None and not worker.has_left_phase
+            can_take_turn = worker.invoke_index is None and not worker.has_left_phase
             will_still_send = worker.operation is not None and not cut
-            if is_idle and not will_still_send:
+            if can_take_turn and not will_still_send:
                 self._schedule_turn(worker, 0)
 
     def _leave_phase(self, worker: Worker) -> None:
@@ -548,7 +520,7 @@ class EventInterpreter(ABC):
         if key is not worker.key:
             worker.key = key
             if key is not None:
-                self._keys.used.setdefault(_make_hashable(key), key)
+                self._keys.used.setdefault(make_hashable(key), key)
         return frame
 
     def _complete(self, worker: Worker, record: Complete, frame: bytes) -> None:
@@ -582,12 +554,9 @@ class EventInterpreter(ABC):
 
     def _note_absent_key(self, key: str, node: str) -> None:
         """Note that a node does not have a key. A written key that no node has counts as lost."""
-        if key not in self._keys.must_exist:
-            return
-        nodes = self._keys.absent_at.setdefault(key, set())
-        nodes.add(node)
+        self._keys.note_absent(key, node)
         load_workers = self._workers[: self.steering.load_workers]
-        if all(worker.node in nodes for worker in load_workers):
+        if self._keys.is_lost(key, (worker.node for worker in load_workers)):
             self.has_lost_key = True
 
     def _update_generator(
@@ -756,11 +725,6 @@ class EventInterpreter(ABC):
             worker.alarm_ns = None
             if worker.is_waiting:
                 self._take_turn(worker, worker.turn)
-
-
-def _make_hashable(key: Value) -> object:
-    """Return a dictionary key for a value, in which 1 and True differ."""
-    return (type(key), key) if type(key) in _SCALARS else canonical(key)
 
 
 def _require_json(operation: Invocation) -> tuple[Value, Value]:
