@@ -10,6 +10,10 @@ can report content and position in one step. So such a part is at first only a *
 later rounds read in detail. The conflict is *confirmed* once each node had the same content before
 and after it gave its position.
 
+For example, n1 and n2 both report position 7, with different hashes. Round 1 makes the part a
+suspect. Round 2 reads its keys and values. If round 3 finds the same ones again, still at equal
+positions, the replicas have diverged. If n2 had only been applying entry 8, they become equal.
+
 A replica is *stuck* if it stands still behind the others for the whole recovery bound, although the
 system has *had its time*: it says that it has settled, or its `settle_limit_s` is over.
 `_select_unexcused` lists the cases in which a replica may rightly stay behind.
@@ -64,6 +68,11 @@ class _Round:
     has_had_time: bool
     """Whether a replica that is still behind can be blamed for it."""
 
+    @property
+    def must_be_current(self) -> bool:
+        """Whether lag no longer explains a difference, even between replicas without positions."""
+        return self.claims_settled and self.has_had_time
+
 
 @dataclass(kw_only=True)
 class ReplicaReader:
@@ -72,7 +81,7 @@ class ReplicaReader:
     system: System
     topology: Topology
     bound_s: float
-    """How long replicas without a position may take to become equal."""
+    """The recovery bound: how long replicas may take to become equal, or may stand still."""
     now_s: Callable[[], float]
     wait: Callable[[float], object]
     stopped: Callable[[], bool]
@@ -116,7 +125,9 @@ class ReplicaReader:
     def read_in_rounds(self, catch_up_s: float = 0.0) -> Iterator[float]:
         """Read all nodes again and again, and yield the pauses that the caller has to make.
 
-        The rounds end when the replicas are equal, have diverged or are stuck, or when time is up.
+        The rounds end when the replicas are equal or have diverged, or when time is up, which
+        `_is_time_up` decides. They go on beyond that time only for a lagging replica that may be
+        stuck. One that still changes after `catch_up_end_s` is merely slow, and is not awaited.
 
         catch_up_s: how long to follow a replica that makes progress, if longer than `LAG_S`.
         """
@@ -129,7 +140,7 @@ class ReplicaReader:
 
         while not self.stopped():
             this_round = self._begin_round(began_s)
-            must_be_current = this_round.claims_settled and this_round.has_had_time
+            must_be_current = this_round.must_be_current
             nodes = {
                 node: self._read(node, nodes[node], suspects, must_be_current=must_be_current)
                 for node in nodes
@@ -143,13 +154,10 @@ class ReplicaReader:
             lag.note(self._select_unexcused(nodes), self.now_s())
             if catch_up_end_s is None:
                 catch_up_end_s = self.now_s() + max(catch_up_s, LAG_S * pace)
-            one_bound_ago_s = began_s + this_round.waited_s - self.bound_s
-            stuck = lag.list_stalled_since(one_bound_ago_s) if this_round.has_had_time else []
-            self._mark_stuck(nodes, stuck)
+            self._mark_stuck(nodes, self._find_stuck(lag, this_round, began_s))
 
-            # A lagging replica that has not changed since `catch_up_end_s` may be stuck. The rounds
-            # then continue past their time limit, until it changes or counts as stuck.
-            may_prove_stuck = not stuck and bool(lag.list_stalled_since(catch_up_end_s))
+            stands_still = bool(lag.list_stalled_since(catch_up_end_s))
+            may_prove_stuck = stands_still and not self.has_stuck_replica
             is_time_up = self._is_time_up(this_round, has_suspects=bool(suspects))
             if is_time_up and not may_prove_stuck:
                 break
@@ -230,6 +238,15 @@ class ReplicaReader:
                 return ()
         changed = {node for life in self.faults for node in life.changed_members}
         return [node for node in self.topology.nodes if node not in changed]
+
+    def _find_stuck(
+        self, lag: ReplicaLag, this_round: _Round, began_s: float
+    ) -> Sequence[tuple[str, str]]:
+        """Return node and part of each lagging replica that has stood still for a whole bound."""
+        if not this_round.has_had_time:
+            return []
+        round_began_s = began_s + this_round.waited_s
+        return lag.list_stalled_since(round_began_s - self.bound_s)
 
     def _mark_stuck(
         self, nodes: Mapping[str, NodeReadings], stuck: Sequence[tuple[str, str]]

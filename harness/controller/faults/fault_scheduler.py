@@ -106,7 +106,17 @@ _UNHEALED = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 
 @dataclass(slots=True)
 class ScheduledFault:
-    """The state of one fault."""
+    """The state of one fault.
+
+    For example, a kill is planned at 5 s for 3 s, and its daemon takes 2 s to get ready again:
+
+        time  state      what is set
+        0     planned    due_s = 5
+        5     injecting  nodes, injection, recorder
+        5.5   active     took_hold_s = 5.5, heal_at_s = 8.5
+        8.5   healing    healed_s = 8.5, awaits_daemons; each "not yet" moves heal_at_s forward
+        10.5  healed     ready_s = 10.5; awaits_daemons is cleared
+    """
 
     fault: Fault
     state: FaultState = FaultState.PLANNED
@@ -510,6 +520,9 @@ class ActiveSchedule:
         if other is None or other.is_missed:
             self._miss(entry, f"it waits for {start.fault!r}, which {_explain_missing(other)}")
             return None
+
+        # The awaited state is that the other fault has taken hold; with `start.healed`, that it is
+        # undone; and with `start.ready`, that its daemons are ready again too.
         # `ready` may also be unset, which counts as False here.
         if start.ready is not True:
             return other.healed_s if start.healed else other.took_hold_s
@@ -694,7 +707,17 @@ class ActiveSchedule:
     # Healing.
 
     def _heal(self, entry: ScheduledFault) -> str | None:
-        """Try to heal a fault. Return None if it is healed, or else the reason why not."""
+        """Try to heal a fault. Return None if it is healed, or else the reason why not.
+
+        A fault that is not healed stays in the state "healing", in one of three ways:
+
+        - Postponed: the nemesis raised `NotHealedYetError`, or its subclass `NotReadyYetError` if
+          only the daemons' start is left. `heal_at_s` is the time of the next attempt.
+        - Failed: `HEAL_ATTEMPTS` calls raised other errors. `heal_at_s` is None until
+          `_heal_if_due` plans another attempt.
+        - Broken: the call hung, exited or was interrupted. This is a failure after which the
+          nemesis is not asked again, and later attempts only return the same error.
+        """
         if entry.is_heal_broken:
             entry.heal_at_s = None
             return entry.heal_error

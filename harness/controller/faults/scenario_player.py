@@ -5,8 +5,20 @@ for a failover, kill the new leader. After each scenario the player heals its fa
 until the system serves again. It writes what it measures to `played`, from which a hunt plans later
 runs. Methods that return `Waiting` yield whenever they have to wait; see `pacer.py`.
 
+A scenario *came about* if it reached its situation; `played.took_hold` records that. The one above
+does not come about if no new leader is elected. Most scenarios are *optional*, and are played in
+turn for as long as there is time. There are three special kinds:
+
+- A *required* scenario, such as an upgrade, is one that later ones depend on. If one of its faults
+  is missed, no further scenario is played.
+- With `when="throughout"`, the faults are not healed, and stay during the later scenarios.
+- With `when="last"`, it is the *closing* scenario, which is played even if the time is over.
+
 Both `pacer.wait_until` and `pacer.sleep` multiply their times by the pace. So a measured time
 is divided by the pace before it is passed to them.
+
+`pacer.service` follows the clients' operations. Its `writes` counts the successful writes since the
+last `count_from_now`. Its `longest_write_gap_s` starts anew whenever a fault is injected.
 """
 
 from __future__ import annotations
@@ -236,8 +248,8 @@ class ScenarioPlayer:
             has_faults_left = any(isinstance(step, Inject) for step in steps[failed_index:])
             return not has_faults_left
 
-        # The closing comparison is made all the same, since a stuck replica may be the very reason
-        # why the scenario could not go on.
+        # A comparison at the end is made all the same, since a stuck replica may be the very
+        # reason why the scenario could not go on.
         if isinstance(steps[-1], CompareReplicas) and not self.pacer.has_outage:
             yield from self._check(steps[-1], scenario)
         return False
@@ -277,7 +289,10 @@ class ScenarioPlayer:
         return not (pacer.has_outage or pacer.should_end_load)
 
     def take_step(self, step: Step) -> Waiting[bool]:
-        """Take one step; return whether the scenario can go on."""
+        """Take one step; return whether the scenario can go on.
+
+        Checks and `AwaitFailover` depend on their scenario, so `_take_steps` handles those.
+        """
         scheduler = self.pacer.scheduler
         match step:
             case Inject():

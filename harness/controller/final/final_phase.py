@@ -25,6 +25,18 @@ included, to see whether it works; a *probe* says which kind, and where. A *swee
 of a round until each server behind a load balancer has answered. The `Situation` here is just the
 set of flags from which the next state is chosen. The functions of `legacy` are true for stored
 plans of earlier releases, which must replay without the steps that were added since.
+
+Two deadlines limit the loop, each of one recovery bound:
+
+- `_service_deadline` is for operations that fail. It counts from the end of the first reads, and
+  anew from the first rounds of retries.
+- `_backlog` is for a system that answers no read, or whose answers lack data. It counts from the
+  healing, and anew from each retry and each sign that the system is still catching up.
+
+For example, the first reads fail for the key x, and miss an element of the set y. `AWAIT_KEYS`
+reads x until that works. Only then does `CHECK_DATA` notice the element, and `AWAIT_DATA` reads y
+until it appears. Now a write can no longer hide a loss, so `RETRY` tries writes, and `READ_BACK`
+reads them. If the element never appears, the phase ends without retries, and checkers report it.
 """
 
 from __future__ import annotations
@@ -254,9 +266,13 @@ class FinalPhase:
             self._repeat_reads(self._missing_keys)
 
     def _plan_retries(self) -> None:
+        """Choose the probes of the next round.
+
+        While a node is still expected back, the prober chooses only reads, since a write could hide
+        what that node has lost. After that it *samples*: it picks the keys on which to try writes.
+        """
         self._probes = self._prober.choose_probes(self._checklist)
         if self._probes and not legacy.retries_only_reads(self._checklist.service.evidence):
-            # The prober samples keys for writes as soon as it no longer waits for a node.
             self._postpones_writes = not self._prober.has_sampled
         self._situation = replace(self._situation, has_probes=bool(self._probes))
 
@@ -307,8 +323,10 @@ class FinalPhase:
             if unread:
                 self.record(FinalRecord(unread_keys=(unread, written)))
 
-        if not self._has_settled or not self._settle_for_dumps():
-            return False
+        return self._has_settled and self._settle_for_dumps() and self._serves_again()
+
+    def _serves_again(self) -> bool:
+        """Return whether the keys could be read, and nothing fails without an excuse."""
         can_read = self._situation.can_read and not self._reader.has_lost_key
         return can_read and not self._has_open_outage
 
@@ -343,7 +361,11 @@ class FinalPhase:
         self._sweep = None
 
     def _note_checklist(self, checklist: Checklist) -> None:
-        """Update the situation from the items of the checklist that have not passed."""
+        """Update the situation from the items of the checklist that have not passed.
+
+        An item is *open* if it has not worked since healing. Such an item may be *excused* by a
+        rule, or *pending*, so that further attempts can still decide it.
+        """
         failed_reads = list_failed_reads(checklist)
         open_items = [item for item in checklist.items if item.outage.is_open]
         # Before the retries, this phase has tried only reads. An item without a rule has failed for
