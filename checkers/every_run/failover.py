@@ -9,8 +9,9 @@ For example, n1 is dead from 5 s to 20 s, and the recovery bound is 10 s. Its do
 failures of their clients, with no answer between them, is an *outage*. If it goes on after 15 s at
 both nodes, the system has not failed over. Both must fail, since perhaps only one of them serves.
 
-Outages are sought among all operations, for each *kind* of operation (such as `read`), and for each
-key (`failover_keys.py`). One that does not end in time has one of three results:
+Other modules measure, and this one judges. `TrafficReader` finds the takeover. `OutageFinder` finds
+the outages of all operations and of each *kind* (such as `read`), and `KeyJudge` those of keys. An
+outage that does not end in time is a *problem*, and has one of three results:
 
 - It is the anomaly `no-failover` if it proves that the system is to blame.
 - It makes the run unknown (`UNPROVED_OUTAGE`) if the evidence is too weak.
@@ -21,7 +22,7 @@ takeover. But clients that stay connected to it never ask the rest. Then a takeo
 the system's `primaries` names one of the rest as a leader. Otherwise the run is unknown.
 
 Arrays named `rows` or `in_absence` hold rows of the history. The arrays of `Service` have one
-element for each row. Its `shows_outage` marks failures that no healthy system gives for long.
+element for each row.
 """
 
 from __future__ import annotations
@@ -30,30 +31,28 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from operator import itemgetter
-from typing import NamedTuple
-
-import numpy as np
 
 from splitbrain.checkers.every_run.failover_doubts import find_unexplained_failures
 from splitbrain.checkers.every_run.failover_keys import KeyJudge
+from splitbrain.checkers.every_run.failover_outages import OutageFinder
+from splitbrain.checkers.every_run.failover_traffic import Traffic, TrafficReader, mask_clients
 from splitbrain.checkers.every_run.refusals import (
     choose_examples,
     count_prompt_refusals,
     describe_errors,
 )
-from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.columns import Integers
 from splitbrain.core.episode import failover_s
 from splitbrain.core.facts import Facts
-from splitbrain.core.leader_notes import read_leader_notes
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.rules import Rule, recorded_rules
-from splitbrain.core.value import canonical, from_canonical
+from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 from splitbrain.service.absences import Absence, find_absences
 from splitbrain.service.exemptions import Circumstances, find_exemption
 from splitbrain.service.key_failover import KeyFailover
-from splitbrain.service.kinds import MIN_ATTEMPTS, PROOF_CHANCE, UNUSUAL_CHANCE
-from splitbrain.service.model import NEVER, NS, Outage, QuietPeriod, Service
+from splitbrain.service.kinds import MIN_ATTEMPTS
+from splitbrain.service.model import NS, Outage, QuietPeriod, Service
 
 NO_FAILOVER = "no-failover"
 FAILOVER_OUTAGE = "failover_outage_s"
@@ -104,15 +103,6 @@ def judge_failovers(service: Service) -> Iterator[Verdict]:
         yield _report_worst(service, problems)
 
 
-class _FailureSeries(NamedTuple):
-    """Failures during an absence, with no answer between them."""
-
-    rows: Integers
-    follows_answer: bool
-    """False if nothing had been answered since the absence began."""
-    next_answer_ns: int | None
-
-
 @dataclass(frozen=True, slots=True)
 class _Problem:
     """An outage during an absence."""
@@ -161,6 +151,8 @@ class _Judge:
         suspicious_s = max(2 * usual_s, Rule.OPEN_OUTAGE["share"] * service.bound_s)
         self._least_outage_ns = min(suspicious_s * NS, service.bound_ns)
         """A shorter outage is a usual failover, and is not reported."""
+        self._traffic_reader = TrafficReader(service)
+        self._outage_finder = OutageFinder(service)
         self._key_judge = KeyJudge(service)
 
     def examine(self, absence: Absence) -> tuple[float | None, Sequence[_Problem]]:
@@ -169,80 +161,37 @@ class _Judge:
         The time runs until the last kind and key stopped failing. It is None if the rest never took
         over. Outages of all operations come first, then those of kinds, then those of keys.
         """
-        in_absence = self._select_operations(absence)
-        is_ok = self._service.is_ok[in_absence]
-        is_isolated_success = is_ok & self._were_served_by(absence.isolated, in_absence)
-        rest_rows = in_absence[~is_isolated_success]
-        isolated_rows = in_absence[is_isolated_success]
-        keys = self._key_judge.track_streaks(rest_rows, absence.rest)
-        takeover_ns = self._find_takeover_ns(absence, rest_rows, isolated_rows)
-
-        problems: list[_Problem] = []
-        if absence.until_ns - absence.from_ns >= self._least_outage_ns:
-            # If clients stay with an isolated node, the rest may get no chance to answer. The
-            # successes at isolated nodes then end outages too, so that the rest is not blamed.
-            clients_stay = self._do_clients_stay_isolated(absence, isolated_rows, takeover_ns)
-            judged_rows = in_absence if clients_stay else rest_rows
-            problems += self._judge_long_outages(absence, judged_rows, keys)
-            problems += self._find_unreplaced_primary(absence, isolated_rows, takeover_ns)
-            # If the run would still be valid, look for weaker signs that make it unknown.
-            if all(problem.only_warns for problem in problems):
-                problems += self._find_weak_signs(absence, in_absence)
-        if takeover_ns is None:
+        traffic = self._traffic_reader.read(absence)
+        keys = self._key_judge.track_streaks(traffic.rest_rows, absence.rest)
+        problems = self._find_problems(absence, traffic, keys)
+        if traffic.takeover_ns is None:
             return None, problems
 
         finished_ns = max(
-            takeover_ns,
-            *self._find_ends_of_initial_failures_ns(absence, in_absence),
+            traffic.takeover_ns,
+            *self._outage_finder.find_ends_of_initial_failures_ns(absence, traffic.rows),
             keys.find_last_failure_ns(self._service.bound_ns),
         )
         return round((finished_ns - absence.from_ns) / NS, 3), problems
 
-    def _do_clients_stay_isolated(
-        self, absence: Absence, isolated_rows: Integers, takeover_ns: int | None
-    ) -> bool:
-        """Return whether an isolated node still served clients after the takeover or the bound."""
-        late_ns = min(absence.from_ns + self._service.bound_ns, takeover_ns or NEVER)
-        return bool((self._service.ended_ns[isolated_rows] >= late_ns).any())
+    def _find_problems(
+        self, absence: Absence, traffic: Traffic, keys: KeyFailover
+    ) -> list[_Problem]:
+        if absence.until_ns - absence.from_ns < self._least_outage_ns:
+            return []
 
-    def _find_takeover_ns(
-        self, absence: Absence, rest_rows: Integers, isolated_rows: Integers
-    ) -> int | None:
-        """Return when the rest first took a write, or had a primary that clients did not use.
+        # If clients stay with an isolated node, the rest may get no chance to answer. The
+        # successes at isolated nodes then end outages too, so that the rest is not blamed.
+        judged_rows = traffic.rows if traffic.clients_stay_isolated else traffic.rest_rows
+        problems = [
+            *self._judge_long_outages(absence, judged_rows, keys),
+            *self._find_unreplaced_primary(absence, traffic),
+        ]
 
-        Return None if neither happened.
-        """
-        write_rows = rest_rows[self._shows_takeover[rest_rows]]
-        times_ns: list[int] = self._service.ended_ns[write_rows].tolist()
-        wrote_to_isolated_node = self._shows_takeover[isolated_rows].any()
-        if wrote_to_isolated_node:
-            times_ns += self._find_leader_times_ns(absence)
-        return min(times_ns, default=None)
-
-    def _find_leader_times_ns(self, absence: Absence) -> Iterator[int]:
-        """Yield the times in an absence from which the system named one of the rest as a leader."""
-        reports = [*read_leader_notes(self._service.evidence.notes)]
-        # Each report holds until the next one.
-        ends_ns = [time_ns for time_ns, _, _ in reports[1:]] + [NEVER]
-        for (from_ns, leaders, _), until_ns in zip(reports, ends_ns, strict=False):
-            overlaps = from_ns <= absence.until_ns and until_ns > absence.from_ns
-            if overlaps and leaders & absence.rest:
-                yield max(from_ns, absence.from_ns)
-
-    def _find_ends_of_initial_failures_ns(
-        self, absence: Absence, in_absence: Integers
-    ) -> Iterator[int]:
-        """Yield for each kind the end of the failures that began with the absence.
-
-        This uses the end of the last failure unless an answer came earlier. The next answer alone
-        would overstate the failover time for a kind that clients rarely send.
-        """
-        for kind in self._service.kind_masks:
-            outage = next(self._find_outages(kind, absence, in_absence, least_ns=0), None)
-            if outage is not None and outage.from_ns == absence.from_ns:
-                yield min(
-                    int(self._service.ended_ns[outage.rows].max()), outage.served_again_ns or NEVER
-                )
+        # If the run would still be valid, look for weaker signs that make it unknown.
+        if all(problem.only_warns for problem in problems):
+            problems += self._find_weak_signs(absence, traffic.rows)
+        return problems
 
     def _judge_long_outages(
         self, absence: Absence, in_absence: Integers, keys: KeyFailover
@@ -250,7 +199,9 @@ class _Judge:
         """Yield the outages that are too long for a usual failover."""
         outages: list[Outage] = []
         for kind in (None, *self._service.kind_masks):
-            outages += self._find_outages(kind, absence, in_absence, least_ns=self._least_outage_ns)
+            outages += self._outage_finder.find_outages(
+                kind, absence, in_absence, least_ns=self._least_outage_ns
+            )
         outages += self._key_judge.find_outages(absence, keys, self._least_outage_ns)
 
         for outage in outages:
@@ -280,13 +231,10 @@ class _Judge:
         exits = recorded_rules(self._service.evidence.notes, *rules)
         return any(exits) or bool(self._circumstances.nodes.left_cluster)
 
-    def _find_unreplaced_primary(
-        self, absence: Absence, isolated_rows: Integers, takeover_ns: int | None
-    ) -> Iterator[_Problem]:
+    def _find_unreplaced_primary(self, absence: Absence, traffic: Traffic) -> Iterator[_Problem]:
         """Yield a problem if only isolated nodes took writes until after the bound."""
         service = self._service
-        is_before = service.ended_ns[isolated_rows] < (takeover_ns or NEVER)
-        writes = isolated_rows[self._shows_takeover[isolated_rows] & is_before]
+        writes = traffic.isolated_writes
         from_ns = absence.find_bound_start_ns(service.bound_ns)
         if not absence.is_tolerance_declared or not service.outlasts_bound(writes, from_ns):
             return
@@ -299,79 +247,10 @@ class _Judge:
             from_ns=absence.from_ns,
             length_s=(int(service.started_ns[writes[-1]]) - absence.from_ns) / NS,
             outlasts_bound=True,
-            served_again_ns=takeover_ns,
+            served_again_ns=traffic.takeover_ns,
             chance=0.0,
         )
         yield _Problem(absence, outage, (Rule.UNPROVED_OUTAGE, _ONLY_ISOLATED))
-
-    def _find_outages(
-        self, kind: str | None, absence: Absence, in_absence: Integers, *, least_ns: float
-    ) -> Iterator[Outage]:
-        """Yield the series of failures at the rest that last `least_ns`, and are not by chance.
-
-        kind: None for all operations. A kind that had not worked before the absence is skipped.
-        """
-        service = self._service
-        is_kind = self._service.select(kind, None)
-        if not (is_kind & service.is_ok & (service.ended_ns <= absence.from_ns)).any():
-            return
-
-        # An outage of one kind ends with any reply that a healthy system may give, even a refusal.
-        # An outage of all kinds ends only with a success.
-        answered = is_kind & (
-            self._is_timely_or_late_success if kind is None else ~service.shows_outage
-        )
-        answered &= service.ended_without_client_bug
-        failed = is_kind & service.shows_outage
-        answer_rows = in_absence[answered[in_absence]]
-        failed_rows = in_absence[
-            failed[in_absence] & self._are_clients_of(absence.rest, in_absence)
-        ]
-
-        for series in self._split_at_answers(failed_rows, answer_rows):
-            rows = series.rows
-            # A series counts only if the failure rate so far makes it improbable. `UNUSUAL_CHANCE`
-            # is the highest probability allowed for a series that began with the absence. A series
-            # that began later must meet the stricter limit `PROOF_CHANCE`.
-            if series.follows_answer:
-                from_ns = int(service.started_ns[rows[0]])
-                max_chance = PROOF_CHANCE
-            else:
-                from_ns = absence.from_ns
-                max_chance = UNUSUAL_CHANCE
-
-            length_ns = int(service.started_ns[rows[-1]]) - from_ns
-            if length_ns < least_ns:
-                continue
-            chance = service.estimate_chance(len(rows), answered, failed, from_ns)
-            if chance <= max_chance:
-                yield Outage(
-                    kind=kind,
-                    node=None,
-                    rows=rows,
-                    period=QuietPeriod(
-                        after_fault="", from_ns=absence.from_ns, until_ns=absence.until_ns
-                    ),
-                    from_ns=from_ns,
-                    length_s=length_ns / NS,
-                    outlasts_bound=service.outlasts_bound(rows, from_ns),
-                    served_again_ns=series.next_answer_ns,
-                    chance=chance,
-                )
-
-    def _split_at_answers(
-        self, failed_rows: Integers, answer_rows: Integers
-    ) -> Iterator[_FailureSeries]:
-        """Yield each series of at least `MIN_ATTEMPTS` failures that no answer interrupts."""
-        answers_ns = np.sort(self._service.ended_ns[answer_rows])
-        # Failures with the same number of answers before them form one series.
-        answers_before = np.searchsorted(answers_ns, self._service.started_ns[failed_rows], "right")
-        answer_counts, series_starts = np.unique(answers_before, return_index=True)
-        rows_by_series = np.split(failed_rows, series_starts[1:])
-        for count, rows in zip(answer_counts.tolist(), rows_by_series, strict=False):
-            if len(rows) >= MIN_ATTEMPTS:
-                next_answer_ns = int(answers_ns[count]) if count < len(answers_ns) else None
-                yield _FailureSeries(rows, follows_answer=count > 0, next_answer_ns=next_answer_ns)
 
     def _find_excuse(self, absence: Absence, outage: Outage) -> str | None:
         """Return why an outage is no proof against the system."""
@@ -382,11 +261,12 @@ class _Judge:
             return f"the fault was too short to test the recovery bound of {service.bound_s:g} s"
 
         from_ns = max(outage.from_ns, absence.find_bound_start_ns(service.bound_ns))
+        # The rest gets extra time after an earlier fault. Only failures after that are proof.
         late = outage.rows[service.started_ns[outage.rows] >= from_ns + service.bound_ns]
         if len(late) < MIN_ATTEMPTS:
             return "the other nodes may still have been recovering from an earlier fault"
         if not all(
-            self._are_clients_of([node], late).any() for node in self._list_nodes_to_ask(absence)
+            mask_clients(service, [node], late).any() for node in self._list_nodes_to_ask(absence)
         ):
             return "not every other node was asked after the recovery bound: raise --concurrency"
 
@@ -403,51 +283,6 @@ class _Judge:
         if nodes is not None:
             return absence.rest.intersection(map(str, nodes))
         return absence.rest
-
-    def _select_operations(self, absence: Absence) -> Integers:
-        """Return the rows of the operations that began and ended during an absence.
-
-        An operation from a client of an isolated node is included only if the rest served it.
-        """
-        service = self._service
-        is_within = (service.started_ns >= absence.from_ns) & (service.ended_ns <= absence.until_ns)
-        rows = np.flatnonzero(is_within & service.has_ended)
-        reached_rest = self._were_served_by(absence.rest, rows)
-        in_absence: Integers = rows[reached_rest | ~self._are_clients_of(absence.isolated, rows)]
-        return in_absence
-
-    def _were_served_by(self, nodes: Collection[str], rows: Integers) -> Booleans:
-        """Return which rows the history credits to one of these nodes, whoever sent them."""
-        servers = self._service.history.node
-        matches = [from_canonical(name) in nodes for name in servers.dictionary]
-        # A row without a node has the code -1, which selects the appended False.
-        return np.array([*matches, False])[servers.items[rows]]
-
-    def _are_clients_of(self, nodes: Collection[str], rows: Integers) -> Booleans:
-        """Return which rows were sent by the clients of these nodes, whichever node answered."""
-        is_client = np.zeros(len(rows), np.bool_)
-        for node in self._service.node_masks.keys() & nodes:
-            is_client |= self._service.node_masks[node][rows]
-        return is_client
-
-    @cached_property
-    def _is_timely_or_late_success(self) -> Booleans:
-        """The successes, also those that came after their timeout."""
-        slow = np.array([invoke for _, invoke in self._service.late_successes])
-        return self._service.is_ok | np.isin(self._service.history.invoke_index, slow)
-
-    @cached_property
-    def _shows_takeover(self) -> Booleans:
-        """The mask of the successes that prove a takeover if the rest served them.
-
-        Only writes count, because reads may work without a leader. If the run has no successful
-        write at all, every success counts.
-        """
-        service = self._service
-        writes = service.is_ok & service.meanings.rows(
-            service.history, lambda function: not function.only_reads
-        )
-        return writes if writes.any() else service.is_ok
 
 
 def _write_headline(absence: Absence, outage: Outage) -> str:

@@ -29,7 +29,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.every_run.failover_keys import KeyJudge
+from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.value import canonical
@@ -66,7 +66,7 @@ def find_unexplained_failures(
     least_ns = min(election_ns, (absence.until_ns - late_ns) / 2)
     key_masks = _mark_keys(service, in_absence, has_failed)
     # Leave out failures that have another cause, such as a key that is still broken after healing.
-    is_on_suspect_key = key_masks.never_served & ~KeyJudge(service).mark_unrelated(absence)
+    is_on_suspect_key = key_masks.never_served & ~UnrelatedFailures(service).mark(absence)
     served_key_rows = _filter_rows(late_rows, key_masks.served_earlier)
 
     for kind, is_kind in service.kind_masks.items():

@@ -3,44 +3,29 @@
 A system that stays down after a partition is as broken as one that returns wrong results. One
 outage shows in several ways, so the checker goes from the widest question to the narrowest:
 
-1. Did anything at all succeed in time? This module answers that.
+1. Did anything at all succeed in time (`system_recovery.py`)?
 2. Does each kind of operation work again, and each key (`outages.py`)?
 3. Does each daemon run (`down_daemons.py`)?
 4. If there is no anomaly so far, does each node serve (`outages.py`)?
 5. If there is still none, did the healthy nodes serve during the faults (`failover.py`)?
 
-"Nothing succeeded" proves an outage only if enough was tried after healing. That is so if at
-least three operations that began after the bound failed, or if operations failed throughout the
-bound. Otherwise the rule `UNPROVED_OUTAGE` makes the verdict unknown. A run without faults is
-measured from the start of its load.
-
 The statistic `recovery_s` is the time that recovery took. It is None if something never served
 again, and absent from a verdict that measured nothing.
 
-`rule.apply(verdict, reason)` adds a rule to a verdict, so `UNPROVED_OUTAGE.apply(valid(), ...)`
-returns an unknown verdict. `rule.withdraw` also removes the anomalies from the verdict.
+`rule.apply(verdict, reason)` adds a rule to a verdict, so `UNCERTAIN_HEALING.apply(valid(), ...)`
+returns an unknown verdict.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
-
-import numpy as np
+from dataclasses import dataclass
 
 from splitbrain.checkers.every_run.down_daemons import judge_daemons
 from splitbrain.checkers.every_run.failover import judge_failovers
-from splitbrain.checkers.every_run.outages import (
-    NO_RECOVERY,
-    judge_checklist_items,
-    report_times_and_omissions,
-)
-from splitbrain.checkers.every_run.refusals import count_prompt_refusals
-from splitbrain.checkers.every_run.total_loss import find_total_losses
-from splitbrain.checkers.protocols.raft_traces.leaderless import last_votes, leaderless
+from splitbrain.checkers.every_run.outages import judge_checklist_items, report_times_and_omissions
+from splitbrain.checkers.every_run.system_recovery import judge_system
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.checkers.shared.findings import final_phase
-from splitbrain.core.columns import Integers
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import FaultLife, sort_by_beginning
@@ -49,23 +34,9 @@ from splitbrain.core.journal import FaultState
 from splitbrain.core.rules import Rule
 from splitbrain.core.system import has_default_recovery_bound, recovery_bound_s
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import (
-    Anomaly,
-    Status,
-    Verdict,
-    figures,
-    find_worst_status,
-    invalid,
-    valid,
-)
+from splitbrain.core.verdict import Status, Verdict, find_worst_status, valid
 from splitbrain.service.checklist import Checklist
-from splitbrain.service.kinds import MIN_ATTEMPTS
-from splitbrain.service.model import NS, Service, select_client_bugs
-from splitbrain.service.node_events import find_failed_disks, suggest_restart
-from splitbrain.service.operation_errors import most_frequent_error
-
-SHOWN = 3
-DEFAULT_NOTE = " (the default: the system has no recovery_bound_s)"
+from splitbrain.service.model import Service
 
 
 @dataclass(frozen=True)
@@ -91,7 +62,7 @@ class Recovery(HistoryChecker):
             return judge_daemons(history, evidence)
 
         is_default_bound = self.bound_s is None and has_default_recovery_bound(evidence.facts)
-        system_verdict = _judge_system(service, is_default_bound=is_default_bound)
+        system_verdict = judge_system(service, is_default_bound=is_default_bound)
 
         # The checklist has an item for each kind, key or node that has not recovered. It matters
         # only if the system as a whole has answered since healing.
@@ -154,204 +125,6 @@ def _merge_verdicts(parts: Sequence[Verdict]) -> Verdict:
     )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _AttemptsAfterHealing:
-    """What became of the operations after healing."""
-
-    recovery_s: float | None
-    """How long the first success took; None if there was none."""
-    early_failures: Integers
-    """The rows that were invoked within the bound, and did not succeed."""
-    late_failures: Integers
-    """The rows that were invoked after the bound, and did not succeed."""
-    was_tried_throughout_bound: bool
-    is_down_after_bound: bool
-    """Whether enough operations were tried after the bound, and none of them succeeded."""
-
-    @property
-    def was_tried_enough(self) -> bool:
-        """Whether the lack of a success within the bound would prove an outage."""
-        return self.was_tried_throughout_bound or self.is_down_after_bound
-
-    @classmethod
-    def measure(cls, service: Service) -> _AttemptsAfterHealing:
-        started_ns = service.started_ns
-        ended_ns = service.ended_ns
-        healed_ns = service.healed_ns
-        deadline_ns = healed_ns + service.bound_ns
-
-        is_success = service.is_ok & service.has_ended & (ended_ns >= healed_ns)
-        first_success_ns = int(ended_ns[is_success].min()) if is_success.any() else None
-        # The retries at the end of a run go only to what is failing, so they are left out.
-        is_failure = ~service.is_ok & service.has_ended & (started_ns < service.retry_start_ns)
-        is_late = started_ns >= deadline_ns
-        early_failures = np.flatnonzero(is_failure & (started_ns >= healed_ns) & ~is_late)
-        late_failures = np.flatnonzero(is_failure & is_late)
-
-        was_tried_throughout = _cover_whole_bound(service, early_failures)
-        if first_success_ns is not None and service.final_start_ns < deadline_ns:
-            # Final reads come in rounds, so the system may have recovered in time between two of
-            # them. Only a failure between the deadline and the first success rules that out.
-            is_between = (ended_ns >= deadline_ns) & (ended_ns <= first_success_ns)
-            if not (is_failure & is_between).any():
-                was_tried_throughout = False
-        return cls(
-            recovery_s=None if first_success_ns is None else (first_success_ns - healed_ns) / NS,
-            early_failures=early_failures,
-            late_failures=late_failures,
-            was_tried_throughout_bound=was_tried_throughout,
-            is_down_after_bound=len(late_failures) >= MIN_ATTEMPTS
-            and not (is_late & is_success).any(),
-        )
-
-
-def _cover_whole_bound(service: Service, rows: Integers) -> bool:
-    """Return whether the starts of these operations leave no long gap within the bound."""
-    if len(rows) < MIN_ATTEMPTS:
-        return False
-    deadline_ns = service.healed_ns + service.bound_ns
-    times_ns = np.concatenate(
-        [[service.healed_ns], np.sort(service.started_ns[rows]), [deadline_ns]]
-    )
-    allowed_gap_ns = max(1, int(service.bound_ns * Rule.UNPROVED_OUTAGE["gap_share"]))
-    return int(np.diff(times_ns).max()) <= allowed_gap_ns
-
-
-def _judge_system(service: Service, *, is_default_bound: bool) -> Verdict:
-    """Judge whether anything at all succeeded within the bound."""
-    if not service.had_faults and service.evidence.phase_start_ns("main") is None:
-        return Rule.UNPROVED_OUTAGE.apply(valid(), "the main phase never began")
-
-    attempts = _AttemptsAfterHealing.measure(service)
-    stats: dict[str, Value] = {
-        "bound_s": service.bound_ns / NS,
-        "recovery_s": None if attempts.recovery_s is None else round(attempts.recovery_s, 3),
-        "failed_within_bound": len(attempts.early_failures),
-        "failed_after_bound": len(attempts.late_failures),
-        **({"bound_set_by": "default"} if is_default_bound else {}),
-    }
-
-    caught_up_ns = _find_caught_up_ns(service)
-    if losses := [*find_total_losses(service.history, caught_up_ns, service.meanings)]:
-        return invalid(losses[:SHOWN], **stats, found={"total-loss": len(losses)})
-
-    if _has_recovered(service, attempts):
-        # Without faults no recovery was tested, so `figures` returns only the statistics.
-        return valid(**stats) if service.had_faults else figures(**stats)
-    verdict = _judge_failures(service, attempts, is_default_bound=is_default_bound)
-    return _apply_excuses(replace(verdict, stats=stats), service)
-
-
-def _find_caught_up_ns(service: Service) -> int:
-    """Return from when on no node may lag: once the bound has passed, or the system has settled."""
-    deadline_ns = service.healed_ns + service.bound_ns
-    final = final_phase(service.evidence)
-    if final is None:
-        return deadline_ns
-    _, phase = final
-    return min(deadline_ns, phase.time_ns) if phase.settled else deadline_ns
-
-
-def _has_recovered(service: Service, attempts: _AttemptsAfterHealing) -> bool:
-    if attempts.is_down_after_bound:
-        return False
-    if attempts.recovery_s is not None and attempts.recovery_s <= service.bound_ns / NS:
-        return True
-
-    # The run sends nothing while it waits for a backlog to drain. Then a late first success is
-    # acceptable, unless failures prove an outage.
-    waited_for_backlog = service.final_record.drained is not None
-    served_at_end = bool(service.is_ok[service.is_final].any())
-    return waited_for_backlog and served_at_end and not attempts.was_tried_enough
-
-
-def _judge_failures(
-    service: Service, attempts: _AttemptsAfterHealing, *, is_default_bound: bool
-) -> Verdict:
-    """Judge a system that did not serve in time, or that stopped serving again."""
-    if attempts.recovery_s is not None and attempts.recovery_s <= service.bound_s:
-        reason = (
-            f"something succeeded within {service.bound_s:g} s after healing, but none of the "
-            f"{len(attempts.late_failures)} operations after that"
-        )
-        return Rule.UNPROVED_OUTAGE.apply(valid(), reason)
-
-    # If nothing ever succeeded, the client may be at fault. Then the system is accused only if it
-    # declares its bound, and either a fault was healed or Raft traces prove that it had no leader.
-    can_blame_system = not is_default_bound and (service.had_faults or leaderless(service.evidence))
-    never_succeeded = not service.is_ok.any()
-    if never_succeeded and not can_blame_system:
-        reason = "nothing ever succeeded: the client may be at fault as well as the system"
-        return Rule.UNPROVED_OUTAGE.apply(valid(), reason)
-    if attempts.was_tried_enough:
-        return invalid([_build_anomaly(service, attempts, is_default_bound=is_default_bound)])
-    return Rule.UNPROVED_OUTAGE.apply(valid(), *_explain_too_few_attempts(service, attempts))
-
-
-def _apply_excuses(verdict: Verdict, service: Service) -> Verdict:
-    """Apply the rules under which the failures after healing are not the system's."""
-    healed_ns = service.healed_ns
-    successes_after_timeout = sum(
-        healed_ns <= at_ns <= healed_ns + service.bound_ns for at_ns, _ in service.late_successes
-    )
-    if successes_after_timeout and verdict.anomalies:
-        reason = (
-            f"{successes_after_timeout} operations succeeded after healing, but only after their "
-            "timeout: the system or this machine is slow; raise --operation-timeout, or lower the "
-            "load"
-        )
-        return Rule.UNPROVED_OUTAGE.withdraw(verdict, reason)
-
-    client_bugs = select_client_bugs(service.history) & (service.started_ns >= healed_ns)
-    error = most_frequent_error(service.history, client_bugs)
-    # Traces that prove that there was no leader do not depend on clients.
-    if error is None or any(anomaly.name == "no-leader" for anomaly in verdict.anomalies):
-        return verdict
-
-    message, _ = error
-    count = int(client_bugs.sum())
-    reason = f"{message}: this error in the client ended {count} operations after healing"
-    rule = Rule.UNPROVED_OUTAGE
-    return rule.withdraw(verdict, reason) if verdict.anomalies else rule.apply(verdict, reason)
-
-
-def _build_anomaly(
-    service: Service, attempts: _AttemptsAfterHealing, *, is_default_bound: bool
-) -> Anomaly:
-    failed = np.concatenate([attempts.early_failures, attempts.late_failures])
-    since = "every fault was healed" if service.had_faults else "the load began"
-    text = (
-        f"nothing succeeded in {service.bound_s:g} s{DEFAULT_NOTE if is_default_bound else ''} "
-        f"after {since}"
-    )
-    if len(attempts.early_failures):
-        subject = "operation was" if len(attempts.early_failures) == 1 else "operations were"
-        text += f", though {len(attempts.early_failures)} {subject} tried"
-    if len(attempts.late_failures):
-        noun = "operation" if len(attempts.late_failures) == 1 else "operations"
-        text += f"; {len(attempts.late_failures)} later {noun} failed"
-    if no_leader_proof := leaderless(service.evidence):
-        text = f"{no_leader_proof}, and {text}"
-    elif attempts.recovery_s is not None:
-        text += f"; the first success came {attempts.recovery_s:.1f} s after it"
-    elif not service.is_ok.any():
-        text += "; nothing had succeeded before that either"
-    elif hint := suggest_restart(find_failed_disks(service)):
-        text += f"; {hint}"
-
-    stays_down = attempts.recovery_s is None
-    example_rows = (
-        attempts.late_failures if attempts.is_down_after_bound else attempts.early_failures
-    )
-    return Anomaly(
-        name="no-leader" if no_leader_proof else NO_RECOVERY,
-        explanation=text,
-        operations=tuple(service.history[int(row)] for row in example_rows[:SHOWN]),
-        evidence=last_votes(service.evidence) if no_leader_proof else (),
-        prompt_refusals=count_prompt_refusals(service, failed) if stays_down else 0,
-    )
-
-
 def _explain_uncertain_healing(lives: Sequence[FaultLife]) -> str | None:
     """Return why it is not certain that every fault was healed, else None."""
     for life in lives:
@@ -359,21 +132,3 @@ def _explain_uncertain_healing(lives: Sequence[FaultLife]) -> str | None:
             return f"{life.id}: a node healed itself because the lease ran out"
     unhealed = sort_by_beginning(life for life in lives if not life.is_healed)
     return f"{unhealed[0].id} was never healed" if unhealed else None
-
-
-def _explain_too_few_attempts(service: Service, attempts: _AttemptsAfterHealing) -> Sequence[str]:
-    """Return why too little was tried to judge recovery."""
-    if attempts.recovery_s is not None:
-        why = (
-            f"the first success came {attempts.recovery_s:.1f} s after healing, and the bound is "
-            f"{service.bound_s:g} s, but too few operations were tried before that"
-        )
-    else:
-        failure_count = len(attempts.early_failures) + len(attempts.late_failures)
-        why = (
-            f"nothing succeeded after healing, but {failure_count} "
-            f"operations within and after the bound of {service.bound_s:g} s are too few to judge"
-        )
-    return (
-        [why, f"did-not-settle: {service.unsettled_reason}"] if service.unsettled_reason else [why]
-    )

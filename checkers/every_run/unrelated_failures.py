@@ -1,0 +1,133 @@
+"""Recognizes failures on a key that must not be blamed on an *absence*, a time with nodes away.
+
+There are two sorts:
+
+- A refused read of a key that may not exist. Some clients report "no such key" in that way.
+- A failure on a key that keeps failing after all faults are healed. `outages.py` judges that.
+
+The history can show that a key existed. Suppose that write(x) succeeds, and then read(x) is
+refused. If the workload never removes keys, x existed. If it does remove keys, x is known to have
+existed only if that write was its last change, and a later read(x) succeeded.
+
+Every mask has one element for each operation of the history. `Service.shows_outage` marks the
+failures that no healthy system gives for long, and a *kind* is an operation's name, such as `read`.
+"""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+import numpy as np
+
+from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.history import FAIL_CODE
+from splitbrain.service.absences import Absence
+from splitbrain.service.model import NEVER, Service
+
+
+class UnrelatedFailures:
+    """Marks such failures in one run."""
+
+    def __init__(self, service: Service) -> None:
+        self._service = service
+
+    def mark(self, absence: Absence) -> Booleans:
+        """Return the operations whose failure would have nothing to do with an absence."""
+        service = self._service
+        key_exists = self._follows_write | self._is_between_write_and_read
+        is_unrelated = service.shows_outage & self.may_mean_no_such_key & ~key_exists
+
+        # If a kind of operation was tried on a key after the last healing, and has never succeeded
+        # on it since the absence ended, then the absence is not what makes it fail.
+        is_after_healing = service.started_ns >= service.healed_ns
+        is_later_success = service.is_ok & (service.started_ns >= absence.until_ns)
+        for is_kind in service.kind_masks.values():
+            tried_keys = service.key_codes[is_kind & is_after_healing]
+            recovered_keys = service.key_codes[is_kind & is_later_success]
+            still_failing_keys = np.setdiff1d(tried_keys, recovered_keys)
+            is_unrelated |= is_kind & np.isin(service.key_codes, still_failing_keys)
+        return is_unrelated
+
+    @cached_property
+    def _is_read(self) -> Booleans:
+        service = self._service
+        return service.meanings.rows(service.history, lambda function: function.only_reads)
+
+    @cached_property
+    def may_mean_no_such_key(self) -> Booleans:
+        """The refused reads that may only say that their key does not exist."""
+        service = self._service
+        history = service.history
+        results = map(history.result.value, np.flatnonzero(self._is_read & service.is_ok).tolist())
+        if any(result in (None, []) for result in results):
+            # This client reports a missing key as a successful read with an empty result.
+            return np.zeros_like(service.is_ok)
+
+        is_refused_read: Booleans = self._is_read & (history.outcome == FAIL_CODE)
+        if self._may_remove_keys:
+            return is_refused_read
+
+        # A key that was written before the first fault certainly exists.
+        is_before_faults = service.ended_ns <= service.quiet_periods[0].until_ns
+        existing_keys = service.key_codes[history.took_effect & ~self._is_read & is_before_faults]
+        return is_refused_read & ~np.isin(service.key_codes, existing_keys)
+
+    @property
+    def _may_remove_keys(self) -> bool:
+        return any(self._service.meanings[kind].removes for kind in self._service.kind_masks)
+
+    @cached_property
+    def _follows_write(self) -> Booleans:
+        """The operations that began after their key was written, if no operation removes keys."""
+        service = self._service
+        if self._may_remove_keys:
+            return np.zeros_like(service.is_ok)
+
+        is_write = service.history.took_effect & ~self._is_read
+        first_write_ns = _KeyGroups(service.key_codes).find_earliest(
+            service.ended_ns, among=is_write
+        )
+        follows: Booleans = service.started_ns >= first_write_ns
+        return follows
+
+    @cached_property
+    def _is_between_write_and_read(self) -> Booleans:
+        """The operations between the last write of their key and a successful read of it.
+
+        The key existed in that time, even if the workload has operations that may remove keys.
+        """
+        service = self._service
+        groups = _KeyGroups(service.key_codes)
+
+        # A write with an unknown outcome may be applied at any time, so nothing is surely after it.
+        may_have_written = ~self._is_read & (service.history.outcome != FAIL_CODE)
+        applied_by_ns = np.where(service.is_ok, service.ended_ns, NEVER)
+        last_write_ns = groups.find_latest(applied_by_ns, among=may_have_written)
+        last_read_ns = groups.find_latest(service.started_ns, among=self._is_read & service.is_ok)
+
+        was_written = last_write_ns > 0
+        is_after_writes = was_written & (service.started_ns >= last_write_ns)
+        is_between: Booleans = is_after_writes & (service.ended_ns <= last_read_ns)
+        return is_between
+
+
+class _KeyGroups:
+    """Answers questions such as "when was my key first written?" for all operations at once."""
+
+    def __init__(self, key_by_row: Integers) -> None:
+        keys, self._group_by_row = np.unique(key_by_row, return_inverse=True)
+        self._group_count = len(keys)
+
+    def find_earliest(self, times_ns: Integers, among: Booleans) -> Integers:
+        """Return for each row the earliest time of the marked rows on its key, or else `NEVER`."""
+        earliest_ns = np.full(self._group_count, NEVER, np.int64)
+        np.minimum.at(earliest_ns, self._group_by_row[among], times_ns[among])
+        by_row: Integers = earliest_ns[self._group_by_row]
+        return by_row
+
+    def find_latest(self, times_ns: Integers, among: Booleans) -> Integers:
+        """Return for each row the latest time of the marked rows on its key, or else 0."""
+        latest_ns = np.zeros(self._group_count, np.int64)
+        np.maximum.at(latest_ns, self._group_by_row[among], times_ns[among])
+        by_row: Integers = latest_ns[self._group_by_row]
+        return by_row
