@@ -11,9 +11,8 @@ Lines belong to an exit if they lead up to it with gaps of less than `ABORT_LINE
 from __future__ import annotations
 
 import re
-from bisect import bisect_right
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from splitbrain.checkers.every_run.crash_reports import Crash
 from splitbrain.checkers.every_run.daemon_exits import Exit
@@ -32,9 +31,6 @@ REPEATED_REPORT = re.compile(
     r"|\d +Segmentation fault|panicked at .*core/src/panicking"
 )
 """Matches a line in which a runtime, a shell or a parent process repeats the preceding crash."""
-_REASON_LINES = 12
-"""A heading such as "BOOT FAILED" may come this many lines before the error that it is about."""
-_ASSERTION = re.compile(r"(?i)\bassertion\b.*\bfail")
 _NEVER_FATAL = re.compile(r"DATA RACE|(?:Thread|UndefinedBehavior)Sanitizer")
 """A process goes on after these reports, so they are bugs of their own even just before an exit."""
 
@@ -98,7 +94,7 @@ def _leads_up_to(
     is_near = next_line - report.last_line < ABORT_LINES
     if not (report.led_to_exit or is_near):
         return False
-    if _has_exit_marker(ending) or not _is_standalone_crash(report, alarming):
+    if has_exit_marker(ending) or not _is_standalone_crash(report, alarming):
         return True
 
     # Without an exit marker, the daemon may have exited and restarted between two reports. So if a
@@ -111,7 +107,7 @@ def _is_standalone_crash(report: LogMatch, alarming: Collection[str]) -> bool:
     return report.pattern not in alarming and not REPEATED_REPORT.search(report.text)
 
 
-def _has_exit_marker(ending: Exit | None) -> bool:
+def has_exit_marker(ending: Exit | None) -> bool:
     """Return whether splitbrain has written an exit into the log, with its status."""
     return ending is not None and ending.status is not None
 
@@ -145,71 +141,3 @@ def _rank_report(report: LogMatch) -> tuple[bool, bool, bool, int]:
     """
     only_repeats = REPEATED_REPORT.search(report.text) is not None
     return only_repeats, not report.crash.frames, not report.led_to_exit, report.line
-
-
-@dataclass(frozen=True, slots=True)
-class _FatalLine:
-    """An excused line that shows a process ending: it reports an abort, or led to `next_exit`."""
-
-    line: int
-    next_exit: Exit | None
-    is_abort: bool
-
-
-@dataclass(slots=True)
-class ExcusedExits:
-    """The exits in one log that an injected disk error explains.
-
-    The checker first goes through the whole log, and adds each disk error and each line that a disk
-    error has excused. Then it asks `explains` about each remaining match.
-    """
-
-    alarming: Collection[str]
-    """The patterns of the system's own fatal messages."""
-    _disk_error_lines: list[int] = field(default_factory=list)
-    _fatal_lines: list[_FatalLine] = field(default_factory=list)
-
-    def add_disk_error(self, line: int) -> None:
-        """Record a line with an injected error. Lines must be added in order."""
-        self._disk_error_lines.append(line)
-
-    def add_excused_line(
-        self, line: int, text: str, next_exit: Exit | None, *, led_to_exit: bool
-    ) -> None:
-        """Record a line that a disk error has excused."""
-        # An excused line counts like a disk error, so it can in turn excuse the lines after it.
-        self.add_disk_error(line)
-        is_abort = re.search(ABORT, text) is not None
-        if is_abort or led_to_exit:
-            self._fatal_lines.append(_FatalLine(line, next_exit, is_abort))
-
-    def explains(self, match: LogMatch) -> bool:
-        """Return whether a line only announces one of these exits.
-
-        The system's own fatal messages do, and so does the assertion by which a program aborts.
-        Panics and memory errors are never deliberate: they show a bug in handling the disk error.
-        """
-        nearby_exits = [excused for excused in self._fatal_lines if _belongs_to(match, excused)]
-        if not nearby_exits or re.search(DEFECT, match.text):
-            return False
-        if match.pattern in self.alarming:
-            # The disk error may also be named a few lines after the message.
-            return self.follows_disk_error(match.line + _REASON_LINES)
-
-        has_aborted = any(excused.is_abort for excused in nearby_exits)
-        is_assertion = _ASSERTION.search(match.text) is not None
-        return has_aborted and is_assertion and self.follows_disk_error(match.line)
-
-    def follows_disk_error(self, line: int) -> bool:
-        """Return whether a line comes soon after a disk error or an excused line."""
-        earlier_count = bisect_right(self._disk_error_lines, line)
-        return earlier_count > 0 and line - self._disk_error_lines[earlier_count - 1] < ABORT_LINES
-
-
-def _belongs_to(match: LogMatch, excused: _FatalLine) -> bool:
-    """Return whether a match is near an excused exit, and was written by the same process."""
-    if match.next_exit is not excused.next_exit or abs(excused.line - match.line) >= ABORT_LINES:
-        return False
-
-    # Unless the exit is marked in the log, a later line may be of the next process.
-    return _has_exit_marker(excused.next_exit) or match.line < excused.line

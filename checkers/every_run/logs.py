@@ -34,6 +34,7 @@ from splitbrain.checkers.every_run.daemon_exits import describe_unnoticed_exits,
 from splitbrain.checkers.every_run.daemon_logs import join_across_logs
 from splitbrain.checkers.every_run.damage_reports import describe_damage, find_damage_in_log
 from splitbrain.checkers.every_run.exit_reports import ABORT, ABORT_LINES, DEFECT, LogMatch
+from splitbrain.checkers.every_run.log_excuses import list_injected_errors
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT
 from splitbrain.checkers.every_run.log_patterns import (
     DEFECT_EXIT_MARKS,
@@ -44,12 +45,8 @@ from splitbrain.checkers.every_run.log_patterns import (
     LogPatterns,
     compile_pattern,
 )
-from splitbrain.checkers.every_run.log_scan import (
-    LogScan,
-    has_daemon_died,
-    list_injected_errors,
-    quote_line,
-)
+from splitbrain.checkers.every_run.log_report import quote_line
+from splitbrain.checkers.every_run.log_scan import LogScan, has_daemon_died
 from splitbrain.checkers.every_run.log_search import TRACEBACK_LINES
 from splitbrain.checkers.every_run.log_tally import ANOMALY_LIMIT, WARNING_LIMIT, CrashTally
 from splitbrain.core.evidence import Evidence, Log, Need
