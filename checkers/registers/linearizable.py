@@ -37,6 +37,7 @@ from splitbrain.checkers.registers.linearizability.register_route import (
     judge_by_clusters,
 )
 from splitbrain.checkers.registers.linearizability.searches import search_keys
+from splitbrain.checkers.registers.linearizability.version_route import confirm_by_versions
 from splitbrain.checkers.registers.models import (
     MODELS,
     SPECIFICATIONS,
@@ -57,7 +58,6 @@ from splitbrain.checkers.registers.register_keys import (
     get_required_successes,
     select_registers,
 )
-from splitbrain.checkers.registers.version_order import confirm_by_versions
 from splitbrain.checkers.shared.key_batches import key_batches
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.checkers.shared.shapes import SCALAR, WRITE, Shape, Shapes
@@ -183,27 +183,27 @@ class Linearizable(Checker):
             reasons += self._describe_undecided(results)
             totals.add(results)
 
-        # A history in which no operation observed anything is trivially linearizable, so its
-        # verdict is unknown. If the run requires no successful operations, the verdict stays valid,
-        # and only carries this explanation among its reasons.
-        why_nothing_seen = totals.explain_emptiness()
-        if not reasons and required_successes:
-            reasons = [*why_nothing_seen]
-
         anomalies = registers.restore_deletes(totals.anomalies(), phrases)
         omitted = len(reasons) - _REASONS_SHOWN
         if omitted > 0:
             reasons[_REASONS_SHOWN:] = [f"and {omitted} keys more"]
 
+        is_unknown = bool(reasons)
+        if not reasons and (why_nothing_seen := totals.explain_emptiness()):
+            # Such a history is trivially linearizable. That counts as valid only if the run
+            # requires no successful operations.
+            reasons = [why_nothing_seen]
+            is_unknown = bool(required_successes)
+
         status = Status.VALID
         if anomalies:
             status = Status.INVALID
-        elif reasons:
+        elif is_unknown:
             status = Status.UNKNOWN
         return Verdict(
             status=status,
             anomalies=anomalies,
-            reasons=tuple(reasons) or why_nothing_seen,
+            reasons=tuple(reasons),
             stats={"model": model.name, **totals.stats()},
         )
 

@@ -16,10 +16,10 @@ from splitbrain.checkers.registers.linearizability.register_route import (
     Judgement,
     judge_by_clusters,
 )
+from splitbrain.checkers.registers.linearizability.version_route import confirm_by_versions
 from splitbrain.checkers.registers.linearizability.witness import Witness
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checkers.registers.models import model_named
-from splitbrain.checkers.registers.version_order import confirm_by_versions
 from splitbrain.checkers.shared.phrases import Phrases
 from splitbrain.core.evidence import from_history
 from splitbrain.core.history import History

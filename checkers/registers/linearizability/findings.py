@@ -2,7 +2,7 @@
 
 A long history is checked in batches of keys. `DecidedKeys` holds the results of one batch, and
 `Totals` adds up the batches. A *route* is the method that decided a key: clusters
-(`register_route`), versions (`version_order`), or one of the two searches. A key is *illegal* if it
+(`register_route`), versions (`version_route`), or one of the two searches. A key is *illegal* if it
 is not linearizable.
 
 A *cluster* is the operation that set a value, together with the operations that saw that value.
@@ -136,20 +136,16 @@ class DecidedKeys:
         other_form = format_other_form_hint(self.history, observer, get_observed_value(observer))
         return replace(anomaly, explanation=f"{anomaly.explanation}{other_form}")
 
-    def explain_emptiness(self) -> tuple[str, ...]:
-        """Return a reason if no operation saw anything that could be wrong."""
+    def has_observation(self) -> bool:
+        """Return whether any operation saw something that could be wrong."""
         parts = self.judged.parts
         # `swaps` are the compare-and-sets that were or may have been applied.
         has_applied_cas = bool((~parts.is_unknown[parts.swaps]).any())
         if len(parts.reads) or has_applied_cas or len(parts.refusals):
-            return ()
-        if any(
+            return True
+        return any(
             encoded.problem is None and encoded.has_observation for encoded in self.searched.keys
-        ):
-            return ()
-        if (self.history.outcome == OK_CODE).any():
-            return (_NOTHING_SEEN,)
-        return (_NO_SUCCESS,)
+        )
 
     def describe_progress(self, encoded: EncodedKey, answer: Answer) -> str:
         """Return what is known of a key that no search decided."""
@@ -266,8 +262,8 @@ class DecidedKeys:
 class Totals:
     """The results of all batches of keys."""
 
-    _emptiness_by_batch: list[tuple[str, ...]] = field(default_factory=list)
-    """The result of `explain_emptiness` for each batch."""
+    _has_success: bool = False
+    _has_observation: bool = False
     _stats: dict[str, Value] = field(default_factory=dict)
     _illegal_key_anomalies: list[Anomaly] = field(default_factory=list)
     _stale_by_version: list[Anomaly] = field(default_factory=list)
@@ -277,7 +273,8 @@ class Totals:
         """Add a batch."""
         stats = results.stats()
         self._stats = sum_stats(self._stats, stats)
-        self._emptiness_by_batch.append(results.explain_emptiness())
+        self._has_success |= bool((results.history.outcome == OK_CODE).any())
+        self._has_observation |= results.has_observation()
 
         if stats["keys_illegal"]:
             if lost := results.list_lost_indexes():
@@ -289,13 +286,11 @@ class Totals:
         elif not self._illegal_key_anomalies and len(self._stale_by_version) < _ANOMALY_LIMIT:
             self._stale_by_version += results.anomalies()
 
-    def explain_emptiness(self) -> tuple[str, ...]:
+    def explain_emptiness(self) -> str | None:
         """Return a reason if no operation of any batch saw anything that could be wrong."""
-        every_batch_is_empty = all(self._emptiness_by_batch)
-        if not self._emptiness_by_batch or not every_batch_is_empty:
-            return ()
-        something_succeeded = (_NOTHING_SEEN,) in self._emptiness_by_batch
-        return (_NOTHING_SEEN,) if something_succeeded else (_NO_SUCCESS,)
+        if self._has_observation:
+            return None
+        return _NOTHING_SEEN if self._has_success else _NO_SUCCESS
 
     def anomalies(self) -> Sequence[Anomaly]:
         """Return the first anomalies; of these, lost writes come first."""

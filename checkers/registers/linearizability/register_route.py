@@ -18,7 +18,7 @@ began after write(1) had ended, and ended before the read began, it must come bo
 that chain, so the key is not linearizable.
 
 Keys with values that were seen and set several times, with appends or with invalid arguments are
-left to other methods, and so are some with refusals (see below).
+left to other methods, and so are some with refusals (see `cas_refusals.py`).
 
 A *row* is the index of an operation in the history. `RowsByKind` has the rows by kind: *swaps* are
 compare-and-sets that may have been applied, and *refusals* those that did not match. Each cluster
@@ -36,6 +36,7 @@ from enum import IntEnum
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.registers.linearizability.cas_refusals import find_undecided_refusals
 from splitbrain.checkers.registers.linearizability.clusters import (
     NO_CLUSTER,
     Clusters,
@@ -171,7 +172,7 @@ def judge_by_clusters(history: History, model: Model, initial: Value) -> Cluster
     # method does not apply.
     judgement[parts.key] = Judgement.LINEARIZABLE
     if len(parts.refusals):
-        undecided = _find_undecided_refusals(parts, clusters, windows)
+        undecided = find_undecided_refusals(parts, clusters, windows)
         judgement[parts.key[parts.refusals[undecided]]] = Judgement.REFUSALS_UNDECIDED
     judgement[judged.find_violated_keys()] = Judgement.ILLEGAL
     judgement[clusters.ambiguous_keys] = Judgement.NOT_APPLICABLE
@@ -283,6 +284,9 @@ def _find_conflicts(first_end: Integers, last_start: Integers) -> tuple[Integers
     *backward*, and needs only one instant of its zone. So two forward blocks conflict if their
     zones overlap, and a backward block conflicts with a forward one whose zone contains its own.
 
+    For example, if write(1) ends at time 2 and a read of 1 begins at 8, the register holds 1 from 2
+    to 8. An unread write(2) from 4 to 5 is a backward block within that zone, so the two conflict.
+
     Not all pairs are returned, but at least one for each key that has any.
     """
     # Sort the forward blocks by their zones. If any two overlap, two neighbours do.
@@ -303,81 +307,3 @@ def _find_conflicts(first_end: Integers, last_start: Integers) -> tuple[Integers
         np.concatenate([forward[overlaps_next], forward[enclosing[inside]]]),
         np.concatenate([forward[overlaps_next + 1], backward[inside]]),
     )
-
-
-def _find_undecided_refusals(
-    parts: RowsByKind, clusters: Clusters, windows: KeyWindows
-) -> Integers:
-    """Return the indexes in `parts.refusals` of those that need a search.
-
-    A refusal says that at some moment while it ran, the value was not the expected one. It can be
-    placed in any order of the other operations if another value was certainly present at such a
-    moment:
-
-    - the expected value was not set before the refusal began;
-    - or another value must come after it, and was present before the refusal ended;
-    - or another value must come before it, and was still present after the refusal began.
-    """
-    # A refusal is always right if its expected value need not have existed (`NO_CLUSTER`). It
-    # always needs a search if that value was set several times.
-    has_one_cluster = (clusters.refusal_cluster != NO_CLUSTER) & ~clusters.is_refusal_ambiguous
-    candidates = np.flatnonzero(has_one_cluster)
-    expected = clusters.refusal_cluster[candidates]
-    rows = parts.refusals[candidates]
-    begun = windows.begun[rows]
-    ended = windows.ended[rows]
-
-    not_set_yet = _find_setter_starts(clusters, expected, windows) > begun
-
-    # Test the second and third condition. A value was present by its `first_end`, and still present
-    # at its `last_start`. Value A must come before B if `first_end[A] < last_start[B]`.
-    latest_start = _LatestStart(clusters)
-    newer_start = latest_start.find(ended_before=ended, excluded=expected)
-    newer_was_present = newer_start > clusters.first_end[expected]
-    older_start = latest_start.find(ended_before=clusters.last_start[expected], excluded=expected)
-    older_was_present = older_start > begun
-
-    is_justified = not_set_yet | newer_was_present | older_was_present
-    ambiguous = np.flatnonzero(clusters.is_refusal_ambiguous)
-    return np.concatenate([candidates[~is_justified], ambiguous])
-
-
-def _find_setter_starts(clusters: Clusters, chosen: Integers, windows: KeyWindows) -> Integers:
-    """Return when the operation that set each chosen cluster's value began."""
-    # Initial values, whose clusters come last and have no row, are set when their window starts.
-    starts = windows.first(clusters.key[chosen])
-    has_row = chosen < len(clusters.row)
-    starts[has_row] = windows.begun[clusters.row[chosen[has_row]]]
-    return starts
-
-
-class _LatestStart:
-    """Finds the greatest `last_start` among the clusters whose `first_end` is before some time.
-
-    The clusters are sorted by `first_end`, so a query is about a prefix of them. For each prefix,
-    this keeps the latest start and its cluster. It also keeps the second latest start, which is the
-    answer if the query excludes that cluster.
-    """
-
-    def __init__(self, clusters: Clusters) -> None:
-        relevant = np.flatnonzero(clusters.is_relevant)
-        sorted_clusters = relevant[np.argsort(clusters.first_end[relevant], kind="stable")]
-        self._ends = clusters.first_end[sorted_clusters]
-        starts = clusters.last_start[sorted_clusters]
-
-        self._latest = np.maximum.accumulate(starts)
-        index_if_latest = np.where(starts == self._latest, np.arange(len(starts)), 0)
-        self._latest_cluster = sorted_clusters[np.maximum.accumulate(index_if_latest)]
-
-        # Take the smaller of each start and the maximum before it. The running maximum of these is
-        # the second latest start: the starts [3, 7, 5] give [none, 3, 5].
-        latest_before = np.concatenate([[_BEFORE_ALL], self._latest[:-1]])
-        smaller_starts = np.minimum(starts, latest_before)
-        self._second_latest = np.maximum.accumulate(smaller_starts)
-
-    def find(self, *, ended_before: Integers, excluded: Integers) -> Integers:
-        """Answer each query, ignoring one cluster. The answer is `_BEFORE_ALL` if none is left."""
-        prefix_end = np.searchsorted(self._ends, ended_before) - 1
-        is_excluded: Booleans = self._latest_cluster[prefix_end] == excluded
-        latest = np.where(is_excluded, self._second_latest[prefix_end], self._latest[prefix_end])
-        return np.where(prefix_end >= 0, latest, _BEFORE_ALL)
