@@ -69,6 +69,17 @@ def mask_plain_reads(accesses: Accesses) -> Booleans:
     return only_reads
 
 
+def mask_measurable_reads(spans: Spans) -> Booleans:
+    """Return a mask of the reads whose staleness can be measured.
+
+    This excludes compare-and-sets, and reads that ended before the write of their value began.
+    """
+    source = spans.accesses.source
+    # A negative source has no write. `np.maximum` only keeps it from being used as an index.
+    is_past = (source < 0) | (spans.end >= spans.begin[np.maximum(source, 0)])
+    return mask_plain_reads(spans.accesses) & is_past
+
+
 def estimate_write_order(spans: Spans) -> Integers:
     """Return a sort key for each write that estimates the order in which the writes took effect.
 

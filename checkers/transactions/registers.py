@@ -27,7 +27,8 @@ from typing import NamedTuple
 import numpy as np
 
 from splitbrain.checkers.registers.causal_order.ancestry import Ancestry
-from splitbrain.checkers.registers.causal_order.clocks import Clocks, Program, compute_clocks
+from splitbrain.checkers.registers.causal_order.clocks import Clocks, compute_clocks
+from splitbrain.checkers.registers.causal_order.program_order import Program
 from splitbrain.checkers.shared.positions import compute_positions, index_in
 from splitbrain.checkers.transactions.accesses import Accesses
 from splitbrain.checkers.transactions.cycles import (

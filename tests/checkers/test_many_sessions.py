@@ -14,8 +14,8 @@ from scaling import scaled
 from session_histories import drawn
 
 from splitbrain import judge
-from splitbrain.checkers.registers import session_guarantees
-from splitbrain.checkers.registers.causal_order import ancestry, clocks
+from splitbrain.checkers.registers import seen_sessions
+from splitbrain.checkers.registers.causal_order import ancestry, program_order
 from splitbrain.checkers.registers.causal_order.ancestry import Ancestry
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
@@ -24,9 +24,9 @@ from splitbrain.core.verdict import Status
 
 @pytest.fixture
 def _in_small_parts(monkeypatch):
-    monkeypatch.setattr(clocks, "WIDE", 0)
+    monkeypatch.setattr(program_order, "WIDE", 0)
     monkeypatch.setattr(ancestry, "BITS", 2)
-    monkeypatch.setattr(session_guarantees, "PAIRS_AT_ONCE", 2)
+    monkeypatch.setattr(seen_sessions, "PAIRS_AT_ONCE", 2)
 
 
 def closure(size, tail, head):
@@ -88,9 +88,9 @@ def test_verdicts_are_those_of_clocks(checker, monkeypatch):
     for seed in range(scaled(100)):
         rng = random.Random(seed)
         history = History.of(drawn(rng, size=40, sessions=8, keys=2, cas=seed % 3 == 0))
-        monkeypatch.setattr(clocks, "WIDE", 1000)
+        monkeypatch.setattr(program_order, "WIDE", 1000)
         expected = judge(history, checker)
-        monkeypatch.setattr(clocks, "WIDE", 0)
+        monkeypatch.setattr(program_order, "WIDE", 0)
         verdict = judge(history, checker)
         assert verdict.status is expected.status
         assert verdict.stats["found"].keys() == expected.stats["found"].keys()

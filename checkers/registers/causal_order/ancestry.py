@@ -121,6 +121,13 @@ class Ancestry:
         agree with the ranks. It then sorts the graph again with the edges found. If that may have
         moved a skipped write behind a source, it repeats the query further back, and so on.
 
+        For example, the writes A and B are concurrent, and A is ranked first. Two reads follow
+        both, and one returned A, the other B:
+
+        1. The read of A missed B, which gives the edge B -> A. The query for the read of B skips A.
+        2. With that edge, A is sorted after B, so the query for the read of B is repeated.
+        3. It now finds A. The edge A -> B closes a cycle, and both pairs are returned.
+
         writes, reads: their nodes and their keys.
         source: for each read, the node whose value it returned, or -1 for an initial value.
         """
@@ -225,6 +232,11 @@ class Ancestry:
 
         The codes are sorted, and the write `codes[i]` gets bit i. No node before the batch's first
         write matters, so a node is identified by its *slot*: its rank minus that of this write.
+
+        For example, key x has the writes with the bits 0 and 1, and key y those with 2, 3 and 4. A
+        query about all writes of y has `low_bit` 2 and `high_bit` 5. If its read has collected
+        0b11101, that range is 0b111. Removing the source, say bit 2, leaves 0b110. The write with
+        bit 4 is reported, and that with bit 3 too unless it is an ancestor of the former.
         """
         queries, low_bits, high_bits = self._select_queries(queries, codes)
         write_ranks = self._decode_rank(codes)

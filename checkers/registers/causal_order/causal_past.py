@@ -27,8 +27,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.registers.causal_order.ancestry import Ancestry
-from splitbrain.checkers.registers.causal_order.clocks import Clocks, build_program, compute_clocks
+from splitbrain.checkers.registers.causal_order.clocks import Clocks, compute_clocks
 from splitbrain.checkers.registers.causal_order.graphs import Edges
+from splitbrain.checkers.registers.causal_order.program_order import build_program
 from splitbrain.checkers.registers.causal_order.reads_from import Accesses
 from splitbrain.checkers.shared.findings import PROOFS_SHOWN
 from splitbrain.core.columns import Booleans, Integers

@@ -1,4 +1,4 @@
-"""Program order, and vector clocks that say how much of each session precedes an operation.
+"""Vector clocks that say how much of each session precedes an operation.
 
 The order is that of Bouajjani, Enea, Guerraoui and Hamza 2017. An *entry* is the index of an
 operation in `Accesses`.
@@ -18,6 +18,10 @@ For example, session 0 writes 1 and 2, and session 1 reads 2 and then writes 3:
 
 A clock is stored only where a session learns something from another chain. The entries in between
 share it, which keeps the time linear in the number of operations.
+
+Each such point is an *event*, in which a *target* (the read of 2) merges the clock of a *source*
+(write(2)) into the clock that it had from its *previous* event. Events are numbered from 1, so
+event n is at index n - 1 of the arrays of `Events`. `Program` has the order within each session.
 """
 
 from __future__ import annotations
@@ -28,81 +32,16 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.registers.causal_order.reads_from import Accesses
+from splitbrain.checkers.registers.causal_order.clock_events import (
+    START_EVENT,
+    Events,
+    build_events,
+)
+from splitbrain.checkers.registers.causal_order.program_order import NONE, Program
 from splitbrain.core.columns import Booleans, Integers
 
 CLOCK_LIMIT_BYTES = 4 * 2**30
 """Limit on the memory of a history's clocks."""
-
-WIDE = 64
-"""With more chains than this, clocks take longer than `Ancestry`."""
-
-_NONE = -1
-"""Stands for an entry, chain, position or row that does not exist, or is not known yet."""
-_START_EVENT = 0
-"""The event before all others, whose clock is all zeros. See `_Events`."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Program:
-    """The order of each session."""
-
-    session: Integers
-    position: Integers
-    """Index of an entry in its session. For detached entries, how many operations of the session
-    precede them."""
-    detached: Booleans
-    """Entries with an unknown outcome after which their session continued."""
-    order: Integers
-    """The entries that are not detached, by session and position."""
-    position_limit: int
-    """An upper bound on positions, for packing a session and a position into one integer."""
-    session_count: int
-    """The number of sessions."""
-
-    @property
-    def has_many_chains(self) -> bool:
-        """Whether clocks may need too many chains."""
-        return self.session_count + int(self.detached.sum()) > WIDE
-
-    @property
-    def previous(self) -> Integers:
-        """The entry before each in its session, -1 for the first."""
-        previous = np.full(len(self.session), _NONE, np.int64)
-        same_session = self.session[self.order][1:] == self.session[self.order][:-1]
-        previous[self.order[1:][same_session]] = self.order[:-1][same_session]
-
-        # A detached entry follows the last attached entry before it.
-        session_starts = np.searchsorted(self.session[self.order], np.arange(self.session_count))
-        detached = np.flatnonzero(self.detached & (self.position > 0))
-        index_in_order = session_starts[self.session[detached]] + self.position[detached] - 1
-        previous[detached] = self.order[index_in_order]
-        return previous
-
-
-def build_program(accesses: Accesses) -> Program:
-    """Return the program order of all sessions."""
-    session = accesses.session
-    count = len(accesses)
-    by_session = np.argsort(session, kind="stable")
-    ends_session = np.ones(count, np.bool_)
-    ends_session[by_session[:-1]] = session[by_session][1:] != session[by_session][:-1]
-    detached = accesses.unknown & ~ends_session
-
-    # The position of an entry is the number of attached entries before it in its session.
-    attached = ~detached[by_session]
-    session_start = np.searchsorted(session[by_session], session[by_session])
-    attached_before: Integers = np.cumsum(attached) - attached
-    position = np.empty(count, np.int64)
-    position[by_session] = attached_before - attached_before[session_start]
-    return Program(
-        session=session,
-        position=position,
-        detached=detached,
-        order=by_session[attached],
-        position_limit=int(position.max()) + 2 if count else 1,
-        session_count=accesses.session_count,
-    )
 
 
 class ClocksTooLarge(Exception):  # noqa: N818 - a limit, not an error
@@ -164,7 +103,7 @@ def compute_clocks(program: Program, target: Integers, source: Integers, hint: I
     crossing = np.flatnonzero(~within_session)
     useful = crossing[_find_useful_edges(program, target[crossing], source[crossing])]
 
-    builder = _ClockBuilder(program, _build_events(program, target[useful], source[useful]))
+    builder = _ClockBuilder(program, build_events(program, target[useful], source[useful]))
     builder.run(hint)
     return builder.build(target[backwards])
 
@@ -191,85 +130,6 @@ def _find_useful_edges(program: Program, target: Integers, source: Integers) -> 
     return is_useful
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Events:
-    """The points at which clocks change. In an *event*, a target merges the clock of a source.
-
-    There is an event for each edge. Each detached entry also has a first event without a source, in
-    which it *branches* off its session. Events are numbered from 1, after `_START_EVENT`, so event
-    n is at index n - 1 of `target`, `source` and `previous`.
-    """
-
-    target: Integers
-    source: Integers
-    previous: Integers
-    """The event that produced the clock which the target had until now."""
-    last_by_entry: Integers
-    """For each entry, the event that produces its final clock."""
-
-
-def _build_events(program: Program, target: Integers, source: Integers) -> _Events:
-    """Turn edges into events, and link each event to the previous one."""
-    target, source = _list_events(program, target, source)
-    event_count = len(target)
-    attached_count = int((~program.detached[target]).sum())
-    attached_targets = target[:attached_count]
-    last_by_entry = _find_last_session_events(program, attached_targets)
-
-    # Event n follows event n - 1, unless it is the first of its session. Event n is stored at index
-    # n - 1, so the number of its previous event equals its own index.
-    previous = np.arange(event_count, dtype=np.int64)
-    first_indexes = np.flatnonzero(np.diff(program.session[attached_targets], prepend=_NONE))
-    previous[first_indexes] = _START_EVENT
-
-    # A branch follows the last event of its session instead. The last event of a detached entry is
-    # the one just before the next branch, so its number equals the index of that branch. The last
-    # detached entry ends with the last of all events.
-    branch_indexes = attached_count + np.flatnonzero(source[attached_count:] == _NONE)
-    detached = target[branch_indexes]
-    previous[branch_indexes] = last_by_entry[detached]
-    last_by_entry[detached] = np.append(branch_indexes, event_count)[1:]
-    return _Events(target=target, source=source, previous=previous, last_by_entry=last_by_entry)
-
-
-def _list_events(program: Program, target: Integers, source: Integers) -> tuple[Integers, Integers]:
-    """Add the branches to the edges, and return the targets and sources in the order of events.
-
-    Attached targets come first, by session and position. Detached targets follow one by one, each
-    beginning with its branch.
-    """
-    detached = np.flatnonzero(program.detached)
-    target = np.concatenate([target, detached])
-    source = np.concatenate([source, np.full(len(detached), _NONE)])
-
-    is_detached = program.detached[target]
-    target_order = np.where(is_detached, target, _pack_positions(program, target))
-    has_source = source != _NONE
-    order = np.lexsort((has_source, target_order, is_detached))  # the last key is the primary one
-    return target[order], source[order]
-
-
-def _find_last_session_events(program: Program, attached_targets: Integers) -> Integers:
-    """Return for each entry the last event of its session up to it, or `_START_EVENT`."""
-    event_positions = _pack_positions(program, attached_targets)
-    session_start = program.session * program.position_limit
-
-    # An attached entry includes the events at its own position. For a detached entry, that position
-    # belongs to the next operation of the session.
-    positions_included = np.where(program.detached, program.position, program.position + 1)
-
-    # Events are numbered from 1, so a count of events is also the number of the last of them.
-    events_before_session = np.searchsorted(event_positions, session_start)
-    events_up_to_entry = np.searchsorted(event_positions, session_start + positions_included)
-    return np.where(events_up_to_entry > events_before_session, events_up_to_entry, _START_EVENT)
-
-
-def _pack_positions(program: Program, entries: Integers) -> Integers:
-    """Return one integer for each entry that sorts by session and then by position."""
-    packed: Integers = program.session[entries] * program.position_limit + program.position[entries]
-    return packed
-
-
 class _ClockBuilder:
     """Computes the clock of each event, after those of the two events that it depends on.
 
@@ -277,14 +137,14 @@ class _ClockBuilder:
     computes the clocks, and `build` returns them.
     """
 
-    def __init__(self, program: Program, events: _Events) -> None:
+    def __init__(self, program: Program, events: Events) -> None:
         self._program = program
         self._events = events
 
         # The chain of each entry, and its position there. A detached entry gets them only once its
         # clock is known.
-        self._chain = np.where(program.detached, _NONE, program.session)
-        self._position = np.where(program.detached, _NONE, program.position)
+        self._chain = np.where(program.detached, NONE, program.session)
+        self._position = np.where(program.detached, NONE, program.position)
         self._chain_count = program.session_count
         self._detached_chains: dict[int, list[int]] = {}
         """For each session, the chains of its detached entries."""
@@ -295,11 +155,11 @@ class _ClockBuilder:
         spare_columns = min(int(program.detached.sum()), program.session_count + 8)
         self._rows = self._allocate(max(1, program.session_count + spare_columns))
         self._rows_used = 1
-        self._event_rows = [0] + [_NONE] * len(events.target)
-        """For each event, the row of its clock once it is processed. `_START_EVENT` has row 0."""
+        self._event_rows = [0] + [NONE] * len(events.target)
+        """For each event, the row of its clock once it is processed. `START_EVENT` has row 0."""
 
-        has_source = events.source != _NONE
-        source_event = np.where(has_source, events.last_by_entry[events.source], _START_EVENT)
+        has_source = events.source != NONE
+        source_event = np.where(has_source, events.last_by_entry[events.source], START_EVENT)
         self._source_event = _list_by_event(source_event)
         self._previous_event = _list_by_event(events.previous)
         self._waiting: dict[int, list[int]] = {}
@@ -376,9 +236,9 @@ class _ClockBuilder:
             source_event = self._source_event[current]
             previous_row = self._event_rows[previous_event]
             source_row = self._event_rows[source_event]
-            if previous_row == _NONE:
+            if previous_row == NONE:
                 self._waiting.setdefault(previous_event, []).append(current)
-            elif source_row == _NONE:
+            elif source_row == NONE:
                 self._waiting.setdefault(source_event, []).append(current)
             else:
                 self._merge_clocks(current, previous_row, source_row)
@@ -390,7 +250,7 @@ class _ClockBuilder:
         target = int(self._events.target[event - 1])
         row = self._rows[self._rows_used]
         np.maximum(self._rows[previous_row], self._rows[source_row], out=row)
-        if source == _NONE:
+        if source == NONE:
             # A detached entry follows the entries of its session before it.
             row[self._program.session[target]] = self._program.position[target]
         else:

@@ -15,7 +15,7 @@ sys.path.insert(0, str(Path(__file__).parent))
 import brute_force
 from histories import disguised
 
-from splitbrain.checkers.registers.causal_order import ancestry, clocks
+from splitbrain.checkers.registers.causal_order import ancestry, program_order
 from splitbrain.checkers.transactions import search
 from splitbrain.checkers.transactions.rw_register import RwRegister
 from splitbrain.checkers.transactions.serial_order import SerialOrder
@@ -102,7 +102,7 @@ def test_causality_is_the_same_without_clocks(seed, monkeypatch):
     rng = random.Random(seed)
     evidence = from_history(contended(rng, 20, 8, stale=rng.choice([0.1, 0.5])))
     expected = RwRegister().check(evidence).stats["ruled_out"]
-    monkeypatch.setattr(clocks, "WIDE", 0)
+    monkeypatch.setattr(program_order, "WIDE", 0)
     monkeypatch.setattr(ancestry, "BITS", 2)
     assert RwRegister().check(evidence).stats["ruled_out"] == expected
 
