@@ -167,9 +167,14 @@ class FaultKind:
         return self.effect in (STRESS, DNS) or (self.ends_by_itself and self.effect != POWER_CUT)
 
     @property
-    def has_leader(self) -> bool:
+    def can_find_leader(self) -> bool:
         """Whether a leader can be found (the power "primaries"), and the design may have one."""
         return "primaries" in self.context.powers and self.design.may_have_leader
+
+    @property
+    def has_replaceable_leader(self) -> bool:
+        """Whether a leader can be found, and another node may take over from it."""
+        return self.can_find_leader and self.design.may_fail_over
 
     @property
     def tests_storage(self) -> bool:
@@ -184,7 +189,7 @@ class FaultKind:
     @property
     def can_chain(self) -> bool:
         """Whether it can make one leader after the other fail."""
-        has_failovers = self.has_leader and self.has_spare_node and self.design.may_fail_over
+        has_failovers = self.has_replaceable_leader and self.has_spare_node
         return has_failovers and LEADER in self.victims and not self.ends_by_itself
 
     @property
@@ -211,7 +216,7 @@ class FaultKind:
         if len(self.context.nodes) == 1:
             wanted = [ONLY_NODE]
         else:
-            wanted = [LEADER, FOLLOWER, ALL] if self.has_leader else [RANDOM_NODE, ALL]
+            wanted = [LEADER, FOLLOWER, ALL] if self.can_find_leader else [RANDOM_NODE, ALL]
         # Draw a sample fault for each value, only to see whether the nemesis has one.
         supported = [who for who in wanted if self.draw_fault_for(who, Keyed.of(0)) is not None]
         return supported or [UNAIMED]
@@ -236,7 +241,7 @@ class FaultKind:
 
     def _get_target_name(self, who: str) -> str:
         """Translate `who` into the name of a target that nemeses know, such as "one-follower"."""
-        if who in (LEADER, FOLLOWER) and not self.has_leader:
+        if who in (LEADER, FOLLOWER) and not self.can_find_leader:
             return "one"
         return _TARGETS.get(who, "one")
 

@@ -11,7 +11,7 @@ happened. The planner knows nothing about the system at first, and learns while 
    failover takes (`times.py`), which files the daemons write, and which faults take hold.
 2. `situations.py` derives from that a table of what can happen: an effect, whom it hits, and the
    state that they are in. `weights.py` gives each its share.
-3. For each run, this module picks a load (`loads.py`), a workload (`workload_turns.py`), options
+3. For each run, this module picks a load (`profiles.py`), a workload (`workload_turns.py`), options
    (`seeded_plan.py`), and the kinds of fault. Most runs leave out the faults that led to earlier
    findings (`repeats.py`), since a frequent bug hides the rare ones.
 4. `scenario_chooser.py` takes the situations that are furthest behind their shares, and
@@ -42,7 +42,7 @@ may know about a particular bug, system or version. `make planner` measures a ch
 Terms in this module:
 
 - A *kind* is a nemesis for the nodes of one role (`FaultKind`).
-- A *load* is a profile for a run (`RunLoad`): what its clients do, and which faults go with that. A
+- A *load* is a profile for a run (`Profile`): what its clients do, and which faults go with that. A
   *heavy* load sends at the cluster's full rate, and a *light* one at a lower rate.
 - A *chain* is a scenario in which several leaders fail in a row. A *chain run* consists of those.
 - A *survey* takes each node down in turn, to learn whether the system has a leader.
@@ -82,7 +82,7 @@ from splitbrain.coverage.summary import Tested
 from splitbrain.findings.triggers import list_effects_with_trigger
 from splitbrain.hunt.seeded_plan import declared_rate_hz, vary_plan_by_seed, with_default_parameter
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.planner import full_stores, own_scenarios
+from splitbrain.planner import filling, own_scenarios
 from splitbrain.planner.design import Leadership
 from splitbrain.planner.experience import Experience, locate_experience_file
 from splitbrain.planner.fault_kinds import (
@@ -100,15 +100,15 @@ from splitbrain.planner.fault_kinds import (
     select_simplest_kinds,
 )
 from splitbrain.planner.knowledge import Knowledge
-from splitbrain.planner.loads import (
-    CHAIN_LOADS,
+from splitbrain.planner.profiles import (
+    CHAIN_PROFILES,
     CRASH_CHAINS,
     HEAVY,
     LIGHT,
     RACING_TRANSACTIONS,
     WRITING,
-    RunLoad,
-    choose_load,
+    Profile,
+    choose_by_share,
 )
 from splitbrain.planner.repeats import Repeats
 from splitbrain.planner.scenario_chooser import PRODUCTIVE_EFFECTS, ScenarioChooser
@@ -328,25 +328,25 @@ class Planner:
             return self._plan_without_faults(seed, run_number, left_s)
 
         avoided = self._repeats.draw_avoided_traits(rng.child("avoided"))
-        load, turn = self._choose_load_and_turn(run_number, avoided, left_s)
+        profile, turn = self._choose_load_and_turn(run_number, avoided, left_s)
         if turn == 1 and self._has_short_first_run:
             left_s = min(left_s, SHORTEST_LOAD_S)
-        survey_kind = self._start_survey_if_due(load, avoided, started_runs)
+        survey_kind = self._start_survey_if_due(profile, avoided, started_runs)
         is_survey = survey_kind is not None
-        workload = self._choose_workload(rng, turn, load, is_survey=is_survey)
+        workload = self._choose_workload(rng, turn, profile, is_survey=is_survey)
 
-        plan = self._vary_plan(workload, seed, turn, load, is_survey=is_survey)
+        plan = self._vary_plan(workload, seed, turn, profile, is_survey=is_survey)
         times = self._estimate_times(plan)
-        plan = self._make_time_to_fill_or_idle(plan, turn, load)
+        plan = self._make_time_to_fill_or_idle(plan, turn, profile)
         # A hunt without any faults always sends at the full rate.
-        plan = self._apply_load(plan, times, left_s, load if self._has_faults else HEAVY)
+        plan = self._apply_load(plan, times, left_s, profile if self._has_faults else HEAVY)
         times = replace(times, writes_hz=self._costs.estimate_writes_hz(plan.rate_hz))
 
-        kinds = self._list_allowed_kinds(plan, times, load, avoided)
+        kinds = self._list_allowed_kinds(plan, times, profile, avoided)
         if not kinds:
             return plan
-        plan = self._add_faults(plan, kinds, times, load, survey_kind)
-        return full_stores.delay_faults_until_filled(plan) if load.fills_first else plan
+        plan = self._add_faults(plan, kinds, times, profile, survey_kind)
+        return filling.delay_faults_until_filled(plan) if profile.fills_first else plan
 
     def _is_faultless(self, run_number: int) -> bool:
         """Return whether a run is to have no faults.
@@ -358,17 +358,17 @@ class Planner:
         second_run_of_hunt = self._runs_before_hunt + 2
         return (run_number - second_run_of_hunt) % self._faultless_every == 0
 
-    def _choose_workload(self, rng: Keyed, turn: int, load: RunLoad, *, is_survey: bool) -> str:
+    def _choose_workload(self, rng: Keyed, turn: int, profile: Profile, *, is_survey: bool) -> str:
         """Choose the workload of a run, and count the run as started.
 
         A workload is not avoided after a failure, since code with one bug often has more.
         """
-        preferred = load.workloads
-        is_first_without_chains = turn == 1 and not load.has_chains
+        preferred = profile.workloads
+        is_first_without_chains = turn == 1 and not profile.has_chains
         if is_first_without_chains or is_survey:
             # The register workload has the strictest checker, and its keys spread over all shards.
             preferred = (REGISTER,)
-        return self._workloads.assign_next_run(rng, preferred, is_heavy=load.is_heavy)
+        return self._workloads.assign_next_run(rng, preferred, is_heavy=profile.is_heavy)
 
     def _estimate_times(self, plan: Plan) -> Times:
         """Return how long failovers and restarts are expected to take in a run."""
@@ -377,20 +377,20 @@ class Planner:
             return replace(times, failover_s=min(times.failover_s, SINGLE_FAILOVER_S))
         return times
 
-    def _make_time_to_fill_or_idle(self, plan: Plan, turn: int, load: RunLoad) -> Plan:
+    def _make_time_to_fill_or_idle(self, plan: Plan, turn: int, profile: Profile) -> Plan:
         """Lengthen a run that fills the store or leaves the system idle. Set the bytes to fill."""
-        if load.fills_store:
+        if profile.fills:
             fill_number = self._count_fills_until(turn)
             most_bytes = self._usual_experiment.system.max_fill_bytes
-            plan = full_stores.with_fill_size_and_time(
+            plan = filling.with_fill_size_and_time(
                 plan, fill_number, most_bytes, self._fixed, self._limit_s
             )
-        if load.idles and "time_limit_s" not in self._fixed:
+        if profile.idles and "time_limit_s" not in self._fixed:
             plan = replace(plan, time_limit_s=max(plan.time_limit_s, IDLE_S))
         return plan
 
     def _list_allowed_kinds(
-        self, plan: Plan, times: Times, load: RunLoad, avoided: Collection[str]
+        self, plan: Plan, times: Times, profile: Profile, avoided: Collection[str]
     ) -> Sequence[FaultKind]:
         """Return the kinds of fault from which the scenarios of a run may be built."""
         try:
@@ -398,21 +398,21 @@ class Planner:
         except UsageError:
             return []  # the run will meet the same error, and report it
 
-        if not self._can_test_corruption(plan.workload, load):
+        if not self._can_test_corruption(plan.workload, profile):
             avoided = {*avoided, CORRUPTION}
         return self._filter_kinds(
-            self._knowledge.narrow_to_workload(kinds, plan.workload), load, avoided
+            self._knowledge.narrow_to_workload(kinds, plan.workload), profile, avoided
         )
 
     def _start_survey_if_due(
-        self, load: RunLoad, avoided: Collection[str], started_runs: int
+        self, profile: Profile, avoided: Collection[str], started_runs: int
     ) -> FaultKind | None:
         """Return the kind with which this run's survey takes nodes down; None if it has no survey.
 
         A survey needs an ordinary light load. The very first run has none, and only one is under
         way at a time.
         """
-        is_plain = not (load.is_heavy or load.fills_store or load.has_chains)
+        is_plain = not (profile.is_heavy or profile.fills or profile.has_chains)
         if not started_runs or not is_plain or self._is_surveying():
             return None
 
@@ -448,7 +448,7 @@ class Planner:
 
     def _choose_load_and_turn(
         self, run_number: int, avoided: Collection[str], left_s: float
-    ) -> tuple[RunLoad, int]:
+    ) -> tuple[Profile, int]:
         """Return the load of a run, and its turn among the runs with or without chains."""
         chain_runs = self._count_chain_runs_until(run_number)
         # This is a chain run if the count of chain runs rises with it.
@@ -467,38 +467,39 @@ class Planner:
         kinds = [*filter(self._knowledge.may_take_hold, self._knowledge.list_usual_kinds())]
         return [kind for kind in select_simplest_kinds(kinds, *SILENCING_EFFECTS) if kind.can_chain]
 
-    def _choose_chain_load(self, turn: int, avoided: Collection[str]) -> RunLoad:
+    def _choose_chain_load(self, turn: int, avoided: Collection[str]) -> Profile:
         """Return the chain load for this turn.
 
         Some chain loads exclude crashes. If that leaves no usable kind that can depose a leader,
         the load is changed to allow crashes.
         """
-        load = CHAIN_LOADS[(turn - 1) % len(CHAIN_LOADS)]
+        profile = CHAIN_PROFILES[(turn - 1) % len(CHAIN_PROFILES)]
         if any(
-            load.allows(kind) and not kind.is_avoided(avoided) for kind in self._list_chain_kinds()
+            profile.allows(kind) and not kind.is_avoided(avoided)
+            for kind in self._list_chain_kinds()
         ):
-            return load
-        return replace(load, effects=CRASH_CHAINS.effects)
+            return profile
+        return replace(profile, effects=CRASH_CHAINS.effects)
 
     def _count_fills_until(self, turn: int) -> int:
         """Return how many runs fill the store, up to and including the one with this turn."""
-        can_fill = full_stores.can_fill(self._usual_experiment)
-        return full_stores.count_fills_until(turn, has_peers=self._has_peers) if can_fill else 0
+        can_fill = filling.can_fill(self._usual_experiment)
+        return filling.count_fills_until(turn, has_peers=self._has_peers) if can_fill else 0
 
     def _choose_load_without_chains(
         self, turn: int, avoided: Collection[str], left_s: float
-    ) -> RunLoad:
+    ) -> Profile:
         """Return a load that fills the store if one is due, and else the next usual load."""
         fills = self._count_fills_until(turn)
         if fills > self._count_fills_until(turn - 1):
-            return full_stores.choose_fill_load(fills)
+            return filling.choose_fill_profile(fills)
 
         # Runs that fill, and the short first run, take no place in the rotation of usual loads.
         extra_runs = fills + 1 if self._has_short_first_run else fills
-        load = self._choose_usual_load(max(1, turn - extra_runs), avoided)
-        return WRITING if load.idles and left_s < IDLE_RUN_S else load
+        profile = self._choose_usual_load(max(1, turn - extra_runs), avoided)
+        return WRITING if profile.idles and left_s < IDLE_RUN_S else profile
 
-    def _choose_usual_load(self, position: int, avoided: Collection[str]) -> RunLoad:
+    def _choose_usual_load(self, position: int, avoided: Collection[str]) -> Profile:
         """Return the load at this position of the rotation, or a substitute if it cannot work.
 
         `HEAVY` sends mostly writes at the full rate, and `WRITING` does so at the light rate.
@@ -507,21 +508,21 @@ class Planner:
         # The loads that look for races need a kind that pauses threads.
         thread_kinds = self._list_thread_kinds()
         weights = self._weights if thread_kinds else replace(self._weights, race_runs=0)
-        load = choose_load(position, get_failover_s(self._usual_experiment.system), weights)
+        profile = choose_by_share(position, get_failover_s(self._usual_experiment.system), weights)
 
-        if load.pauses_threads and all(kind.is_avoided(avoided) for kind in thread_kinds):
+        if profile.pauses_threads and all(kind.is_avoided(avoided) for kind in thread_kinds):
             return HEAVY
-        if load is RACING_TRANSACTIONS and TRANSACTIONS not in self._plans:
+        if profile is RACING_TRANSACTIONS and TRANSACTIONS not in self._plans:
             return LIGHT
-        if load.uses_one_node and (ONLY_NODE in avoided or not self._single_node.is_allowed):
+        if profile.uses_one_node and (ONLY_NODE in avoided or not self._single_node.is_allowed):
             return LIGHT
-        if load is HEAVY and (self._usual_experiment.plan.rate_hz or math.inf) <= LIGHT_RATE_HZ:
+        if profile is HEAVY and (self._usual_experiment.plan.rate_hz or math.inf) <= LIGHT_RATE_HZ:
             # At so low a rate, the scenarios of a heavy load would wait for writes in vain.
             return WRITING
-        if load is LIGHT and self._knowledge.decide_design(None).leadership is Leadership.NONE:
+        if profile is LIGHT and self._knowledge.decide_design(None).leadership is Leadership.NONE:
             # Without a leader, only reads that race on one key show that replicas differ.
-            return replace(load, has_one_key=True)
-        return load
+            return replace(profile, has_one_key=True)
+        return profile
 
     def _list_thread_kinds(self) -> Sequence[FaultKind]:
         """Return the usable kinds that can pause threads again and again throughout a run."""
@@ -532,11 +533,11 @@ class Planner:
             if kind.can_pause_repeatedly and self._knowledge.may_take_hold(kind)
         ]
 
-    def _can_test_corruption(self, workload: str, load: RunLoad) -> bool:
+    def _can_test_corruption(self, workload: str, profile: Profile) -> bool:
         """Return whether a run would notice that a damaged file has lost an old write."""
         # Loads that keep a follower away for thousands of writes, or that fill the
         # store, come with faults of their own.
-        if load.leaves_follower_far_behind or load.fills_store:
+        if profile.leaves_follower_far_behind or profile.fills:
             return False
 
         usable = self._plans.keys() - self._workloads.unfit.keys()
@@ -553,7 +554,7 @@ class Planner:
         return self._situation_by_name[scenario.situation]
 
     def _vary_plan(
-        self, workload: str, seed: int, turn: int, load: RunLoad, *, is_survey: bool
+        self, workload: str, seed: int, turn: int, profile: Profile, *, is_survey: bool
     ) -> Plan:
         """Return a plan with the nodes, options and parameters of a run.
 
@@ -562,35 +563,35 @@ class Planner:
         workload does not offer the value.
         """
         base = self._plans[workload]
-        fixed = self._list_fixed_fields(workload, turn, load, is_survey=is_survey)
-        for name, weight in load.operation_weights:
+        fixed = self._list_fixed_fields(workload, turn, profile, is_survey=is_survey)
+        for name, weight in profile.operation_weights:
             base = with_default_parameter(base, name, weight)
 
-        if self._has_fewest_clients(workload, turn, load):
+        if self._has_fewest_clients(workload, turn, profile):
             # So few clients race only if they share a key.
             fixed |= {"concurrency", "parameters"}
             base = replace(base, concurrency=FEWEST_CLIENTS)
             base = _with_short_lived_keys(base, concurrent_keys=1)
-        if load.has_one_key and not is_survey:
+        if profile.has_one_key and not is_survey:
             base = with_default_parameter(base, "concurrent_keys", 1)
-        if load.has_many_keys and "concurrency" not in fixed:  # each key needs a client
+        if profile.has_many_keys and "concurrency" not in fixed:  # each key needs a client
             base = _with_short_lived_keys(base, concurrent_keys=5)
 
         # Some bugs need several options together, so these runs draw a value for every option of
         # the system. In the other runs, each option keeps its default half of the time.
-        all_options = load.leaves_follower_far_behind or turn % 2 == 1
+        all_options = profile.leaves_follower_far_behind or turn % 2 == 1
         plan = vary_plan_by_seed(base, seed, fixed, all_options=all_options)
-        if (load.pauses_threads or load.fills_store) and "concurrency" not in fixed:
+        if (profile.pauses_threads or profile.fills) and "concurrency" not in fixed:
             plan = replace(plan, concurrency=max(plan.concurrency, FEW_CLIENTS))
-        return replace(plan, node_count=1) if load.uses_one_node else plan
+        return replace(plan, node_count=1) if profile.uses_one_node else plan
 
     def _list_fixed_fields(
-        self, workload: str, turn: int, load: RunLoad, *, is_survey: bool
+        self, workload: str, turn: int, profile: Profile, *, is_survey: bool
     ) -> set[str]:
         """Return the fields of the plan that keep their usual values in this run."""
         is_early = turn <= SMALL_RUNS
-        fixed = {*self._fixed, *load.fixed}
-        if load.is_heavy:
+        fixed = {*self._fixed, *profile.fixed}
+        if profile.is_heavy:
             fixed |= {"node_count", "rate_hz", "time_limit_s"}
         if is_survey:
             fixed |= {"node_count", "options", "parameters"}
@@ -600,13 +601,13 @@ class Planner:
         # The default parameters test the most: a variant may lack compare-and-set, or compactions.
         # The count is 1 in a workload's first run, since this run has already been counted.
         is_first_of_workload = self._workloads.runs[workload] == 1
-        if is_first_of_workload or (is_early and not load.leaves_follower_far_behind):
+        if is_first_of_workload or (is_early and not profile.leaves_follower_far_behind):
             fixed.add("parameters")
         return fixed
 
-    def _has_fewest_clients(self, workload: str, turn: int, load: RunLoad) -> bool:
+    def _has_fewest_clients(self, workload: str, turn: int, profile: Profile) -> bool:
         """Return whether a run gets `FEWEST_CLIENTS`."""
-        if load.fills_store or load.has_many_clients or "concurrency" in self._fixed:
+        if profile.fills or profile.has_many_clients or "concurrency" in self._fixed:
             return False
         if self._plans[workload].parameters or not catalog.is_builtin("workload", workload):
             return False  # the user's parameters and workloads may need all their clients
@@ -632,18 +633,18 @@ class Planner:
             and self._usual_experiment.workload_with_clients is None
         )
 
-    def _apply_load(self, plan: Plan, times: Times, left_s: float, load: RunLoad) -> Plan:
+    def _apply_load(self, plan: Plan, times: Times, left_s: float, profile: Profile) -> Plan:
         """Return a plan with the length, rate, clients and timeouts of its load."""
-        timeout_s = self._choose_timeout_s(plan, times, load)
+        timeout_s = self._choose_timeout_s(plan, times, profile)
         # This estimate is for the patient client of each node, whose requests outlast the faults.
         longest_scenario_s = 4 * times.failover_s + 2
         return replace(
             plan,
-            time_limit_s=self._choose_length_s(plan, times, left_s, load),
+            time_limit_s=self._choose_length_s(plan, times, left_s, profile),
             # With overtime, the load continues past its limit while too little has been tested.
             overtime=plan.overtime or self._cluster.is_simulated,
-            rate_hz=self._choose_rate_hz(plan, load),
-            concurrency=self._choose_client_count(plan, load),
+            rate_hz=self._choose_rate_hz(plan, profile),
+            concurrency=self._choose_client_count(plan, profile),
             operation_timeout_s=timeout_s,
             reader_timeout_s=timeout_s / 2,
             patient_timeout_s=round(timeout_s + longest_scenario_s, 1),
@@ -651,13 +652,13 @@ class Planner:
             data_dirs=self.experience.observed.data_dirs,
         )
 
-    def _choose_length_s(self, plan: Plan, times: Times, left_s: float, load: RunLoad) -> float:
+    def _choose_length_s(self, plan: Plan, times: Times, left_s: float, profile: Profile) -> float:
         """Return a time limit that is worth a run's set-up, and fits what the hunt has left."""
         if "time_limit_s" in self._fixed:
             return plan.time_limit_s
 
         wanted_s = plan.time_limit_s
-        if load.has_chains:
+        if profile.has_chains:
             longest_s = min(CHAIN_LOAD_S, MAX_LOAD_SHARE_OF_HUNT * self._limit_s)
             chains_s = min(CHAIN_LOAD_FAILOVERS * times.failover_s, longest_s)
             wanted_s = max(wanted_s, chains_s)
@@ -665,48 +666,48 @@ class Planner:
             wanted_s, times, node_count=plan.node_count, hunt_s=self._limit_s, left_s=left_s
         )
 
-    def _choose_rate_hz(self, plan: Plan, load: RunLoad) -> float | None:
+    def _choose_rate_hz(self, plan: Plan, profile: Profile) -> float | None:
         """Return the plan's rate, scaled down if the load is a light one."""
         full_hz = self._cluster.hunt_rate_hz
         is_fixed = "rate_hz" in self._fixed or declared_rate_hz(plan.workload) is not None
-        if is_fixed or load.is_heavy or not plan.rate_hz or not full_hz:
+        if is_fixed or profile.is_heavy or not plan.rate_hz or not full_hz:
             return plan.rate_hz
 
         # The drawn rate varies around the cluster's full rate. Make it vary around the light rate.
-        light_hz = load.rate_share * LIGHT_RATE_HZ
+        light_hz = profile.rate_share * LIGHT_RATE_HZ
         return round(plan.rate_hz * min(1.0, light_hz / full_hz), 1)
 
-    def _choose_client_count(self, plan: Plan, load: RunLoad) -> int:
+    def _choose_client_count(self, plan: Plan, profile: Profile) -> int:
         has_one_key = plan.parameters.get("concurrent_keys") == 1
-        if load.has_many_clients and self._may_add_clients(plan):
+        if profile.has_many_clients and self._may_add_clients(plan):
             clients = STORM_CLIENTS
-        elif load.is_heavy and not has_one_key:
+        elif profile.is_heavy and not has_one_key:
             clients = plan.concurrency
         else:
             clients = min(plan.concurrency, FEW_CLIENTS)
         return max(clients, CLIENTS_PER_NODE * plan.node_count)
 
-    def _choose_timeout_s(self, plan: Plan, times: Times, load: RunLoad) -> float:
+    def _choose_timeout_s(self, plan: Plan, times: Times, profile: Profile) -> float:
         """Return the timeout of operations. In a light load, shorten it to half of a failover.
 
         Writers that hang at the old leader must give up soon, or nobody notices the new one.
         """
         has_timed_failover = bool(self.experience.failovers_s)
         workload_has_own_clients = self._usual_experiment.workload_with_clients is not None
-        if load.is_heavy or workload_has_own_clients or not has_timed_failover:
+        if profile.is_heavy or workload_has_own_clients or not has_timed_failover:
             return plan.operation_timeout_s
         return min(plan.operation_timeout_s, max(LEAST_TIMEOUT_S, times.failover_s / 2))
 
     def _filter_kinds(
-        self, kinds: Sequence[FaultKind], load: RunLoad, avoided: Collection[str]
+        self, kinds: Sequence[FaultKind], profile: Profile, avoided: Collection[str]
     ) -> Sequence[FaultKind]:
         """Narrow the kinds down for a run. A rule that would leave none is ignored."""
         kinds = [kind for kind in kinds if self._knowledge.may_take_hold(kind)] or kinds
         # A chain run drops the avoided kinds first, even if it can then have no chains.
-        if load.has_chains:
+        if profile.has_chains:
             kinds = [kind for kind in kinds if not kind.is_avoided(avoided)] or kinds
-        kinds = [*filter(load.allows, kinds)] or kinds
-        if load.uses_one_node:
+        kinds = [*filter(profile.allows, kinds)] or kinds
+        if profile.uses_one_node:
             kinds = [
                 replace(kind, operations=self._single_node.choose_crash_points(kind.operations))
                 for kind in kinds
@@ -724,14 +725,14 @@ class Planner:
         plan: Plan,
         kinds: Sequence[FaultKind],
         times: Times,
-        load: RunLoad,
+        profile: Profile,
         survey_kind: FaultKind | None,
     ) -> Plan:
         """Return a plan with its scenarios, and the nemeses and disks that they need."""
         # Write twice as many scenarios as are expected to fit, and at least one for each second.
         scenarios_per_s = max(1.0, 2 / self._costs.estimate_scenario_s(times))
         scenario_count = SPARE_SCENARIOS + round(plan.time_limit_s * scenarios_per_s)
-        chooser = self._make_chooser(plan, kinds, times, load, survey_kind)
+        chooser = self._make_chooser(plan, kinds, times, profile, survey_kind)
         scenarios = chooser.choose(min(MOST_SCENARIOS, scenario_count))
 
         injected_names = {*_list_injected_kinds(scenarios)}
@@ -765,7 +766,7 @@ class Planner:
         plan: Plan,
         kinds: Sequence[FaultKind],
         times: Times,
-        load: RunLoad,
+        profile: Profile,
         survey_kind: FaultKind | None,
     ) -> ScenarioChooser:
         """Return the chooser of a run's scenarios, which knows what has been covered so far."""
@@ -784,18 +785,16 @@ class Planner:
 
         rationed_kinds = (
             kinds
-            if load.has_chains
+            if profile.has_chains
             else self._ration_kinds(kinds, count_by_kind, rng.child("kinds"))
         )
         return ScenarioChooser(
             kinds=rationed_kinds,
             user_scenarios=own_scenarios.index_playable_scenarios(user_scenarios, kinds),
             times=times,
-            load=load,
+            profile=profile,
             # A run that fills the store always ends with a crash of all nodes.
-            weights=replace(self._weights, last_crash_share=1)
-            if load.fills_store
-            else self._weights,
+            weights=replace(self._weights, last_crash_share=1) if profile.fills else self._weights,
             rng=rng.child("scenarios"),
             count_by_situation=count_by_situation,
             count_by_kind=count_by_kind,

@@ -67,7 +67,7 @@ from splitbrain.planner.fault_kinds import (
     filter_by_role,
     select_simplest_kinds,
 )
-from splitbrain.planner.loads import RunLoad
+from splitbrain.planner.profiles import Profile
 from splitbrain.planner.scenario_writer import RARE_INTERVAL_S, ScenarioWriter, is_write_under_load
 from splitbrain.planner.situations import (
     CRASH_EFFECTS,
@@ -117,7 +117,7 @@ class ScenarioChooser:
 
     kinds: Sequence[FaultKind]
     times: Times
-    load: RunLoad
+    profile: Profile
     weights: Weights
     rng: Keyed
     count_by_situation: Counter[Situation]
@@ -149,7 +149,7 @@ class ScenarioChooser:
         races, without_races = _split(
             self._weigh_situations(), lambda situation: situation.pauses_thread
         )
-        if races and (self.load.pauses_threads or not without_races):
+        if races and (self.profile.pauses_threads or not without_races):
             return self._write_race_run(races, count)
 
         chains, ordinary = _split_off_state(without_races, State.CHAIN)
@@ -158,7 +158,7 @@ class ScenarioChooser:
         opening += [
             self._write_alone(kind, ordinary) for kind in new_kinds if self._opens_run(kind)
         ]
-        if chains and self.load.has_chains:
+        if chains and self.profile.has_chains:
             return self._write_chain_run(opening, chains, count)
 
         untried = [
@@ -206,9 +206,9 @@ class ScenarioChooser:
         # These two states take most of a run, so only a load that is meant for them gets one.
         far_behind, weighted = _split_off_state(weighted, State.FAR_BEHIND)
         idle, weighted = _split_off_state(weighted, State.IDLE)
-        if self.load.leaves_follower_far_behind:
+        if self.profile.leaves_follower_far_behind:
             opening = [*opening, *self._write_most_urgent(far_behind, 1)]
-        if self.load.idles:
+        if self.profile.idles:
             opening = [*opening, *self._write_most_urgent(idle, 1)]
 
         scenarios = [*opening, *self._alternate_with_urgent(untried, weighted, count)]
@@ -280,10 +280,10 @@ class ScenarioChooser:
         Heavy loads are costly, so they favour the situations that light loads rarely reach, such as
         a restart from a snapshot.
         """
-        heavy_factor = self.weights.needs_heavy_load if self.load.is_heavy else 1.0
+        heavy_factor = self.weights.needs_heavy_load if self.profile.is_heavy else 1.0
         # On a single node, repeated crashes get no extra weight: crash points are more precise.
         if situation.state is State.REPEATED:
-            return 1.0 if self.load.uses_one_node else heavy_factor
+            return 1.0 if self.profile.uses_one_node else heavy_factor
         if situation.state is not State.AT_FILE:
             return heavy_factor if situation.tests_restart_from_snapshot else 1.0
         return self._factor_for_crash_point(situation, heavy_factor)
@@ -298,7 +298,7 @@ class ScenarioChooser:
 
         operation = self._list_file_operations(situation)[0]
         every_s = self.times.estimate_interval_s(operation)
-        if every_s > (2 * RARE_INTERVAL_S if self.load.is_heavy else RARE_INTERVAL_S):
+        if every_s > (2 * RARE_INTERVAL_S if self.profile.is_heavy else RARE_INTERVAL_S):
             return RARE_FACTOR
         if every_s > CONSTANT_S:
             return heavy_factor
@@ -318,7 +318,7 @@ class ScenarioChooser:
         On a single node, quick crashes form a group, so that the run does not only wait for rare
         file operations. If the system never has more nodes, disk errors form another.
         """
-        if self.has_peers and not self.load.uses_one_node:
+        if self.has_peers and not self.profile.uses_one_node:
             return (weighted,)
         disks = {
             key: weighted[key] for key in weighted if key.effect == DISK and not self.has_peers
@@ -356,9 +356,9 @@ class ScenarioChooser:
         That is so for the user's kinds, and for those that often find a bug alone. On a single node
         it is so for all kinds, since there are no failovers that they would delay.
         """
-        if self.load.has_chains:
+        if self.profile.has_chains:
             return not kind.is_built_in
-        is_single = self.load.uses_one_node or not self.has_peers
+        is_single = self.profile.uses_one_node or not self.has_peers
         often_finds_bug_alone = (
             kind.effect in (CORRUPTION, *PRODUCTIVE_EFFECTS) and not kind.seldom_matters
         )
@@ -481,7 +481,7 @@ class ScenarioChooser:
             kind=kind,
             all_kinds=self.kinds,
             times=self.times,
-            is_heavy=self.load.is_heavy,
+            is_heavy=self.profile.is_heavy,
             rng=self.rng.child("scenario", self._scenario_count),
             fault_numbers=self._fault_numbers,
             turn=self._count_tries(situation),
@@ -492,11 +492,11 @@ class ScenarioChooser:
         """Decide whether this run has slow links or disks throughout."""
         if any(kind.runs_alone for kind in self.kinds):
             return False
-        if self.load.uses_one_node or self.load.idles:
+        if self.profile.uses_one_node or self.profile.idles:
             # A verdict needs answers during a fault, and a lone node gives none under other faults.
             return True
         # A slowdown would throttle a heavy load, and distort the times that the opening measures.
-        if self.load.is_heavy or has_opening:
+        if self.profile.is_heavy or has_opening:
             return False
         return self.rng.child("is slow").uniform(0, 1) < self.weights.slow_share
 
@@ -514,7 +514,7 @@ class ScenarioChooser:
 
     def _draws_thread_pauses(self) -> bool:
         """Decide whether this run has short pauses of threads throughout."""
-        if any(kind.runs_alone for kind in self.kinds) or self.load.leaves_follower_far_behind:
+        if any(kind.runs_alone for kind in self.kinds) or self.profile.leaves_follower_far_behind:
             return False
         # Pauses would disturb a survey, or the tracing that finds the data directories.
         if self.survey_kind is not None or not self.knows_files:

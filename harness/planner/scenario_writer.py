@@ -324,7 +324,7 @@ class ScenarioWriter(StepWriter):
         kind = self.kind
         if operation.name in kind.operations_caused_by_admin and self._select_simplest_kinds(ADMIN):
             yield State.SERVING
-        if not kind.has_leader and roles_with_failovers(self.all_kinds, kind):
+        if not kind.can_find_leader and roles_with_failovers(self.all_kinds, kind):
             # This role may be a coordinator, which writes to its files when it appoints a new
             # leader for another role.
             yield State.ROLE_CHANGED
@@ -333,7 +333,7 @@ class ScenarioWriter(StepWriter):
 
         can_silence = kind.has_spare_node and bool(self._select_simplest_kinds(*SILENCING_EFFECTS))
         calls = {other.call for other in kind.operations if other.files == operation.files}
-        can_elect = can_silence and kind.has_leader and kind.design.may_fail_over
+        can_elect = can_silence and kind.has_replaceable_leader
         # A file that is seldom written, and never replaced, probably holds votes or terms.
         if can_elect and calls == {"write"}:
             yield State.ELECTION
@@ -399,7 +399,7 @@ class ScenarioWriter(StepWriter):
         crash_kinds = self._select_simplest_kinds(CRASH)
         first_fault = self._inject_and_wait(crash_kinds[0] if crash_kinds else kind, who)
         damages = [self._inject_and_wait(kind, who, {"same": first_fault}) for _ in range(DAMAGES)]
-        if not (crash_kinds and kind.has_leader and kind.design.may_fail_over):
+        if not (crash_kinds and kind.has_replaceable_leader):
             return
 
         for fault in (*damages, first_fault):
@@ -693,7 +693,7 @@ class ScenarioWriter(StepWriter):
             and 0 < times.estimate_interval_s(operation) <= RARE_INTERVAL_S
         ]
         writes_fast_enough = self.is_heavy and times.writes_hz * RARE_INTERVAL_S >= SNAPSHOT_WRITES
-        if not periods and writes_fast_enough and self.kind.has_leader:
+        if not periods and writes_fast_enough and self.kind.can_find_leader:
             # No file shows snapshots, but a leader may still truncate a log in its memory.
             periods = [SNAPSHOT_WRITES]
         if not periods:

@@ -331,9 +331,9 @@ def _list_recovery_states(kind: FaultKind, who: str, kinds: Sequence[FaultKind])
     breaks_up_majority = who in (LEADER, RANDOM_NODE) or (who == ALL and ends_process)
     if not (breaks_up_majority and _may_take_node_out(kind)):
         return
-    if kind.has_leader or who == RANDOM_NODE:
+    if kind.can_find_leader or who == RANDOM_NODE:
         yield State.LAGGING
-    if kind.has_leader and kind.design.may_fail_over:
+    if kind.has_replaceable_leader:
         yield State.ELECTED
 
 
@@ -381,6 +381,6 @@ def roles_with_failovers(kinds: Sequence[FaultKind], beside: FaultKind) -> Seque
         silencing = select_simplest_kinds(filter_by_role(kinds, role), *SILENCING_EFFECTS)
         if role == beside.role or not silencing:
             continue
-        if silencing[0].has_leader and silencing[0].design.may_fail_over:
+        if silencing[0].has_replaceable_leader:
             roles.append(role)
     return roles

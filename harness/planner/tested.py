@@ -125,7 +125,7 @@ def _guesses_leader(knowledge: Knowledge, kinds: Sequence[FaultKind]) -> bool:
     """Return whether the hunt had to guess the leader in order to aim faults at it."""
     # `design.primary` names the node that a survey found to be the fixed primary. If there is one,
     # faults can be aimed at it without a guess.
-    needs_guess = any(kind.has_leader and kind.design.primary is None for kind in kinds)
+    needs_guess = any(kind.can_find_leader and kind.design.primary is None for kind in kinds)
     return (
         needs_guess
         and knowledge.get_possible_features().leaders

@@ -5,7 +5,7 @@ There are three groups of numbers:
 - Weights and factors say how often a hunt tries a situation, relative to a plain fault on a serving
   node, which weighs 1. A situation of weight 2 gets twice as many scenarios.
 - Fields that end in `_share` are fractions of runs, from 0 to 1.
-- Fields that end in `_runs` say how often each type of load is used, relative to the others.
+- Fields that end in `_runs` say how often each profile is used, relative to the others.
 
 A *rule* here is one preference, named in `RULES`. benchmarks/planner.md says how to measure one.
 """
@@ -86,7 +86,7 @@ class Weights:
     """Once a hunt has a finding, the share of runs that avoid the faults that cause it. The other
     runs keep these faults, since a second bug may need them too."""
 
-    # How many of every 24 runs use each type of load. loads.py explains the types.
+    # How many of every 24 runs use each profile of `profiles.py`.
     light_runs: float = 6
     writing_runs: float = 5
     single_node_runs: float = 4

@@ -24,8 +24,8 @@ from splitbrain.planner.fault_kinds import (
     list_fault_kinds,
     prepare_without_faults,
 )
-from splitbrain.planner.loads import LIGHT
 from splitbrain.planner.planner import Planner
+from splitbrain.planner.profiles import LIGHT
 from splitbrain.planner.scenario_chooser import ScenarioChooser
 from splitbrain.planner.scenario_writer import ScenarioWriter
 from splitbrain.planner.situations import Situation, State, weigh_situations
@@ -147,7 +147,7 @@ def test_a_situation_that_keeps_missing_gives_way_to_the_others():
         chooser = ScenarioChooser(
             kinds=kinds("kill"),
             times=TIMES,
-            load=LIGHT,
+            profile=LIGHT,
             weights=USUAL_WEIGHTS,
             rng=Keyed.of(1),
             count_by_situation=Counter(),

@@ -1,6 +1,6 @@
-"""The loads that the runs of a hunt take turns with.
+"""The profiles that the runs of a hunt take turns with.
 
-A load is a profile for a run: how fast and what the clients send, and which faults are allowed. The
+A *profile* says how fast and what the clients of a run send, and which faults are allowed. The
 constants below are the profiles, each with the reason why it finds bugs. A *chain* is a scenario in
 which several leaders fail in a row. `ACCUMULATING_WORKLOADS`, such as a set, show every
 lost write. `CATCH_UP_WORKLOADS` have cheap writes, of which a node can miss thousands.
@@ -35,7 +35,7 @@ from splitbrain.planner.workload_turns import (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RunLoad:
+class Profile:
     """What the clients of a run do, and which faults go with that."""
 
     effects: tuple[str, ...] | None = None
@@ -62,10 +62,10 @@ class RunLoad:
     """Whether a system that usually has several nodes runs on one."""
     pauses_threads: bool = False
     """Threads pause throughout, and other faults come only with a paused thread."""
-    fills_store: bool = False
-    """Most values are large; see `full_stores.py`."""
+    fills: bool = False
+    """Most values are large; see `filling.py`."""
     fills_first: bool = False
-    """Faults wait until the store is full."""
+    """Faults wait until most of the data is written."""
     workloads: tuple[str, ...] = ()
     """The workloads that it prefers."""
 
@@ -78,13 +78,13 @@ class RunLoad:
         weights = [("reads", 0)] if self.only_writes else []
         if self.mostly_writes:
             weights += [("reads", 1), ("sends", 5)]  # `sends` are the writes of a log
-        if self.fills_store:
-            # A refused compare-and-set would use up bytes that never reach the store.
+        if self.fills:
+            # A refused compare-and-set would use up bytes that are never stored.
             weights += [("writes", 10), ("cas", 0)]
         return weights
 
     def allows(self, kind: FaultKind) -> bool:
-        """Return whether a run with this load may use a kind of fault.
+        """Return whether a run with this profile may use a kind of fault.
 
         Chains also allow the user's own nemeses, so that a hunt tries them in its first run.
         """
@@ -97,15 +97,15 @@ _WITH_CRASHES = (*_IN_CHAINS, CRASH)
 _WITHOUT_CRASHES = (*_IN_CHAINS, THREAD_PAUSE)
 
 
-LIGHT = RunLoad()
+LIGHT = Profile()
 """Most bugs need few operations, and a light load leaves room for more clusters."""
 MANY_CLIENTS = replace(LIGHT, has_many_clients=True, fixed=("parameters",), workloads=(REGISTER,))
 """If there are few clients, all of them soon block during a stall, which takes the load off the
 system. Many clients go on sending, as real users do, and so sustain a retry storm. The workload's
 parameters stay at their defaults, with which only a few clients share each key."""
-WRITING = RunLoad(mostly_writes=True)
+WRITING = Profile(mostly_writes=True)
 """With mostly writes, a fault is more likely to interrupt one that is half done."""
-_READING_CHAINS = RunLoad(
+_READING_CHAINS = Profile(
     has_chains=True, effects=_WITH_CRASHES, rate_share=0.5, workloads=(REGISTER,)
 )
 """Chains mostly wait for elections. A low rate leaves the processors to the other runs."""
@@ -120,7 +120,7 @@ _MEMORY_CHAINS = replace(
 """Chains without crashes, so that a node that returns acts on the old state in its memory. If it
 mishandles a write, the damage stays visible until a snapshot replaces its data. The rate is low and
 the system's options are not varied, because that keeps snapshots rare."""
-CHAIN_LOADS = (
+CHAIN_PROFILES = (
     CRASH_CHAINS,
     replace(_READING_CHAINS, effects=_WITHOUT_CRASHES),
     CRASH_CHAINS,
@@ -140,17 +140,17 @@ IDLING = replace(WRITING, idles=True, workloads=ACCUMULATING_WORKLOADS)
 log, which never happens under a steady load."""
 SINGLE_NODE = replace(HEAVY, uses_one_node=True, workloads=ACCUMULATING_WORKLOADS)
 """No other node repairs what this one loses."""
-RACING_TRANSACTIONS = RunLoad(
+RACING_TRANSACTIONS = Profile(
     is_heavy=True,
     effects=(REQUESTS, ADMIN, STRESS),
     fixed=("options", "parameters"),
     workloads=(TRANSACTIONS,),
 )
 """Races between transactions need many operations, and no outage."""
-ONE_KEY = RunLoad(is_heavy=True, has_one_key=True)
-"""The first load for a system with a slow failover. Such a system serves few operations under
-faults, so this load looks for races between many operations on one key."""
-_RACING = RunLoad(
+ONE_KEY = Profile(is_heavy=True, has_one_key=True)
+"""The first profile for a system with a slow failover. Such a system serves few operations under
+faults, so this profile looks for races between many operations on one key."""
+_RACING = Profile(
     is_heavy=True, pauses_threads=True, effects=(THREAD_PAUSE, CRASH, POWER_CUT, PARTITION)
 )
 RACING_ON_ONE_KEY = replace(_RACING, has_one_key=True, workloads=(REGISTER,))
@@ -158,24 +158,24 @@ RACING_ON_ONE_KEY = replace(_RACING, has_one_key=True, workloads=(REGISTER,))
 RACING_ON_MANY_KEYS = replace(_RACING, has_many_keys=True)
 """A race during a flush to disk damages data that was written earlier. With only one key, the next
 write would soon replace that data and hide the damage."""
-FILLING = replace(WRITING, fills_store=True, has_many_keys=True, workloads=(REGISTER,))
+FILLING = replace(WRITING, fills=True, has_many_keys=True, workloads=(REGISTER,))
 """Faults interrupt large writes, which bypass buffers, and the rotation of small log segments."""
-FULL_STORE = replace(FILLING, is_heavy=True, fills_first=True, effects=(CRASH, ADMIN))
-"""The store gets so much data that it rotates log segments and merges tables even with its default
+FILLING_FIRST = replace(FILLING, is_heavy=True, fills_first=True, effects=(CRASH, ADMIN))
+"""The system gets so much data that it rotates log segments and merges tables even with its default
 thresholds. Crashes interrupt the merges, and admin commands start them. Power cuts are left out
 because they need a disk that is small, and disk faults because they need one that is slow."""
 
 SLOW_FAILOVER_S = 5.0
 """With a slower failover, most of a run with faults is an outage."""
 MANY_CLIENTS_TURNS = (2, 5)
-"""The turns of `LIGHT`, counted from 1 in each round of `choose_load`, that use `MANY_CLIENTS`."""
+"""The turns of `LIGHT`, counted from 1 in each round of `choose_by_share`, that use `MANY_CLIENTS`."""
 FIRST_FAR_RUN = 10
-"""The earliest run with `FAR_BEHIND`. That load spends most of a minute on one fault, so the quick
+"""The earliest run with `FAR_BEHIND`. It spends most of a minute on one fault, so the quick
 situations come first."""
 
 
-def choose_load(number: int, failover_s: float, weights: Weights) -> RunLoad:
-    """Return the load of a run, counted from 1: the one that is furthest behind its share."""
+def choose_by_share(number: int, failover_s: float, weights: Weights) -> Profile:
+    """Return the profile of a run, counted from 1: the one that is furthest behind its share."""
     if failover_s > SLOW_FAILOVER_S and number == 1:
         return ONE_KEY
 
@@ -190,15 +190,17 @@ def choose_load(number: int, failover_s: float, weights: Weights) -> RunLoad:
         RACING_ON_ONE_KEY: weights.race_runs / 2,
         RACING_ON_MANY_KEYS: weights.race_runs / 2,
     }
-    turns: Counter[RunLoad] = Counter()
+    turns: Counter[Profile] = Counter()
     chosen = LIGHT
     # The order repeats in rounds. Replay the choices of the current round up to this run.
     round_length = round(sum(shares.values()))
     position_in_round = (number - 1) % round_length + 1
     for position in range(1, position_in_round + 1):
-        allowed = [load for load in shares if shares[load] > 0 and _may_come_at(load, position)]
-        # Adding half a turn makes the load with the largest share win while all counts are 0.
-        chosen = min(allowed, key=lambda load: (turns[load] + 0.5) / shares[load])
+        allowed = [
+            profile for profile in shares if shares[profile] > 0 and _may_come_at(profile, position)
+        ]
+        # Adding half a turn makes the profile with the largest share win if all counts are 0.
+        chosen = min(allowed, key=lambda profile: (turns[profile] + 0.5) / shares[profile])
         turns[chosen] += 1
 
     if chosen is LIGHT and turns[LIGHT] in MANY_CLIENTS_TURNS:
@@ -206,10 +208,10 @@ def choose_load(number: int, failover_s: float, weights: Weights) -> RunLoad:
     return chosen
 
 
-def _may_come_at(load: RunLoad, position: int) -> bool:
-    """Return whether a load may have this position in a round, counted from 1."""
-    if load.leaves_follower_far_behind and position < FIRST_FAR_RUN:
+def _may_come_at(profile: Profile, position: int) -> bool:
+    """Return whether a profile may have this position in a round, counted from 1."""
+    if profile.leaves_follower_far_behind and position < FIRST_FAR_RUN:
         return False
     # The first run traces the daemons to find their data directories. Thread pauses need the same
     # tracer, so they have to wait.
-    return not (load.pauses_threads and position == 1)
+    return not (profile.pauses_threads and position == 1)

@@ -1,11 +1,11 @@
-"""Plans the runs of a hunt that fill the store.
+"""Plans the runs of a hunt that fill the system with data.
 
 The problem: with their default settings, storage libraries rotate a segment or flush a table after
 4 to 256 MB, and merge once they have several. An ordinary run writes a few MB.
 
 The method: some runs write large values to many keys, and end with a crash of all nodes, so that
-the final reads verify the files. These runs alternate between two loads of `loads.py`. With
-`FULL_STORE`, faults wait until most data is written. With `FILLING`, faults hit the large writes
+the final reads verify the files. These runs alternate between two profiles. With
+`FILLING_FIRST`, faults wait until most data is written. With `FILLING`, faults hit the large writes
 from the start. The bytes planned here are an upper limit: `controller/fill_room.py` lowers them to
 what the hosts have room for.
 """
@@ -20,16 +20,16 @@ from msgspec import structs
 from splitbrain.controller.experiment import Experiment
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import AwaitWrites
-from splitbrain.planner.loads import FILLING, FULL_STORE, RunLoad
+from splitbrain.planner.profiles import FILLING, FILLING_FIRST, Profile
 from splitbrain.planner.times import MAX_LOAD_SHARE_OF_HUNT
 from splitbrain.values.sizes import KIB, MIB
 
 ON_ONE_NODE = (3, 5)
-"""The number of the first run that fills the store, and the interval between such runs."""
+"""The number of the first run that fills the system, and the interval between such runs."""
 WITH_PEERS = (7, 12)
 """The corresponding numbers for a cluster, in which a hunt has much else to test."""
-FULL_STORE_S = (15.0, 45.0)
-"""Runs with the load `FULL_STORE` alternate between these durations. The longer one writes more
+FILLING_FIRST_S = (15.0, 45.0)
+"""Runs with the profile `FILLING_FIRST` alternate between these durations. The longer one writes more
 than 1 GiB."""
 BYTES_PER_S = 32 * MIB
 """The rate at which one node is filled, at about 600 operations a second."""
@@ -58,14 +58,14 @@ def can_fill(usual: Experiment) -> bool:
 
 
 def count_fills_until(number: int, *, has_peers: bool) -> int:
-    """Return how many runs fill the store, up to and including the run with this number."""
+    """Return how many runs fill the system, up to and including the run with this number."""
     first, every = WITH_PEERS if has_peers else ON_ONE_NODE
     return (number - first) // every + 1
 
 
-def choose_fill_load(fill: int) -> RunLoad:
-    """Return the load of the nth run that fills, counted from 1."""
-    return FULL_STORE if fill % 2 else FILLING
+def choose_fill_profile(fill: int) -> Profile:
+    """Return the profile of the nth run that fills, counted from 1."""
+    return FILLING_FIRST if fill % 2 else FILLING
 
 
 def with_fill_size_and_time(
@@ -77,13 +77,13 @@ def with_fill_size_and_time(
     fixed: the fields of the plan that must not change. hunt_s: the length of the hunt.
     """
     load_s = plan.time_limit_s
-    if choose_fill_load(fill).fills_first and "time_limit_s" not in fixed:
+    if choose_fill_profile(fill).fills_first and "time_limit_s" not in fixed:
         # Only fills 1, 3, 5 and so on get here, and they alternate between the lengths.
-        wanted_s = FULL_STORE_S[fill // 2 % len(FULL_STORE_S)]
+        wanted_s = FILLING_FIRST_S[fill // 2 % len(FILLING_FIRST_S)]
         if most_bytes is not None:
             wanted_s = min(wanted_s, most_bytes * plan.node_count / BYTES_PER_S)
         load_s = max(load_s, min(wanted_s, MAX_LOAD_SHARE_OF_HUNT * hunt_s))
-    wanted_bytes = int(min(load_s, max(FULL_STORE_S)) * BYTES_PER_S / plan.node_count)
+    wanted_bytes = int(min(load_s, max(FILLING_FIRST_S)) * BYTES_PER_S / plan.node_count)
     return replace(
         plan, time_limit_s=load_s, fill_bytes=min(wanted_bytes, most_bytes or wanted_bytes)
     )

@@ -13,7 +13,7 @@ from splitbrain.core.scenario import AwaitWrites
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.hunt.plans import make_base_plans
 from splitbrain.planner.fault_kinds import prepare_without_faults
-from splitbrain.planner.full_stores import can_fill
+from splitbrain.planner.filling import can_fill
 from splitbrain.planner.planner import Planner
 from splitbrain.runs.preparation.plan import PlanOptions
 from splitbrain.values.sizes import FACT, MIB
