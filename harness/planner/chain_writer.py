@@ -21,11 +21,11 @@ messages of its successor.
 
 A chain ends early if writes stall, because the next fault might cure a stuck leader and hide it.
 
-The methods only append steps to `_steps`, which a run plays later. Those that add a fault return
+The methods only append steps to `steps`, which a run plays later. Those that add a fault return
 its id. The target `{"same": id}` means the nodes of an earlier fault, and `{"others": id}` the
 other nodes.
 
-`_sleep` adds a wait of a random length between two bounds. The range `INSTANT` is so short that the
+`sleep` adds a wait of a random length between two bounds. The range `INSTANT` is so short that the
 other nodes have not reacted yet, and `SOME_REQUESTS` is long enough for each node to get requests.
 """
 
@@ -108,27 +108,27 @@ class ChainWriter(StepWriter):
         """Return a chain that is not much longer than the load."""
         # These are the crashes, pauses and partitions that can hit one leader after another.
         silencing = [
-            kind for kind in self._select_simplest_kinds(*SILENCING_EFFECTS) if kind.can_chain
+            kind for kind in self.select_simplest_kinds(*SILENCING_EFFECTS) if kind.can_chain
         ]
         leader_fault_kinds = [self.kind, *self._draw_subset(silencing)]
         events = self._draw_subset(self._list_events())
         # The first chain is never slowed down, since the hunt learns the failover time from it.
-        is_first_chain = self.turn == 0
+        is_first_chain = self.earlier_tries == 0
         if not is_first_chain and self._happens(SLOW_NETWORK_SHARE):
             self._slow_down_network()
 
         links_that_fit = int(load_s / (LINK_FAILOVERS * self.times.failover_s))
         self._fail_over(self.kind)
-        links = max(LEAST_LINKS, min(self._next_rng().choice(CHAIN_LENGTHS), links_that_fit))
+        links = max(LEAST_LINKS, min(self.next_rng().choice(CHAIN_LENGTHS), links_that_fit))
         for _ in range(1, links):
             if events and self._happens(MISSED_EVENT_SHARE):
-                add_event = self._next_rng().choice(events)
+                add_event = self.next_rng().choice(events)
                 add_event()
-            self._fail_over(self._next_rng().choice(leader_fault_kinds))
+            self._fail_over(self.next_rng().choice(leader_fault_kinds))
 
-        self._sleep(*INSTANT)
+        self.sleep(*INSTANT)
         self._bring_some_back()
-        return Scenario(self.situation.name, (*self._steps, CompareReplicas()))
+        return Scenario(self.situation.name, (*self.steps, CompareReplicas()))
 
     def _bring_some_back(self) -> None:
         """End the chain by bringing back some absent nodes, and all that have a paused thread.
@@ -138,7 +138,7 @@ class ChainWriter(StepWriter):
         """
         while self._outages and (self._paused_threads or self._happens(0.5)):
             self._bring_back(self._outages.popleft(), 2 * self.times.restart_s)
-            self._sleep(*INSTANT)
+            self.sleep(*INSTANT)
 
     def _fail_over(self, kind: FaultKind) -> None:
         """Add one link: take the leader out with a fault of `kind`, and wait for the next one."""
@@ -146,7 +146,7 @@ class ChainWriter(StepWriter):
         is_timed = not (self._outages or self._slow_network_faults)
         # Choose when an absent node returns, relative to the failure of the leader. "together" is
         # listed twice to double its chance.
-        order = self._next_rng().choice(("returns first", "together", "together", "returns late"))
+        order = self.next_rng().choice(("returns first", "together", "together", "returns late"))
         largest_minority = (len(kind.context.nodes) - 1) // 2
         if len(self._outages) == largest_minority:
             self._swap_leader_for_absent_node(kind, order)
@@ -162,20 +162,20 @@ class ChainWriter(StepWriter):
         if order == "returns first" and not self._operator_requests:
             # The leader fails while the node catches up.
             self._bring_back(oldest_outage, 2 * self.times.restart_s)
-            self._sleep(*INSTANT)
+            self.sleep(*INSTANT)
             self._take_out_leader(kind)
             return
 
         self._take_out_leader(kind)
         if order == "returns late":
             # Meanwhile the other nodes hold elections that cannot succeed.
-            self._sleep(self.times.failover_s / 4, self.times.failover_s)
+            self.sleep(self.times.failover_s / 4, self.times.failover_s)
         self._bring_back(oldest_outage)
 
     def _await_next_leader(self, *, is_timed: bool) -> None:
         times = self.times
         limit_s = times.failover_limit_s + (0 if is_timed else times.restart_s)
-        self._steps.append(
+        self.steps.append(
             AwaitFailover(
                 self._outages[-1], limit_s, times.failover_s, is_silenced=True, is_timed=is_timed
             )
@@ -186,24 +186,24 @@ class ChainWriter(StepWriter):
         """Make the leader fail, and end the operator's requests to it."""
         self._is_last_leader_paused = kind.effect == PAUSE
         thread_kinds = [
-            other for other in self._select_simplest_kinds(THREAD_PAUSE) if other.is_built_in
+            other for other in self.select_simplest_kinds(THREAD_PAUSE) if other.is_built_in
         ]
         # A paused thread could keep the leader from working on the operator's requests.
         if kind.effect == PAUSE and thread_kinds and not self._operator_requests:
             outage = self._pause_thread_then_leader(thread_kinds[0], kind)
         else:
-            outage = self._inject_and_wait(kind, LEADER, params=self._draw_outage_parameters(kind))
+            outage = self.inject_and_wait(kind, LEADER, params=self._draw_outage_parameters(kind))
         self._outages.append(outage)
 
-        self._steps.extend(map(Heal, self._operator_requests))
+        self.steps.extend(map(Heal, self._operator_requests))
         self._operator_requests.clear()
 
     def _pause_thread_then_leader(self, thread_kind: FaultKind, kind: FaultKind) -> str:
         """Pause one thread of the leader, and then its process. Return the second fault's id."""
         params: dict[str, Value] = {"once": True, "prefer": [*LEADER_CODE]}
-        thread_pause = self._begin_fault(thread_kind, kind.target(LEADER, self._next_rng()), params)
-        self._steps.append(Sleep(REACHING_S))  # the chain goes on even if no thread gets there
-        outage = self._inject_and_wait(
+        thread_pause = self.begin_fault(thread_kind, kind.target(LEADER, self.next_rng()), params)
+        self.steps.append(Sleep(REACHING_S))  # the chain goes on even if no thread gets there
+        outage = self.inject_and_wait(
             kind, LEADER, {"same": thread_pause}, self._draw_outage_parameters(kind)
         )
         self._paused_threads[outage] = thread_pause
@@ -211,10 +211,10 @@ class ChainWriter(StepWriter):
 
     def _bring_back(self, fault: str, within_s: float = 0.0) -> None:
         """Heal the fault that keeps a node away. Its paused thread, if any, resumes later."""
-        self._steps.append(Heal(fault, within_s))
+        self.steps.append(Heal(fault, within_s))
         if pause := self._paused_threads.pop(fault, None):
-            self._steps.append(Sleep(LEARNING_S))
-            self._steps.append(Heal(pause))
+            self.steps.append(Sleep(LEARNING_S))
+            self.steps.append(Heal(pause))
 
     def _draw_outage_parameters(self, kind: FaultKind) -> Mapping[str, Value] | None:
         """Return parameters that take a node out; None lets the nemesis draw them."""
@@ -225,13 +225,13 @@ class ChainWriter(StepWriter):
 
     def _slow_down_network(self) -> None:
         """Limit the bandwidth between all nodes, or delay their packets, for the whole chain."""
-        for kind in self._select_simplest_kinds(PACKETS):
-            rate_kbit = round(self._next_rng().log_uniform(*SLOW_RATE_KBIT))
+        for kind in self.select_simplest_kinds(PACKETS):
+            rate_kbit = round(self.next_rng().log_uniform(*SLOW_RATE_KBIT))
             narrow: dict[str, Value] = {"shape": "rate", "rate_kbit": rate_kbit}
             is_narrow = kind.accepts(narrow) and self._happens(0.5)
-            params = narrow if is_narrow else kind.draw_mild_parameters(self._next_rng())
+            params = narrow if is_narrow else kind.draw_mild_parameters(self.next_rng())
             if params and ALL in kind.victims:
-                self._slow_network_faults.append(self._inject_and_wait(kind, ALL, params=params))
+                self._slow_network_faults.append(self.inject_and_wait(kind, ALL, params=params))
 
     # What the absent nodes may miss.
 
@@ -241,9 +241,9 @@ class ChainWriter(StepWriter):
         Snapshots, restarts and removals of members change the nodes' files, and are offered in runs
         that can crash all nodes. If no event qualifies, a snapshot is offered anyway.
         """
-        members = [kind for kind in self._select_simplest_kinds(MEMBERS) if kind.is_built_in]
+        members = [kind for kind in self.select_simplest_kinds(MEMBERS) if kind.is_built_in]
         events: list[Callable[[], None]] = []
-        if any(ALL in kind.victims for kind in self._select_simplest_kinds(CRASH)):
+        if any(ALL in kind.victims for kind in self.select_simplest_kinds(CRASH)):
             events += [self._snapshot, self._restart_together, self._restart_staggered]
             if members:
                 events.append(self._remove_and_add)
@@ -253,27 +253,27 @@ class ChainWriter(StepWriter):
 
     def _snapshot(self) -> None:
         """Let the other nodes write on, and compact their logs if an admin command can do that."""
-        for admin in self._select_simplest_kinds(ADMIN):
+        for admin in self.select_simplest_kinds(ADMIN):
             params: dict[str, Value] = {"every_s": SOME_REQUESTS.least_s}
-            self._operator_requests.append(self._begin_fault(admin, self._target_others(), params))
-        self._sleep(SOME_REQUESTS.most_s, 2 * SOME_REQUESTS.most_s)
+            self._operator_requests.append(self.begin_fault(admin, self._target_others(), params))
+        self.sleep(SOME_REQUESTS.most_s, 2 * SOME_REQUESTS.most_s)
 
     def _restart_together(self) -> None:
         """Crash the other nodes, so that they elect a leader from nothing but their files."""
-        self._heal_and_wait(
-            self._inject_and_wait(self._select_simplest_kinds(CRASH)[0], ALL, self._target_others())
+        self.heal_and_wait(
+            self.inject_and_wait(self.select_simplest_kinds(CRASH)[0], ALL, self._target_others())
         )
         self._require_writes(self.times.failover_limit_s)
 
     def _restart_staggered(self) -> None:
         """All nodes crash, and start one after the other. The absent ones stay away."""
-        crash = self._select_simplest_kinds(CRASH)[0]
-        late = self._inject_and_wait(crash, FOLLOWER, self._target_others(size=1))
-        self._heal_and_wait(
-            self._inject_and_wait(crash, ALL, restrict_to_role(crash.role, {"others": late}))
+        crash = self.select_simplest_kinds(CRASH)[0]
+        late = self.inject_and_wait(crash, FOLLOWER, self._target_others(size=1))
+        self.heal_and_wait(
+            self.inject_and_wait(crash, ALL, restrict_to_role(crash.role, {"others": late}))
         )
-        self._sleep(INSTANT.least_s, self.times.failover_s)
-        self._heal_and_wait(late)
+        self.sleep(INSTANT.least_s, self.times.failover_s)
+        self.heal_and_wait(late)
         self._require_writes(self.times.failover_limit_s)
 
     def _remove_and_add(self) -> None:
@@ -281,21 +281,21 @@ class ChainWriter(StepWriter):
         # The nemesis confirms a removal by asking every node, which takes seconds if one is paused.
         if self._is_last_leader_paused:
             return
-        members = self._select_simplest_kinds(MEMBERS)[0]
+        members = self.select_simplest_kinds(MEMBERS)[0]
         absent = self._outages[-1]
-        removal = self._inject_and_wait(members, FOLLOWER, {"same": absent}, {"wish": "remove"})
+        removal = self.inject_and_wait(members, FOLLOWER, {"same": absent}, {"wish": "remove"})
         # Healing the removal is what adds the node again.
-        self._steps.append(Heal(removal, self.times.failover_limit_s))
+        self.steps.append(Heal(removal, self.times.failover_limit_s))
 
     def _transfer_leadership(self) -> None:
         """An operator asks the leader to hand over to an absent node, and retries on timeouts."""
-        members = self._select_simplest_kinds(MEMBERS)[0]
+        members = self.select_simplest_kinds(MEMBERS)[0]
         absent = self._outages[-1]
         params: dict[str, Value] = {"wish": "transfer", "wait": False}
         self._operator_requests.append(
-            self._inject_and_wait(members, FOLLOWER, {"same": absent}, params)
+            self.inject_and_wait(members, FOLLOWER, {"same": absent}, params)
         )
-        self._sleep(*RETRYING)
+        self.sleep(*RETRYING)
 
     def _target_others(self, size: int | None = None) -> Value:
         """Return a target for the nodes other than the leader that failed last."""
@@ -304,10 +304,10 @@ class ChainWriter(StepWriter):
     def _require_writes(self, within_s: float) -> None:
         """Wait for one successful write. The chain ends if there is none within this time."""
         # Only `stall_s` ends a scenario, so the overall timeout is doubled to expire after it.
-        self._steps.append(AwaitWrites(1, 2 * within_s, stall_s=within_s))
+        self.steps.append(AwaitWrites(1, 2 * within_s, stall_s=within_s))
 
     def _draw_subset(self, options: Sequence[T]) -> list[T]:
         return [option for option in options if self._happens(OPTION_SHARE)]
 
     def _happens(self, share: float) -> bool:
-        return self._next_rng().uniform(0, 1) < share
+        return self.next_rng().uniform(0, 1) < share

@@ -54,9 +54,11 @@ class Experience(msgspec.Struct, kw_only=True):
     """By workload, how many runs were started with a light load and how many with a heavy one. A
     heavy load sends at the cluster's full rate."""
     failovers: int = 0
+    """How many failovers were seen."""
     no_failovers: int = 0
     """How often a scenario waited for a failover that did not come."""
     failovers_s: list[float] = []
+    """How long the latest failovers took."""
     restarts_s: list[float] = []
     observed: Observed = Observed()
     writes: int = 0
@@ -70,6 +72,13 @@ class Experience(msgspec.Struct, kw_only=True):
             if (situation := parse_situation_label(label)) is not None:
                 counts[situation] += self.situations.pop(label)
         self.covered = [*counts.items()]
+
+    @property
+    def has_tested_faults(self) -> bool:
+        return bool(self.kinds)
+
+    def has_taken_hold(self, kind_name: str) -> bool:
+        return bool(self.kinds.get(kind_name))
 
     def count_by_situation(self) -> Counter[Situation]:
         return Counter(dict(self.covered))

@@ -29,7 +29,7 @@ ON_ONE_NODE = (3, 5)
 WITH_PEERS = (7, 12)
 """The corresponding numbers for a cluster, in which a hunt has much else to test."""
 FILLING_FIRST_S = (15.0, 45.0)
-"""Runs with the profile `FILLING_FIRST` alternate between these durations. The longer one writes more
+"""Runs with `FILLING_FIRST` alternate between these durations. The longer one writes more
 than 1 GiB."""
 BYTES_PER_S = 32 * MIB
 """The rate at which one node is filled, at about 600 operations a second."""

@@ -83,6 +83,11 @@ class Profile:
             weights += [("writes", 10), ("cas", 0)]
         return weights
 
+    @property
+    def allows_survey(self) -> bool:
+        """Whether the load is plain and light enough to measure how each node's absence shows."""
+        return not (self.is_heavy or self.fills or self.has_chains)
+
     def allows(self, kind: FaultKind) -> bool:
         """Return whether a run with this profile may use a kind of fault.
 
@@ -165,10 +170,15 @@ FILLING_FIRST = replace(FILLING, is_heavy=True, fills_first=True, effects=(CRASH
 thresholds. Crashes interrupt the merges, and admin commands start them. Power cuts are left out
 because they need a disk that is small, and disk faults because they need one that is slow."""
 
+LIGHT_RATE_HZ = 150.0
+"""At this rate a fault usually meets an operation, and several clusters fit on a core."""
+FEW_CLIENTS = 12
+"""The number of clients to which a light load is limited. It also limits a load on one key, since
+with more clients the check for linearizability takes minutes."""
 SLOW_FAILOVER_S = 5.0
 """With a slower failover, most of a run with faults is an outage."""
-MANY_CLIENTS_TURNS = (2, 5)
-"""The turns of `LIGHT`, counted from 1 in each round of `choose_by_share`, that use `MANY_CLIENTS`."""
+MANY_CLIENTS_USES = (2, 5)
+"""The uses of `LIGHT`, from 1 in each round of `choose_by_share`, that become `MANY_CLIENTS`."""
 FIRST_FAR_RUN = 10
 """The earliest run with `FAR_BEHIND`. It spends most of a minute on one fault, so the quick
 situations come first."""
@@ -190,7 +200,7 @@ def choose_by_share(number: int, failover_s: float, weights: Weights) -> Profile
         RACING_ON_ONE_KEY: weights.race_runs / 2,
         RACING_ON_MANY_KEYS: weights.race_runs / 2,
     }
-    turns: Counter[Profile] = Counter()
+    uses: Counter[Profile] = Counter()
     chosen = LIGHT
     # The order repeats in rounds. Replay the choices of the current round up to this run.
     round_length = round(sum(shares.values()))
@@ -199,11 +209,11 @@ def choose_by_share(number: int, failover_s: float, weights: Weights) -> Profile
         allowed = [
             profile for profile in shares if shares[profile] > 0 and _may_come_at(profile, position)
         ]
-        # Adding half a turn makes the profile with the largest share win if all counts are 0.
-        chosen = min(allowed, key=lambda profile: (turns[profile] + 0.5) / shares[profile])
-        turns[chosen] += 1
+        # Adding half a use makes the profile with the largest share win if all counts are 0.
+        chosen = min(allowed, key=lambda profile: (uses[profile] + 0.5) / shares[profile])
+        uses[chosen] += 1
 
-    if chosen is LIGHT and turns[LIGHT] in MANY_CLIENTS_TURNS:
+    if chosen is LIGHT and uses[LIGHT] in MANY_CLIENTS_USES:
         return MANY_CLIENTS
     return chosen
 

@@ -7,10 +7,13 @@ single node. If all runs with some failure share a trait, most later runs go wit
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from splitbrain.core.randomness import Keyed
+from splitbrain.findings.triggers import list_effects_with_trigger
+from splitbrain.hunt.trial import TrialResult
+from splitbrain.planner.fault_kinds import ONLY_NODE, FaultKind, list_effect_labels
 from splitbrain.planner.weights import USUAL_WEIGHTS
 
 FREQUENT = 1 / 3
@@ -30,6 +33,27 @@ class Repeats:
     _common_traits: dict[Hashable, set[str]] = field(default_factory=dict)
     _suspected_effects: dict[Hashable, set[str]] = field(default_factory=dict)
     _runs_by_failure: Counter[Hashable] = field(default_factory=Counter)
+
+    def learn(
+        self, result: TrialResult, hunt_kinds: Sequence[FaultKind], *, is_reduced_to_one_node: bool
+    ) -> None:
+        """Record what this run's failures may depend on, so that later runs can avoid them."""
+        kinds = [kind for kind in hunt_kinds if kind.name in result.faults]
+        traits = {result.plan.workload, *(kind.effect for kind in kinds)}
+        if is_reduced_to_one_node:
+            traits.add(ONLY_NODE)
+
+        # Failures that the same known finding explains count as one, under that finding's name.
+        failures = [result.findings.get(failure, failure) for failure in result.failures]
+        self.add(traits, dict.fromkeys(failures))
+        # Later runs avoid the effects behind the likeliest trigger of each failure at once, but
+        # only those that can leave damage. Most scenarios need crashes and partitions, so one
+        # suspicion is not enough to give those up.
+        dispensable = {kind.effect for kind in kinds if kind.may_damage}
+        for incident in result.incidents:
+            suspects = list_effect_labels(list_effects_with_trigger(incident.triggers[0]))
+            failure = incident.symptoms[0].failure
+            self.suspect(result.findings.get(failure, failure), dispensable.intersection(suspects))
 
     def add(self, traits: set[str], failures: Iterable[Hashable]) -> None:
         """Record the traits and the failures of a run."""

@@ -58,6 +58,8 @@ SILENCING_EFFECTS = (CRASH, PAUSE, PARTITION)
 """The effects that keep a node from taking part for as long as they last."""
 CRASH_EFFECTS = (CRASH, POWER_CUT)
 """The effects after which a node has only what is in its files."""
+PRODUCTIVE_EFFECTS = (*SILENCING_EFFECTS, DISK, POWER_CUT)
+"""The effects that often find a bug without a second fault."""
 _BESIDE: Mapping[str, Sequence[str]] = {
     CRASH: (CLOCK, PACKETS, DISK, ADMIN, PARTITION, THREAD_PAUSE),
     POWER_CUT: (DISK, ADMIN, THREAD_PAUSE),
@@ -206,12 +208,32 @@ class Situation(msgspec.Struct, frozen=True, omit_defaults=True):
         return Covered(self.effect, nodes, state, count, _GROUPS.get(self.state, Group.STATE))
 
 
+Weighted = Mapping[Situation, float]
+"""Situations, each with its weight."""
+
+
 class _WeightedState(NamedTuple):
     """The `state` and `other` of a possible `Situation`, with its weight."""
 
     state: State
     weight: float
     other: str = ""
+
+
+def can_bring_about(kind: FaultKind, situation: Situation) -> bool:
+    """Return whether a kind of fault can bring a situation about."""
+    if (kind.effect, kind.role) != (situation.effect, situation.role):
+        return False
+    if situation.state is State.AT_FILE:
+        return kind.is_trap
+    if (kind.is_trap or kind.runs_alone) and situation.state is not State.SERVING:
+        return False
+    if situation.state is State.PARTIAL and not kind.can_deliver_partly:
+        return False
+    if situation.state is State.ROLE_CUT and not kind.can_cut_one_role:
+        return False
+    # A trap whose file operations are known is used only for `AT_FILE`, which was handled above.
+    return situation.who in kind.victims and not (kind.is_trap and kind.operations)
 
 
 def weigh_situations(kinds: Sequence[FaultKind], weights: Weights) -> dict[Situation, float]:

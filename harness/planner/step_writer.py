@@ -1,4 +1,7 @@
-"""Adds single steps to a scenario: the part that all writers of scenarios share."""
+"""Adds single steps to a scenario: the part that all writers of scenarios share.
+
+Nothing here acts on a cluster: a run plays the steps later.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +49,8 @@ INSTANT = SleepRange(0.02, 0.5)
 """A time below most timeouts, so that the other nodes have not reacted yet."""
 SOME_REQUESTS = SleepRange(0.3, 1.0)
 """The time in which each node gets some requests."""
+MANY_REQUESTS = SleepRange(1.0, 4.0)
+"""The time that a fault needs if it hits only a few of the requests."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -66,17 +71,17 @@ class StepWriter:
     rng: Keyed
     fault_numbers: Iterator[int]
     """For the ids of faults, which are unique in the run."""
-    turn: int = 0
+    earlier_tries: int = 0
     """How often the situation has been tried."""
     has_peers: bool = True
     """Whether the system usually has several nodes. If it has only one, scenarios spend more time
     on crashes at file operations."""
-    _steps: list[Step] = field(default_factory=list)
-    _silencing_faults: set[str] = field(default_factory=set)
+    steps: list[Step] = field(default_factory=list)
+    silencing_faults: set[str] = field(default_factory=set)
     """The ids of the faults that take their nodes out of the system altogether."""
     _draws: int = 0
 
-    def _inject_and_wait(
+    def inject_and_wait(
         self,
         kind: FaultKind,
         who: str,
@@ -92,16 +97,16 @@ class StepWriter:
         """
         # A random draw may yield no fault that hits `who`. Fall back on seed 0 then: `kind.victims`
         # lists those values of `who` for which that seed yields a fault.
-        drawn = kind.draw_fault_for(who, self._next_rng()) or kind.draw_fault_for(who, Keyed.of(0))
+        drawn = kind.draw_fault_for(who, self.next_rng()) or kind.draw_fault_for(who, Keyed.of(0))
         if drawn is None:
             raise ContractError(
                 f"the nemesis {kind.name!r} drew no fault", advice="take more nodes"
             )
 
         params = drawn.params if params is None else params
-        fault = self._begin_fault(kind, target or drawn.target, params)
-        self._steps.append(
-            AwaitFault(fault, self._get_injection_timeout_s(kind) + self.times.failover_s)
+        fault = self.begin_fault(kind, target or drawn.target, params)
+        self.steps.append(
+            AwaitFault(fault, self.get_injection_timeout_s(kind) + self.times.failover_s)
         )
 
         has_default_parameters = not params
@@ -109,45 +114,45 @@ class StepWriter:
         # `kind.effects` has all of its effects.
         silences_by_default = kind.effect == PARTITION or Effect.HOLDS_DOWN in kind.effects
         if has_default_parameters and silences_by_default:
-            self._silencing_faults.add(fault)
+            self.silencing_faults.add(fault)
         return fault
 
-    def _get_injection_timeout_s(self, kind: FaultKind) -> float:
+    def get_injection_timeout_s(self, kind: FaultKind) -> float:
         return FIRST_PAUSE_S if kind.effect == THREAD_PAUSE else INJECT_S
 
-    def _begin_fault(self, kind: FaultKind, target: Value, params: Mapping[str, Value]) -> str:
+    def begin_fault(self, kind: FaultKind, target: Value, params: Mapping[str, Value]) -> str:
         """Add a step that injects a fault, without waiting for it. Return the fault's id."""
         fault = f"{kind.name}-{next(self.fault_numbers)}"
-        self._steps.append(Inject(fault, kind.name, target, params))
+        self.steps.append(Inject(fault, kind.name, target, params))
         return fault
 
-    def _heal_and_wait(self, fault: str) -> None:
-        self._steps.append(Heal(fault, 2 * self.times.restart_s))
+    def heal_and_wait(self, fault: str) -> None:
+        self.steps.append(Heal(fault, 2 * self.times.restart_s))
 
-    def _sleep(self, least_s: float, most_s: float) -> None:
-        self._steps.append(Sleep(round(self._next_rng().log_uniform(least_s, most_s), 3)))
+    def sleep(self, least_s: float, most_s: float) -> None:
+        self.steps.append(Sleep(round(self.next_rng().log_uniform(least_s, most_s), 3)))
 
-    def _select_simplest_kinds(self, *effects: str) -> list[FaultKind]:
+    def select_simplest_kinds(self, *effects: str) -> list[FaultKind]:
         """Return for each effect a kind of the run that can be aimed and takes hold at once.
 
         An effect for which the run has no such kind is left out.
         """
         return select_simplest_kinds(filter_by_role(self.all_kinds, self.kind.role), *effects)
 
-    def _has_chance(self, chances: int, *, out_of: int) -> bool:
+    def has_chance(self, chances: int, *, out_of: int) -> bool:
         """Return True with the probability `chances / out_of`."""
-        return self._next_rng().integer(out_of) >= out_of - chances
+        return self.next_rng().integer(out_of) >= out_of - chances
 
-    def _next_rng(self) -> Keyed:
+    def next_rng(self) -> Keyed:
         """Return a new source of random numbers. Each depends on the number of earlier calls."""
         self._draws += 1
         return self.rng.child(self._draws)
 
 
 def get_outage_parameters(kind: FaultKind) -> Mapping[str, Value] | None:
-    """Return the `params` for `_inject_and_wait` that take a node out altogether.
+    """Return the `params` for `inject_and_wait` that take a node out altogether.
 
     For a nemesis that implements `aimed`, the result is {}, which selects its default parameters.
-    For any other it is None, which lets `_inject_and_wait` draw the parameters.
+    For any other it is None, which lets `inject_and_wait` draw the parameters.
     """
     return {} if implemented(kind.nemesis.aimed) else None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from statistics import fmean, median
 
 from splitbrain.core.facts import Facts
@@ -19,6 +19,9 @@ LEAST_RESTART_S = 0.1
 WITHOUT_FAILOVER_S = 1.0
 """The failover time that is assumed for a system that never fails over. Scenarios use that time as
 the unit of their waits, so here it stands for the timeouts between nodes."""
+SINGLE_FAILOVER_S = 2.0
+"""The longest failover time that is assumed for a single node. Such a node never fails over, but
+scenarios use the failover time as the unit of their waits."""
 VAIN_WAITS = 2
 """If scenarios have waited this often for a failover, and have never seen one, the system is
 assumed not to fail over, and later waits are short."""
@@ -34,6 +37,9 @@ MAX_LOAD_SHARE_OF_HUNT = 0.25
 """No load is lengthened beyond this share of the hunt, so that there are several runs."""
 SHORTEST_LOAD_S = 4.0
 """A shorter load has no time for a fault and the recovery from it."""
+RARE_INTERVAL_S = 8.0
+"""A file operation counts as rare if its calls are further apart than this. Waiting for it would
+take as long as trying several other faults."""
 RECENT_RUNS = 7
 RECENT_SCENARIOS = 40
 """Averages use only this many runs and scenarios, since the machine's speed changes with the number
@@ -53,6 +59,9 @@ class Times:
     """How many successful writes per second are expected in this run."""
     observed_writes: int = 0
     """The number of writes during which file operations were counted."""
+
+    def for_one_node(self) -> Times:
+        return replace(self, failover_s=min(self.failover_s, SINGLE_FAILOVER_S))
 
     def estimate_writes_between(self, operation: FileOperation) -> float:
         """Return how many writes of clients are expected per occurrence of a file operation.

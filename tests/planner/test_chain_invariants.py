@@ -43,7 +43,7 @@ def chains(nodes):
             is_heavy=False,
             rng=Keyed.of(seed, kind.name),
             fault_numbers=count(1),
-            turn=seed,
+            earlier_tries=seed,
         ).write(60.0)
         for kind in kinds
         if kind.name in SILENCING

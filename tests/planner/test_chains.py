@@ -48,7 +48,7 @@ def chains(nodes=3, load_s=60.0):
             is_heavy=False,
             rng=Keyed.of(seed),
             fault_numbers=count(1),
-            turn=seed,
+            earlier_tries=seed,
         ).write(load_s)
 
 

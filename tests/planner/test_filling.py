@@ -1,4 +1,4 @@
-"""Some runs of a hunt fill the store, within what the system and its hosts have room for."""
+"""Some runs of a hunt fill the system with data, within what it and its hosts have room for."""
 
 from __future__ import annotations
 

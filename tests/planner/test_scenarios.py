@@ -26,10 +26,14 @@ from splitbrain.planner.fault_kinds import (
 )
 from splitbrain.planner.planner import Planner
 from splitbrain.planner.profiles import LIGHT
-from splitbrain.planner.scenario_chooser import ScenarioChooser
-from splitbrain.planner.scenario_writer import ScenarioWriter
+from splitbrain.planner.run_context import RunContext
+from splitbrain.planner.scenario_chooser import choose_scenarios
+from splitbrain.planner.scenario_writer import write_scenario, write_throughout
 from splitbrain.planner.situations import Situation, State, weigh_situations
+from splitbrain.planner.step_writer import StepWriter
 from splitbrain.planner.times import Times
+from splitbrain.planner.trap_writer import write_crash_point
+from splitbrain.planner.tries import Tries
 from splitbrain.planner.weights import USUAL_WEIGHTS
 from splitbrain.runs.preparation.plan import PlanOptions
 
@@ -74,7 +78,7 @@ def written(situation, all_kinds):
     kind = next(
         it for it in all_kinds if (it.effect, it.role) == (situation.effect, situation.role)
     )
-    writer = ScenarioWriter(
+    writer = StepWriter(
         situation=situation,
         kind=kind,
         all_kinds=all_kinds,
@@ -84,10 +88,10 @@ def written(situation, all_kinds):
         fault_numbers=count(1),
     )
     if situation.state is State.THROUGHOUT:
-        return writer.write_throughout({})
+        return write_throughout(writer, {})
     if situation.state is State.AT_FILE:
-        return writer.write_crash_point(FileOperation("raft", "write", "log"), misses=0)
-    return writer.write()
+        return write_crash_point(writer, FileOperation("raft", "write", "log"), misses=0)
+    return write_scenario(writer)
 
 
 def step_text(step):
@@ -144,21 +148,18 @@ def test_each_state_has_the_steps_of_the_golden_file(tmp_path, with_roles):
 
 def test_a_situation_that_keeps_missing_gives_way_to_the_others():
     def chosen(misses):
-        chooser = ScenarioChooser(
+        run = RunContext(
             kinds=kinds("kill"),
             times=TIMES,
             profile=LIGHT,
             weights=USUAL_WEIGHTS,
             rng=Keyed.of(1),
-            count_by_situation=Counter(),
-            count_by_kind=Counter(kill=1),
-            misses=misses,
             may_end_with_power_cut=False,
         )
-        scenarios = chooser.choose(20)
-        return Counter(
-            chooser.situation_by_name[it.situation] for it in scenarios if it.when == "in-turn"
-        )
+        tries = Tries(by_situation=Counter(), by_kind=Counter(kill=1), misses=misses)
+        scenarios, situation_by_name = choose_scenarios(run, tries, 20)
+        assert (tries.by_situation, tries.by_kind) == ({}, {"kill": 1})
+        return Counter(situation_by_name[it.situation] for it in scenarios if it.when == "in-turn")
 
     [(favourite, _)] = chosen(Counter()).most_common(1)
     assert favourite not in chosen(Counter({favourite: 50}))

@@ -1,0 +1,87 @@
+"""Holds all state that changes while the scenarios of one run are written."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Mapping
+from typing import TypeVar
+
+from splitbrain.core.scenario import Scenario
+from splitbrain.core.value import Value
+from splitbrain.planner.chain_writer import ChainWriter
+from splitbrain.planner.fault_kinds import ALL, FaultKind
+from splitbrain.planner.run_context import RunContext
+from splitbrain.planner.scenario_writer import write_last, write_scenario, write_throughout
+from splitbrain.planner.situations import Situation, State
+from splitbrain.planner.step_writer import StepWriter
+from splitbrain.planner.trap_writer import write_crash_point
+from splitbrain.planner.tries import Tries
+
+Writer = TypeVar("Writer", bound=StepWriter)
+
+
+class Drafter:
+    """Writes the scenarios of one run, numbers them and their faults, and counts them as tried.
+
+    A scenario's number labels its random draws, so the order of the calls affects the plan.
+    """
+
+    def __init__(self, run: RunContext, earlier_tries: Tries) -> None:
+        self._run = run
+        self._fault_numbers = itertools.count(1)
+        self.scenario_count = 0
+        self.tries = earlier_tries.copy()
+        """The tries of earlier runs, plus the scenarios that `write` has returned."""
+        self.situation_by_name: dict[str, Situation] = {}
+        """The situations of the scenarios so far. A scenario itself has only the name."""
+
+    def write(self, situation: Situation, kind: FaultKind) -> Scenario:
+        """Write the scenario of a situation, and count it as tried for the following choices."""
+        if situation.state is State.CHAIN:
+            scenario = self._start_scenario(ChainWriter, situation, kind).write(self._run.load_s)
+        elif situation.state is State.AT_FILE:
+            writer = self._start_scenario(StepWriter, situation, kind)
+            operation = writer.rng.choice(self._run.list_file_operations(situation))
+            misses = self.tries.count_misses_on_files(situation, kind, operation)
+            scenario = write_crash_point(writer, operation, misses)
+        else:
+            scenario = write_scenario(self._start_scenario(StepWriter, situation, kind))
+        self.tries.add(situation, scenario)
+        return scenario
+
+    def write_background_fault(
+        self, kind: FaultKind, params: Mapping[str, Value], alone_s: float = 0.0
+    ) -> Scenario:
+        """Write a fault on all nodes that lasts for the whole load, without counting a try.
+
+        alone_s: for how long the next scenario is delayed.
+        """
+        situation = Situation(kind.effect, ALL, State.THROUGHOUT, kind.role)
+        return write_throughout(self._start_scenario(StepWriter, situation, kind), params, alone_s)
+
+    def write_last_fault(self, situation: Situation, kind: FaultKind, target: Value) -> Scenario:
+        """Write a fault that comes at the time limit, without counting a try."""
+        return write_last(self._start_scenario(StepWriter, situation, kind), target)
+
+    def adopt_user_scenario(self, situation: Situation) -> Scenario:
+        """Note that the run has one of the user's scenarios, and return that scenario."""
+        self.situation_by_name[situation.name] = situation
+        return self._run.user_scenarios[situation]
+
+    def _start_scenario(
+        self, writer_class: type[Writer], situation: Situation, kind: FaultKind
+    ) -> Writer:
+        run = self._run
+        self.scenario_count += 1
+        self.situation_by_name[situation.name] = situation
+        return writer_class(
+            situation=situation,
+            kind=kind,
+            all_kinds=run.kinds,
+            times=run.times,
+            is_heavy=run.profile.is_heavy,
+            rng=run.rng.child("scenario", self.scenario_count),
+            fault_numbers=self._fault_numbers,
+            earlier_tries=self.tries.count(situation),
+            has_peers=run.has_peers,
+        )

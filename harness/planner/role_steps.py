@@ -1,0 +1,81 @@
+"""The steps that involve two roles, such as data nodes and their coordinator.
+
+Each function appends steps to `writer`, and a run plays them later. `kind` is the kind of fault to
+test, and `who` names the nodes to hit, such as `LEADER`. Injecting a fault returns its id.
+
+`kind` hits one role, and `situation.other` names the other. To *silence* a node is to crash, pause
+or isolate it.
+"""
+
+from __future__ import annotations
+
+from splitbrain.core.scenario import AwaitWrites, Heal
+from splitbrain.planner.common_steps import SOME_WRITES, silence
+from splitbrain.planner.fault_kinds import (
+    ALL,
+    FOLLOWER,
+    LEADER,
+    FaultKind,
+    filter_by_role,
+    select_simplest_kinds,
+)
+from splitbrain.planner.situations import SILENCING_EFFECTS
+from splitbrain.planner.step_writer import INSTANT, SOME_REQUESTS, StepWriter, get_outage_parameters
+
+
+def hit_while_role_away(writer: StepWriter, kind: FaultKind, who: str) -> None:
+    """Silence the role `situation.other`, and inject the fault meanwhile.
+
+    In two cases of three, that role returns during the fault. Otherwise it misses all of it.
+    """
+    silencing = select_simplest_kinds(
+        filter_by_role(writer.all_kinds, writer.situation.other), *SILENCING_EFFECTS
+    )
+    other = writer.next_rng().choice(silencing)
+    victims = other.choose_supported_victim(writer.next_rng().choice((LEADER, ALL)))
+    away = writer.inject_and_wait(
+        other, victims, params=None if victims == ALL else get_outage_parameters(other)
+    )
+    writer.sleep(INSTANT.least_s, 2 * writer.times.failover_s)
+    fault = writer.inject_and_wait(kind, who)
+    writer.sleep(SOME_REQUESTS.least_s, 2 * writer.times.failover_s)
+    if writer.has_chance(2, out_of=3):
+        writer.heal_and_wait(away)
+        writer.steps.append(AwaitWrites(SOME_WRITES, 2 * writer.times.failover_s))
+    else:
+        writer.heal_and_wait(fault)
+    writer.sleep(*SOME_REQUESTS)
+
+
+def cut_from_role(writer: StepWriter, kind: FaultKind, who: str) -> None:
+    """Cut a node off from one role, which takes it for dead while the others still reach it."""
+    writer.inject_and_wait(kind, who, params={"peers": writer.situation.other})
+    _outlast_timeouts(writer)
+    writer.sleep(*SOME_REQUESTS)
+
+
+def hit_after_role_change(writer: StepWriter, kind: FaultKind, who: str) -> None:
+    """Silence a node of another role, and crash this role once it may have replaced that node.
+
+    For example, a coordinator must still know after its crash which primary it has deposed.
+    """
+    role = writer.situation.other
+    victim = writer.next_rng().choice((LEADER, LEADER, FOLLOWER))
+    replaced = silence(writer, victim, role)
+    _outlast_timeouts(writer)
+    writer.heal_and_wait(writer.inject_and_wait(kind, who))
+    writer.sleep(*INSTANT)
+    if victim == FOLLOWER or writer.has_chance(1, out_of=2):
+        silence(writer, LEADER, role)
+    writer.steps.append(Heal(replaced))
+    _outlast_timeouts(writer)
+
+
+def _outlast_timeouts(writer: StepWriter) -> None:
+    """Wait long enough for the system to declare a silent node dead.
+
+    Clients may see no outage that would mark this moment, so the wait is based on the usual
+    duration of a failover.
+    """
+    writer.sleep(writer.times.failover_s, 1.5 * writer.times.failover_s)
+    writer.steps.append(AwaitWrites(SOME_WRITES, writer.times.failover_s))

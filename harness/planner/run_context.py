@@ -1,0 +1,52 @@
+"""What is already decided about a run when its scenarios are chosen."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from splitbrain.core.observed import FileOperation
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.scenario import Scenario
+from splitbrain.planner.fault_kinds import CORRUPTION, FaultKind
+from splitbrain.planner.profiles import Profile
+from splitbrain.planner.situations import Situation
+from splitbrain.planner.times import Times
+from splitbrain.planner.weights import Weights
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunContext:
+    """The inputs for choosing the scenarios of one run."""
+
+    kinds: Sequence[FaultKind]
+    """The kinds of fault that the run may use."""
+    times: Times
+    profile: Profile
+    weights: Weights
+    rng: Keyed
+    may_end_with_power_cut: bool
+    load_s: float = 0.0
+    has_peers: bool = True
+    """Whether the system usually has several nodes, even if this run has one."""
+    knows_files: bool = True
+    """Whether an earlier run has traced the daemons to find their data directories."""
+    survey_kind: FaultKind | None = None
+    """The kind that takes each node down in turn, if this run is to find out whether one leads."""
+    tolerant_roles: Collection[str | None] = ()
+    """The roles that promise to serve without one of their nodes. None stands for a system without
+    roles."""
+    user_scenarios: Mapping[Situation, Scenario] = field(default_factory=dict)
+    """The scenarios that the user has written."""
+
+    @property
+    def damages_files(self) -> bool:
+        return any(kind.effect == CORRUPTION for kind in self.kinds)
+
+    def list_file_operations(self, situation: Situation) -> Sequence[FileOperation]:
+        """Return the file operations with the name `situation.other`.
+
+        There can be several, since different daemons may have an operation of the same name.
+        """
+        kind = next(kind for kind in self.kinds if kind.is_trap and kind.role == situation.role)
+        return [operation for operation in kind.operations if operation.name == situation.other]

@@ -1,0 +1,81 @@
+"""Draws the nodes, options and workload parameters of a run.
+
+This starts from the usual plan of the run's workload, sets what the run's *profile* needs, and lets
+`vary_plan_by_seed` draw every field that is not `fixed`. The drawn length, rate and number of
+clients are proposals, which `load_fitting.py` then adjusts.
+
+`with_default_parameter` does nothing if the parameter is already set, or if the workload does not
+offer the value. A *survey* takes each node down in turn, to learn how the usual system works. A run
+that *fills* writes large values.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from splitbrain import catalog
+from splitbrain.core.run import Plan
+from splitbrain.hunt.seeded_plan import vary_plan_by_seed, with_default_parameter
+from splitbrain.planner.hunt_settings import HuntSettings
+from splitbrain.planner.profiles import FEW_CLIENTS
+from splitbrain.planner.run_outline import RunOutline
+
+FEWEST_CLIENTS = 4
+"""The clients of a run for which `_has_fewest_clients` is true. One of them only reads, and two
+can race while the request of the fourth is held up."""
+
+
+def vary_plan(hunt: HuntSettings, outline: RunOutline) -> Plan:
+    """Return the variant of the usual plan for a run. It has no scenarios yet."""
+    profile = outline.profile
+    plan = hunt.plans[outline.workload]
+    fixed = _list_fixed_fields(hunt, outline)
+    for name, weight in profile.operation_weights:
+        plan = with_default_parameter(plan, name, weight)
+
+    if _has_fewest_clients(hunt, outline):
+        # So few clients race only if they share a key.
+        fixed |= {"concurrency", "parameters"}
+        plan = replace(plan, concurrency=FEWEST_CLIENTS)
+        plan = _with_short_lived_keys(plan, concurrent_keys=1)
+    if profile.has_one_key and not outline.has_survey:
+        plan = with_default_parameter(plan, "concurrent_keys", 1)
+    if profile.has_many_keys and "concurrency" not in fixed:  # each key needs a client
+        plan = _with_short_lived_keys(plan, concurrent_keys=5)
+
+    plan = vary_plan_by_seed(plan, outline.seed, fixed, all_options=outline.sort.draws_all_options)
+    if (profile.pauses_threads or profile.fills) and "concurrency" not in fixed:
+        plan = replace(plan, concurrency=max(plan.concurrency, FEW_CLIENTS))
+    return replace(plan, node_count=1) if profile.uses_one_node else plan
+
+
+def _list_fixed_fields(hunt: HuntSettings, outline: RunOutline) -> set[str]:
+    """Return the fields of the plan that are not drawn in this run."""
+    profile = outline.profile
+    is_early = outline.sort.is_early
+    fixed = {*hunt.fixed, *profile.fixed}
+    if profile.is_heavy:
+        fixed |= {"node_count", "rate_hz", "time_limit_s"}
+    if outline.has_survey:
+        fixed |= {"node_count", "options", "parameters"}
+    if is_early:
+        fixed.add("node_count")
+    # The default parameters test the most: a variant may lack compare-and-set, or compactions.
+    if outline.is_first_of_workload or (is_early and not profile.leaves_follower_far_behind):
+        fixed.add("parameters")
+    return fixed
+
+
+def _has_fewest_clients(hunt: HuntSettings, outline: RunOutline) -> bool:
+    if outline.profile.fills or outline.profile.has_many_clients or "concurrency" in hunt.fixed:
+        return False
+    workload = outline.workload
+    if hunt.plans[workload].parameters or not catalog.is_builtin("workload", workload):
+        return False  # the user's parameters and workloads may need all their clients
+    return outline.sort.prefers_fewest_clients
+
+
+def _with_short_lived_keys(plan: Plan, concurrent_keys: int) -> Plan:
+    """Return a plan that uses this many keys at a time, each for only a few operations."""
+    plan = with_default_parameter(plan, "concurrent_keys", concurrent_keys)
+    return with_default_parameter(plan, "ops_per_key", 10)
