@@ -7,12 +7,11 @@ need the machine's network return to it with `leave_program_network`.
 
 from __future__ import annotations
 
-import gc
-import os
 import sys
 from typing import NoReturn
 
 from splitbrain.cluster.embedded.network_namespace import enter_program_network
+from splitbrain.util.process_tuning import tune_process
 from splitbrain.util.signals import is_interruption, note_interruptions
 
 _UNKNOWN = 2
@@ -21,12 +20,7 @@ _UNKNOWN = 2
 
 def entry() -> NoReturn:
     """Run the command line and leave with the right exit code."""
-    # Arrow's own allocator reserves a gigabyte at once, which counts against a limit of memory.
-    os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
-    # NumPy would start a thread for each core, which spin at first; only small matrices are used.
-    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
-    # Imports make so many objects that looking for garbage among them takes a tenth of the time.
-    gc.set_threshold(50_000)
+    tune_process()
     try:
         note_interruptions()
         enter_program_network(for_good=False)

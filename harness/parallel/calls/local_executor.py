@@ -7,6 +7,7 @@ background thread: all this happens within `take` and `done`.
 
 from __future__ import annotations
 
+import atexit
 import signal
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -15,7 +16,7 @@ from dataclasses import dataclass, field
 from multiprocessing import get_context
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
-from typing import Any
+from typing import Any, Literal
 
 from splitbrain.parallel.calls.job import Executor, Job, WorkerDiedError, execute_call, pack_error
 from splitbrain.plugins.heartbeat import HEARTBEAT
@@ -27,6 +28,8 @@ TRIES = 2
 """Maximum number of attempts for a call whose process dies: the first death may be unrelated to
 the call."""
 LEAVING_S = 5.0
+
+StartMethod = Literal["spawn", "forkserver"]
 
 
 @dataclass(slots=True, eq=False)
@@ -51,6 +54,8 @@ class LocalExecutor(Executor):
     the process still has a single thread."""
     leaving_s: float = LEAVING_S
     """How long `close` waits for a process to leave that context, before it kills it."""
+    start_method: StartMethod = "spawn"
+    """How `multiprocessing` starts the processes."""
     _waiting: deque[Job[Any]] = field(default_factory=deque)
     _busy: dict[Connection, tuple[_Worker, Job[Any]]] = field(default_factory=dict)
     _idle: list[_Worker] = field(default_factory=list)
@@ -101,7 +106,7 @@ class LocalExecutor(Executor):
     def _assign(self) -> None:
         """Send waiting jobs to idle or new processes, until `width` of them are busy."""
         while self._waiting and len(self._busy) < self.width:
-            worker = self._idle.pop() if self._idle else _start_process(self.around)
+            worker = self._idle.pop() if self._idle else self._start_process()
             job = self._waiting.popleft()
             try:
                 worker.pipe.send_bytes(job.call)
@@ -110,6 +115,15 @@ class LocalExecutor(Executor):
             else:
                 worker.calls += 1
                 self._busy[worker.pipe] = worker, job
+
+    def _start_process(self) -> _Worker:
+        context = get_context(self.start_method)
+        ours, theirs = context.Pipe()
+        process = context.Process(target=_work, args=(theirs, self.around), name="worker")
+        with interrupts_blocked():
+            process.start()
+        theirs.close()  # so that the end of the process is detected
+        return _Worker(process, ours)
 
     def _receive(self, pipe: Connection) -> None:
         """Receive an outcome from a process, and send it the next call at once."""
@@ -150,15 +164,6 @@ def _cause_of_death(exit_code: int | None) -> str:
     return f"the worker process died, twice: {how}"
 
 
-def _start_process(around: Callable[[], AbstractContextManager[object]]) -> _Worker:
-    ours, theirs = get_context("spawn").Pipe()
-    process = get_context("spawn").Process(target=_work, args=(theirs, around), name="worker")
-    with interrupts_blocked():
-        process.start()
-    theirs.close()  # so that the end of the process is detected
-    return _Worker(process, ours)
-
-
 def _work(pipe: Connection, around: Callable[[], AbstractContextManager[object]]) -> None:
     """Execute calls until the parent closes the connection."""
     with around(), suppress(EOFError):
@@ -167,3 +172,7 @@ def _work(pipe: Connection, around: Callable[[], AbstractContextManager[object]]
         while True:
             pipe.send_bytes(execute_call(pipe.recv_bytes()))
     end_despite_threads(0)  # exit with status 0 even if a client library has left threads running
+
+    # A child of a fork server would end without its exit functions, which stop libvirt, for
+    # example.
+    atexit._run_exitfuncs()  # noqa: SLF001

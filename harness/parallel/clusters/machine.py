@@ -21,6 +21,7 @@ from splitbrain.controller.background import in_background
 from splitbrain.parallel.calls.job import Job
 from splitbrain.parallel.calls.local_executor import LEAVING_S, LocalExecutor
 from splitbrain.parallel.clusters.capacity import Capacity
+from splitbrain.parallel.clusters.fork_server import choose_start_method
 from splitbrain.parallel.clusters.process import Shared, working
 from splitbrain.util.linux import free_shared_memory
 from splitbrain.util.machine_load import free_memory, sample
@@ -124,9 +125,9 @@ class Machine:
 
     def _create_process(self) -> _Process:
         shared = RawValue(Shared)
-        return _Process(
-            LocalExecutor(1, partial(self._working, shared), self._exit_limit_s), shared
-        )
+        around = partial(self._working, shared)
+        executor = LocalExecutor(1, around, self._exit_limit_s, choose_start_method())
+        return _Process(executor, shared)
 
     def _update_width(self) -> None:
         """Update how many clusters may run at once.

@@ -6,7 +6,6 @@ It imports little, since only a process with one thread can enter a user namespa
 from __future__ import annotations
 
 import ctypes
-import gc
 import os
 import signal
 from collections.abc import Iterator
@@ -16,6 +15,7 @@ from pathlib import Path
 
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.parallel.clusters.received_files import show_files
+from splitbrain.util.process_tuning import tune_process
 
 LINE_BYTES = 400
 
@@ -66,10 +66,7 @@ def working(shared: Shared, is_private: bool, folder: Path | None) -> Iterator[N
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {number})
         signal.signal(number, handler)
 
-    # Tune the garbage collector and the libraries as the command's own process does.
-    gc.set_threshold(50_000)
-    os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
-    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+    tune_process()
     OWN.shared = shared
     OWN.folder = folder
 

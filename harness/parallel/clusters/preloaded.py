@@ -1,0 +1,49 @@
+"""Sets up the fork server of `fork_server.py`, which can only be told to import a module.
+
+It imports none of the user's code, and no client library. Those may start threads, which must
+happen in the private network of a cluster.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import sys
+from importlib import import_module
+
+from splitbrain.util.process_tuning import tune_process
+
+MODULES = (
+    "splitbrain.parallel.clusters.call",
+    "splitbrain.hunt.trial",
+    "splitbrain.cluster.embedded.cluster",
+    "splitbrain.checkers.registers.linearizable",
+    "splitbrain.report.page.document",
+    "splitbrain.store.arrow",
+    "pyarrow.parquet",
+)
+"""Together these import most of what a run needs."""
+
+
+def _set_up_server() -> None:
+    # The server reports the exits of its children, so it must survive a signal to the command's
+    # process group. It ends by itself once the command and all children have ended.
+    os.setsid()
+
+    # `python -c` searches the working directory, where a user's file could replace a library.
+    sys.path[:] = [folder for folder in sys.path if folder]
+    tune_process()
+
+    # Imports leave little garbage, and looking for it would copy shared memory in every child.
+    gc.disable()
+    try:
+        for module in MODULES:
+            import_module(module)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+# Tools that import every module of splitbrain must not be affected.
+if any("from multiprocessing.forkserver import" in argument for argument in sys.orig_argv):
+    _set_up_server()
