@@ -8,7 +8,10 @@ from dataclasses import dataclass
 
 DISK_ERRORS = (
     r"(?i)\b(?:read-only file system|no space left on device|input/output error"
-    r"|enospc|erofs|eio|disk i/o error|disk is full)\b"
+    r"|enospc|erofs|eio|disk i/o error|disk is full"
+    # Some programs print only the number: 5 is EIO, 28 is ENOSPC, and 30 is EROFS.
+    r"|(?:errno|(?:os|system) error(?: number)?|f(?:data)?sync(?:\(\))? returned)"
+    r'[ :="]+-?(?:5|28|30))\b'
 )
 """Errors that daemons report when a disk fault makes their disk read-only, full or failing.
 
