@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from functools import lru_cache
 from typing import NamedTuple
@@ -137,7 +137,8 @@ STAMP_WITHIN = 60
 
 _DAY_NS = 24 * 3600 * 10**9
 
-_TIME = r"(?P<time>\d\d:\d\d:\d\d)(?:[.,](?P<part>\d{1,9}))?"
+_TIME = r"(?P<time>[ \d]\d:\d\d:\d\d)(?:[.,](?P<part>\d{1,9}))?"
+"""A time of day. Some programs, such as MariaDB, pad the hour with a space."""
 _DATE_AND_TIME = re.compile(
     rf"(?P<day>\d{{4}}[-/]\d\d[-/]\d\d|\d\d [A-Z][a-z]{{2}} \d{{4}})[ T]{_TIME}"
     r"(?:Z| ?[+-]\d\d:?\d\d\b| (?:UTC|GMT|[CEW]ES?T|[ECMP][SD]T|[BIJK]ST|[+-][01]\d(?= \[))\b)?"
@@ -154,6 +155,7 @@ _UNIX_TIME = re.compile(
 """Stamps in seconds since 1970, such as `"ts":1769860800.123`."""
 _SIMULATOR_TIME = re.compile(r"(\d{1,9}\.\d{6})\s+")
 """The simulator's stamp, on the run's clock."""
+_COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _STRUCTURED = re.compile(r'["={]')
 _AFTER_STAMP = re.compile(r"\]?[\s:,|]*(?:[-*] +)?")
 _WORD = re.compile(r"[^\W\d]{3}")
@@ -191,11 +193,11 @@ def log_lines(log: Log, time: NodeTime) -> Iterator[LogLine]:
     first_lines = lines
     if log.whole is not None:  # `text` is only the end of a long log, and `whole` has its pieces
         first_lines = next(iter(log.whole), "").splitlines()
-    zone_ns = _guess_zone_ns(log.node, first_lines, time)
+    zone_ns = _guess_zone_ns(log.node, map(_remove_colours, first_lines), time)
 
     # A stamp without a date gets the date that puts it nearest to the stamp before it.
     near_ns = time.begin_wall_ns + zone_ns
-    for line in lines[-LINES_LIMIT:]:
+    for line in map(_remove_colours, lines[-LINES_LIMIT:]):
         if stamp := _find_stamp(line):
             local_ns = _parse_local_ns(stamp, near_ns)
             if local_ns is not None:
@@ -221,6 +223,10 @@ def log_lines(log: Log, time: NodeTime) -> Iterator[LogLine]:
             yield LogLine(time_ns, line, is_dated=False, precision_ns=precision_ns)
 
 
+def _remove_colours(line: str) -> str:
+    return _COLOUR.sub("", line)
+
+
 def _strip_stamp(stamp: re.Match[str], line: str) -> str:
     """Return a line without its stamp, unless that is a field of JSON or of name=value pairs."""
     before = line[: stamp.start()].removesuffix("[")
@@ -235,7 +241,7 @@ def _strip_stamp(stamp: re.Match[str], line: str) -> str:
     return f"{level}{before}{line[after.end() :]}".rstrip()
 
 
-def _guess_zone_ns(node: str, lines: Sequence[str], time: NodeTime) -> int:
+def _guess_zone_ns(node: str, lines: Iterable[str], time: NodeTime) -> int:
     """Guess a log's offset from UTC, assuming that its first line was written as the run began."""
     times_ns = (
         _parse_local_ns(stamp, time.begin_wall_ns) for line in lines if (stamp := _find_stamp(line))

@@ -11,7 +11,9 @@ from splitbrain.core.verdict import Anomaly
 from splitbrain.report.glyphs import UNICODE, Glyphs
 
 ROWS_SHOWN = 12
-BOOKKEEPING = frozenset({"boot", "boot_ns", "wall_ns", "time_ns", "between_ns", "other_signatures"})
+BOOKKEEPING = frozenset(
+    {"boot", "boot_ns", "wall_ns", "time_ns", "between_ns", "former_signature", "other_signatures"}
+)
 """Fields of a proof that only date it, or name it for stored findings; `--json` includes them."""
 
 
