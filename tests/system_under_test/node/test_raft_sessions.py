@@ -105,6 +105,7 @@ def test_a_lease_holds_from_when_the_round_was_sent() -> None:
     lease = Lease(length_ns=100)
     assert not lease.holds(0, 0)
     lease.record_round(1, 1000)
+    lease.record_round(1, 1040)  # sending it again does not lengthen the lease
     lease.record_round(2, 1050)
     assert not lease.holds(0, 1001)
     assert lease.holds(1, 1089)

@@ -46,8 +46,9 @@ class Lease:
     _sent_rounds: deque[_SentRound] = field(default_factory=deque)
 
     def record_round(self, number: int, wall_ns: int) -> None:
-        """Record when a round was sent."""
-        self._sent_rounds.append(_SentRound(number, wall_ns))
+        """Record when a round was first sent, since an answer may be to that first message."""
+        if not self._sent_rounds or self._sent_rounds[-1].number < number:
+            self._sent_rounds.append(_SentRound(number, wall_ns))
 
     def holds(self, confirmed: int, wall_ns: int) -> bool:
         """Return whether the latest round that a majority confirmed is recent enough."""
