@@ -11,7 +11,7 @@ that are objects.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
@@ -193,6 +193,16 @@ def parse_fault_reference(target: Value) -> Same | Others | None:
         return options_of(Same, target, owner="the target", word="field")
     # `is_lax` accepts a number that is written as text, such as "size": "2".
     return options_of(Others, target, owner="the target", word="field", is_lax=True)
+
+
+def rename_reference(target: Value, rename: Callable[[str], str]) -> Value:
+    """Return a target with a new id for the fault that it refers to, if it refers to one."""
+    reference = parse_fault_reference(target)
+    if reference is None:
+        return target
+    assert isinstance(target, dict)
+    key = "same" if isinstance(reference, Same) else "others"
+    return {**target, key: rename(reference.fault)}
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,7 +28,7 @@ import msgspec
 from msgspec import structs
 
 from splitbrain.core.facts import read_record
-from splitbrain.core.fault import At, Fault, Same, Seconds, parse_fault_reference
+from splitbrain.core.fault import At, Fault, Seconds, rename_reference
 from splitbrain.core.value import Value
 
 PLAYED_SCENARIOS_FACT = "scenarios"
@@ -202,10 +202,7 @@ class Scenario(msgspec.Struct, frozen=True):
                 return structs.replace(step, fault=step.fault + suffix)
             if not isinstance(step, Inject):
                 return step
-            target = step.target
-            if (reference := parse_fault_reference(target)) is not None:
-                key = "same" if isinstance(reference, Same) else "others"
-                target = {**target, key: reference.fault + suffix}
+            target = rename_reference(step.target, lambda fault: fault + suffix)
             return structs.replace(step, id=step.id + suffix, target=target)
 
         return structs.replace(self, steps=tuple(map(add_suffix, self.steps)))

@@ -18,7 +18,16 @@ from dataclasses import dataclass, replace
 from msgspec import structs
 
 from splitbrain.core.errors import ContractError
-from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule, Start, When
+from splitbrain.core.fault import (
+    After,
+    At,
+    DrawContext,
+    Fault,
+    Schedule,
+    Start,
+    When,
+    rename_reference,
+)
 from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.randomness import Keyed
 from splitbrain.nemeses.schedules.valid_faults import draw_valid_faults, require_unique_ids
@@ -160,6 +169,7 @@ def _move_to_stretch(
             fault,
             id=new_id_by_old[fault.id],
             start=_shift_start(fault.start, offset_s, new_id_by_old),
+            target=rename_reference(fault.target, lambda old: new_id_by_old.get(old, old)),
         )
         for fault in faults
     ]

@@ -74,7 +74,9 @@ class Waiting:
         condition = Condition("trace", {"event": "lead"})
         return [
             Fault(id="a", kind="waiting", start=At(0.5), duration_s=1.0),
-            Fault(id="b", kind="waiting", start=After("a", 0.1), duration_s=1.0),
+            Fault(
+                id="b", kind="waiting", start=After("a", 0.1), duration_s=1.0, target={"same": "a"}
+            ),
             Fault(id="c", kind="waiting", start=When(condition, 1.0, after="b"), duration_s=1.0),
         ]
 
@@ -85,6 +87,7 @@ def test_faults_that_wait_for_others_wait_for_those_of_their_stretch():
     assert by_id["waiting-2"].start == After("waiting-1", 0.1)
     assert by_id["waiting-3"].start.after == "waiting-2"
     assert by_id["waiting-5"].start == After("waiting-4", 0.1)
+    assert by_id["waiting-5"].target == {"same": "waiting-4"}
     assert by_id["waiting-4"].start.s > by_id["waiting-1"].start.s
 
 
