@@ -45,6 +45,7 @@ from splitbrain.findings.matching import (
     shared_triggers,
 )
 from splitbrain.findings.stored_failure import StoredFailure
+from splitbrain.findings.triggers import imply_different_causes
 from splitbrain.store.summary_file import HuntedFailure
 
 SUSPECTS_SHOWN = 3
@@ -423,7 +424,24 @@ def _are_variants(left: Finding, right: Finding) -> bool:
     """Return whether two findings that stay apart are still reported under one name."""
     if left.known_as or right.known_as or (left.is_confirmed and right.is_confirmed):
         return False
-    return have_similar_symptoms(left, right)
+    return (
+        have_similar_symptoms(left, right)
+        or _adds_nothing(left, right)
+        or _adds_nothing(right, left)
+    )
+
+
+def _adds_nothing(milder: Finding, worse: Finding) -> bool:
+    """Return whether a finding has only symptoms that a worse one has too, and no experiment yet.
+
+    For example, a system that loses data shows a lost write and a stale read in one run, but only a
+    stale read in a run with other operations.
+    """
+    if milder.shrink_result is not None or imply_different_causes(milder.triggers, worse.triggers):
+        return False
+    if milder.signature or not milder.symptoms[0].is_like(worse.symptoms[0]):
+        return False  # crashes and outages have many causes besides wrong data
+    return set(milder.symptoms) < set(worse.symptoms)
 
 
 def _make_unique(name: str, taken: Collection[str]) -> str:
