@@ -122,7 +122,7 @@ class MySql(Database):
             "innodb_redo_log_capacity = 32M",
         ]
         if len(topology.nodes) == 1:
-            return [*lines, "skip-log-bin", *self.settings]
+            return [*lines, *self.settings]
         group = {
             "group_name": GROUP_NAME,
             # The daemon `mysql-member` (group_member.py) joins the group, also after errors, and
