@@ -196,6 +196,22 @@ def test_crashes_are_named_and_split_by_their_signature_alone():
     assert not framed.name.startswith(bare.name)
 
 
+@pytest.mark.parametrize(
+    ("milder", "worse", "is_one_entry"),
+    [
+        ("stale / admin", "lost stale / disk-error", True),
+        ("stale / admin", "lost / disk-error", False),
+        ("stale / isolated-read", "lost stale / disk-error", False),
+        ("stuck / admin", "lost stuck / disk-error", False),
+    ],
+)
+def test_a_run_with_only_some_symptoms_of_a_finding_is_its_variant(milder, worse, is_one_entry):
+    for texts in ((milder, worse), (worse, milder)):
+        first, *others = grouped(*texts).summaries()
+        assert first.name == "lost-write"
+        assert len(others) == (0 if is_one_entry else 1)
+
+
 def test_only_experiments_let_a_trigger_name_and_split_findings():
     texts = ("stale / power-cut", "stale / full-crash")
     findings, names = grouped(*texts), []
