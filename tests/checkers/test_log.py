@@ -303,6 +303,14 @@ def test_skipped_entry_is_lost_with_earliest_offset_reset():
         Log("first")
 
 
+@pytest.mark.parametrize(("sent_at", "words"), [(2, "skipped it"), (20, "before the send began")])
+def test_a_poll_is_not_said_to_skip_what_was_sent_after_it(sent_at, words):
+    sends = [send(0, "a", 0), send(4, "c", 2), send(sent_at, "b", 1)]
+    rows = sorted([*sends, poll(10, [0, "a"], [2, "c"])], key=lambda row: row.invoke_index)
+    [loss] = [anomaly for anomaly in judge(*rows).anomalies if anomaly.name == "lost-write"]
+    assert loss.explanation.endswith(words)
+
+
 def test_results_are_parsed_in_parts(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(record, "_TEXTS_AT_ONCE", 2)
     polls = [[], None, [[1, 2]], [[3, -4], [5, 6]], [], [[1, 2]], [[7, 2**62]]]

@@ -213,6 +213,21 @@ _EXPLANATIONS = {
 }
 """Templates by anomaly. {first} and {last} are the first and the last operation of a violation,
 {value} and {other} their values, and {at} and {then} its first two offsets."""
+_SKIPS = ("lost-write", "poll-skip", "int-poll-skip")
+_SENT_BEHIND_POLL = (
+    "{value} was put behind a consumer of {log}: {first} got the offset {at}, although {last} had "
+    "read past that offset before the send began"
+)
+
+
+def _choose_template(violation: Violation, record: Record) -> str:
+    """Return the template of a violation. A poll cannot have skipped what was not yet sent."""
+    first_row = violation.rows[0]
+    last_row = violation.rows[-1]
+    is_skipped_send = violation.name in _SKIPS and record.history[first_row].f == "send"
+    if is_skipped_send and record.end[last_row] < record.begin[first_row]:
+        return _SENT_BEHIND_POLL
+    return _EXPLANATIONS[violation.name]
 
 
 def _build_anomaly(violation: Violation, record: Record, phrases: Phrases) -> Anomaly:
@@ -222,7 +237,7 @@ def _build_anomaly(violation: Violation, record: Record, phrases: Phrases) -> An
 
     values = _format_values(violation, record)
     offsets = [*map(record.scale.format_offset, violation.offsets)]
-    explanation = _EXPLANATIONS[violation.name].format(
+    explanation = _choose_template(violation, record).format(
         first=phrases.name(proof[0]),
         last=phrases.name(proof[-1]),
         log=_name_log(proof[0]),
