@@ -120,7 +120,7 @@ class Inventory(LastingCluster[InventoryRunning]):
             message = "hosts of your own are listed in a file"
             raise UsageError(message, advice="name it as in --cluster HOSTS.toml, or ssh:HOST,HOST")
         self._connections = SshConnections()
-        self._token = secrets.token_hex(8)
+        self._token: str = secrets.token_hex(8)
         """Identifies this controller as the owner of the hosts that it claims."""
         self._use_hosts(read_hosts(source, limit=node_count) if isinstance(source, str) else source)
 

@@ -15,6 +15,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from multiprocessing import get_context
 from multiprocessing.connection import Connection, wait
+from multiprocessing.context import ForkServerContext, SpawnContext
 from multiprocessing.process import BaseProcess
 from typing import Any, Literal
 
@@ -30,6 +31,10 @@ the call."""
 LEAVING_S = 5.0
 
 StartMethod = Literal["spawn", "forkserver"]
+_CONTEXTS: dict[StartMethod, SpawnContext | ForkServerContext] = {
+    "spawn": get_context("spawn"),
+    "forkserver": get_context("forkserver"),
+}
 
 
 @dataclass(slots=True, eq=False)
@@ -117,7 +122,7 @@ class LocalExecutor(Executor):
                 self._busy[worker.pipe] = worker, job
 
     def _start_process(self) -> _Worker:
-        context = get_context(self.start_method)
+        context = _CONTEXTS[self.start_method]
         ours, theirs = context.Pipe()
         process = context.Process(target=_work, args=(theirs, self.around), name="worker")
         with interrupts_blocked():
