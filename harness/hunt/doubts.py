@@ -31,6 +31,7 @@ class _OpenOutage:
     """An outage that a run could not count, and the results of repeating that run."""
 
     undecided: UndecidedOutage
+    """What was seen of it. It `is_over` if the system served again before the run ended."""
     where: str
     """The directory of its run, or else its seed."""
     withdrawn: frozenset[str]
@@ -83,6 +84,7 @@ class OpenOutages:
             outage.undecided = undecided  # an outage that never ended needs more recoveries
 
         is_counted = any(failure.anomaly in OUTAGES for failure in result.failures)
+        # An outage that ended by itself is less suspicious, so one recovery is enough to forget it.
         needed_recoveries = 1 if outage.undecided.is_over else Rule.OPEN_OUTAGE["recoveries"]
         if is_counted or outage.recoveries >= needed_recoveries:
             del self._by_seed[seed]
@@ -118,10 +120,13 @@ def has_uncounted_outage(result: TrialResult) -> bool:
     if result.run is None or "recovery" not in result.run.verdicts:
         return False
 
+    # The checker `recovery` reported no outage, but its statistics may still show one.
     recovery = result.run.verdicts["recovery"]
     # This statistic is present if an outage during a fault was seen, but proved nothing.
     if FAILOVER_OUTAGE in recovery.stats:
         return True
+
+    # "recovery_s" is how long recovery took, or None if something never served again.
     never_recovered = "recovery_s" in recovery.stats and recovery.stats["recovery_s"] is None
     # `has_served` means that each kind of operation that was tried succeeded at least once.
     return never_recovered and result.has_served and not (recovery.valid or result.interrupted)

@@ -53,7 +53,7 @@ def shrink_stored(
     plan: Plan, symptom: Symptom, limit_s: float, path: Path, pool: Pool | None = None
 ) -> StoredFailure:
     """Shrink a stored run that failed, within a time limit. plan: the plan of the run."""
-    if not symptom.checker:
+    if not symptom.checker:  # no checker has reported it, so it is an error of the run itself
         return StoredFailure(plan=plan, path=path, why_not="the harness itself failed")
 
     other_failures: list[Path] = []
@@ -68,6 +68,7 @@ def shrink_stored(
             other_failure=other_failures.append,
         )
     except UsageError as error:
+        # `shrink` has refused the run. Its message becomes the reason, without the long path.
         why_not = str(error).replace(str(path), "it")
         return StoredFailure(
             plan=plan, path=path, why_not=why_not, other_failures=tuple(other_failures)
@@ -76,13 +77,15 @@ def shrink_stored(
         return StoredFailure(plan=plan, path=path, why_not="interrupted", interrupted=True)
 
     assert shrunk.result.plan is not None
+    # Each count is a pair of the numbers before and after shrinking.
     counts = {"faults": shrunk.faults}
-    if shrunk.result.plan.operations is not None:  # clients on real nodes are not reproducible
+    # On real nodes the clients are not reproducible, so the plan has no list of their operations.
+    if shrunk.result.plan.operations is not None:
         counts |= {"operations": shrunk.operations, "nodes": shrunk.nodes}
 
     preserved = Failure(shrunk.checker, shrunk.anomaly)
     return StoredFailure(
-        needs=shrunk.needs,
+        needs=shrunk.needs,  # which faults the failure was shown to need
         incident=_find_incident(shrunk.result, preserved, symptom),
         other_failures=tuple(other_failures),
         plan=shrunk.result.plan,

@@ -3,6 +3,9 @@
 Each function appends steps to `writer`, and a run plays them later. `who` names the nodes to hit,
 such as `LEADER`, and `fault` is the id of an earlier fault. To *silence* a node is to crash, pause
 or isolate it, so that it takes no part in the system.
+
+A `FaultKind` is one nemesis for one role, and its `effect` labels the worst that it does, such as
+`CRASH`. `writer.sleep` takes a range of seconds, from which it draws the length of the sleep.
 """
 
 from __future__ import annotations
@@ -58,7 +61,10 @@ def silence(writer: StepWriter, who: str, role: str | None = None) -> str:
 
 
 def let_follower_lag(writer: StepWriter, *, needs_snapshot: bool = True) -> str:
-    """Let a follower miss writes; return the fault that keeps it away."""
+    """Let a follower miss writes; return the fault that keeps it away.
+
+    needs_snapshot: if possible, it stays away until the others have taken a snapshot.
+    """
     away = silence(writer, FOLLOWER)
     if needs_snapshot and await_snapshot(writer):
         writer.sleep(*SOME_REQUESTS)
@@ -72,20 +78,23 @@ def let_react(writer: StepWriter, kind: FaultKind, who: str, fault: str) -> None
     if kind.ends_by_itself:
         return
 
-    may_depose = (
+    may_depose_leader = (
         kind.effect in (*SILENCING_EFFECTS, PACKETS, MEMBERS, THREAD_PAUSE)
         or Effect.UNKNOWN in kind.effects
     )
-    if who == LEADER and may_depose and kind.design.may_fail_over:
+    if who == LEADER and may_depose_leader and kind.design.may_fail_over:
         await_failover(writer, fault)
         # Leave the clients time to ask the old leader for data that the new one has changed.
         writer.sleep(*SOME_REQUESTS)
-    elif kind.effect in (REQUESTS, ADMIN) or (may_depose and who == RANDOM_NODE):
+    elif kind.effect in (REQUESTS, ADMIN) or (may_depose_leader and who == RANDOM_NODE):
+        # The fault may affect only a few of the requests, so it needs several seconds.
         writer.sleep(*MANY_REQUESTS)
     elif kind.effect == CRASH and fault in writer.silencing_faults:
+        # The node returns sooner than most timeouts, before the others have reacted.
         writer.sleep(*INSTANT)
-    else:  # sometimes for longer than the system's timeouts
-        timeout_s = writer.times.failover_s if may_depose else 0.0
+    else:
+        # Wait until each node has had some requests, and sometimes beyond the system's timeouts.
+        timeout_s = writer.times.failover_s if may_depose_leader else 0.0
         writer.sleep(SOME_REQUESTS.least_s, 1.5 * max(SOME_REQUESTS.most_s, timeout_s))
 
 
@@ -103,13 +112,17 @@ def await_snapshot(writer: StepWriter) -> bool:
     """Add a wait for the next snapshot, if one is likely soon; return whether it was added."""
     times = writer.times
     rng = writer.next_rng()
-    # A recurring operation other than a write, such as a rename, suggests a snapshot. Its
-    # period is the number of client writes from one call to the next.
+
+    # Snapshots are guessed from the file operations that earlier runs have seen. One that recurs
+    # and is not a write, such as a rename, suggests a snapshot. Its period is the number of client
+    # writes from one call to the next. Calls more than `RARE_INTERVAL_S` apart are not waited for.
     periods = [
         times.estimate_writes_between(operation)
         for operation in writer.kind.operations
         if operation.call != "write" and 0 < times.estimate_interval_s(operation) <= RARE_INTERVAL_S
     ]
+
+    # Under a heavy load, clients send at the cluster's full rate.
     writes_fast_enough = writer.is_heavy and times.writes_hz * RARE_INTERVAL_S >= SNAPSHOT_WRITES
     if not periods and writes_fast_enough and writer.kind.can_find_leader:
         # No file shows snapshots, but a leader may still truncate a log in its memory.

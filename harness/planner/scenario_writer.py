@@ -5,6 +5,9 @@ scenario waits for what the system does: a fault takes hold, another node serves
 succeed. Only the short pauses between these events are random. Their distribution is
 log-uniform, since the window of a bug may be ten milliseconds or a second long.
 
+For example, the situation "crash the leader in the state `ELECTED`" becomes: make the leader fail,
+wait until a new one has taken a write, and crash that one.
+
 A `StepWriter` holds the situation and the kind of fault to use, and collects the steps. Faults that
 are left are healed when the scenario ends. Chains of failovers are written by `chain_writer.py`,
 and crash points by `trap_writer.py`.
@@ -47,10 +50,12 @@ _STEPS_BY_STATE: Mapping[State, Callable[[StepWriter, FaultKind, str], None]] = 
     State.ROLE_CUT: role_steps.cut_from_role,
     State.ROLE_CHANGED: role_steps.hit_after_role_change,
 }
-"""For each state, the function that appends its steps."""
+"""For each state that the system can be in when the fault comes, the function that appends the
+steps. It gets the writer, the kind of fault, and whom to hit, such as "leader"."""
 WITH_OLD_STATE = (State.LAGGING, State.CATCHING_UP, State.OVERLAPPING)
-"""The states that can leave a node with outdated data. Unless the load is heavy, half of their
-scenarios end by comparing the replicas, before later writes can overwrite a difference."""
+"""The states that can leave a node with outdated data. Half of their scenarios end by comparing the
+replicas, before later writes can overwrite a difference. That is left out under a *heavy* load, in
+which clients send at the cluster's full rate."""
 
 
 def write_scenario(writer: StepWriter) -> Scenario:
@@ -61,6 +66,7 @@ def write_scenario(writer: StepWriter) -> Scenario:
     if situation.state in WITH_OLD_STATE and not writer.is_heavy and writer.has_chance(1, out_of=2):
         writer.steps.append(CompareReplicas())
 
+    # Without a failover nobody was elected, so the run must not count this situation as reached.
     needs_failover = situation.state is State.ELECTED
     return Scenario(situation.name, (*writer.steps,), needs_failover=needs_failover)
 
@@ -76,11 +82,11 @@ def write_throughout(
     writer.steps.append(AwaitFault(fault, writer.get_injection_timeout_s(writer.kind)))
     if alone_s:
         writer.steps.append(Sleep(round(alone_s, 3)))
-    return Scenario(writer.situation.name, (*writer.steps,), "throughout")
+    return Scenario(writer.situation.name, (*writer.steps,), when="throughout")
 
 
 def write_last(writer: StepWriter, target: Value) -> Scenario:
     """Return a scenario whose fault is injected when the load reaches its time limit."""
     writer.steps.append(CheckService())  # a crash cures most stuck states, and would hide them
     writer.inject_and_wait(writer.kind, writer.situation.who, target)
-    return Scenario(writer.situation.name, (*writer.steps,), "last")
+    return Scenario(writer.situation.name, (*writer.steps,), when="last")
