@@ -1,4 +1,11 @@
-"""Common base of the clusters whose nodes have the agent, which injects and heals their faults."""
+"""Common base of the clusters whose nodes have the agent, which injects and heals their faults.
+
+`ask(host, command, request)` sends one command to a node's agent, and returns the answer.
+
+A reboot makes a node forget its faults, and ends its *observer*, the process that watches its
+packets and data files. So the controller remembers both. A subclass that reboots a node may call
+`_keep_found_data` before, and calls `_inject_again` afterwards.
+"""
 
 from __future__ import annotations
 
@@ -76,12 +83,15 @@ class AgentCluster(Cluster, Generic[H]):
         return {}
 
     def set_environment(self, variables: Mapping[str, str]) -> bool:
-        """Add variables for all daemons; return False if attached, since they cannot apply then."""
+        """Add variables for all daemons, and return whether the daemons will get them.
+
+        They will not if the cluster is *attached*: its daemons were not started by the harness.
+        """
         self._variables.update(variables)
         return not self.is_attached
 
     def _make_network(self, addresses: Mapping[str, str]) -> AgentNetwork:
-        # `watches` makes the facet watch each partition for leaks.
+        # `watches` makes the facet watch each partition for traffic that still gets through.
         return AgentNetwork(self.host, addresses, watches=True)
 
     @property
@@ -112,7 +122,11 @@ class AgentCluster(Cluster, Generic[H]):
         self.daemons.stop()
 
     def expired(self) -> Mapping[str, Value]:
-        """Return the faults that each node healed by itself because its lease had run out."""
+        """Return the faults that each node healed by itself because its lease had run out.
+
+        The lease is a deadline that is renewed from the controller's side, so that no fault
+        outlasts a controller that has died.
+        """
 
         def events(node: str) -> Value:
             try:

@@ -1,6 +1,10 @@
 """The agent's commands: each is a line of JSON, answered by a line of JSON.
 
 A request is {"command": name, "request": object}, an answer {"answer": object} or {"error": text}.
+
+A fault must not outlast a controller that has died. So each node has a *lease*, a deadline that is
+renewed from the controller's side, and a *watchdog*, a process that heals the node when the lease
+expires. To know what to heal, each kind of fault leaves a marker on disk, its *intent*.
 """
 
 from __future__ import annotations
@@ -47,7 +51,7 @@ def prepare(request: dict[str, Any]) -> dict[str, Any]:
     if request.get("outlives_run"):
         ownership.begin(loses_power=request["loses_power"])
     healed = watchdog.heal() if paths.intents() else []
-    clock.create()
+    clock.create()  # the file through which faults skew the daemons' clocks
     log_follower.catch_up()
     watchdog.grant(request["lease_s"])
     return {"watchdog": watchdog.ensure(), "healed": healed}
@@ -102,6 +106,7 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "heal-left": pods.heal_left,
     "resolv-conf": lambda _: {"text": paths.read_text(Path("/etc/resolv.conf"))},
     "wall-clock-now": wall_clock.now,
+    # Each module in `faults/` adds its own commands, such as "cut" or "skew".
     **{
         name: with_watchdog(act)
         for fault in faults.known().values()
@@ -136,7 +141,7 @@ def serve() -> None:
             continue
         child = os.fork()
         if child == 0:
-            _answer(line)
+            _answer_and_exit(line)
         _, status = os.waitpid(child, 0)
         if status != 0:
             _write_answer({"error": f"the command died (status {status})"})
@@ -152,6 +157,7 @@ def _needs_child(line: bytes) -> bool:
         # A fault command starts the watchdog process unless that is running already.
         return background.running(paths.WATCHDOG) is None
     if command == "observe":
+        # This command may start the observer process, unless its file shows that one was started.
         return not paths.OBSERVER.exists()
     if command == "await_ready":
         # During a clock fault, this command traces the new daemon in order to skew its clock.
@@ -159,7 +165,8 @@ def _needs_child(line: bytes) -> bool:
     return command not in _QUERIES
 
 
-def _answer(line: bytes) -> NoReturn:
+def _answer_and_exit(line: bytes) -> NoReturn:
+    """Answer a command in the forked child, which must never return to the loop of `serve`."""
     status = 1
     try:
         _write_answer(_perform(line))

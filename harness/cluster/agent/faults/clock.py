@@ -1,7 +1,11 @@
 """The skew file, which sets the clocks of daemons: written in place, never replaced.
 
-Programs that read the clock through libc have had it mapped since they started (clock_preload.c);
-for others it is mapped while they run, see `vdso`.
+This fault leaves the machine's clock alone. Each daemon has the file mapped into its memory, and
+adds the skew whenever it reads the time. The mapping comes about in one of two ways:
+
+- *preload*: programs that use libc load the library of clock_preload.c when they start.
+- *vdso*: Go and static programs call the kernel's clock library, the vDSO, directly. `vdso.skew`
+  traces such a program while it runs, and patches these functions.
 
 Layout, all 64-bit little-endian: sequence (odd during a write), number of layers, then for each
 layer base, offset, rate in parts per billion, strobe; times in nanoseconds.
@@ -80,6 +84,7 @@ def _apply(layers: dict[str, Any]) -> None:
         _store(layers.values())
 
 
+# `Layers` keeps a row for each active fault, and passes all of them to `_apply` after each change.
 _LAYERS = Layers(INTENT, _apply)
 heal = _LAYERS.heal
 
@@ -94,7 +99,7 @@ def reach() -> dict[str, Any]:
     "not": for each process whose clock could not be skewed, the reason.
     """
     with _locked():
-        return {name: _reach(name) for name in daemon_records.known()}
+        return {name: _skew_daemon(name) for name in daemon_records.known()}
 
 
 def follow() -> None:
@@ -116,13 +121,16 @@ def _locked() -> Iterator[None]:
         yield
 
 
-def _reach(name: str) -> dict[str, Any] | None:
+def _skew_daemon(name: str) -> dict[str, Any] | None:
+    """Make each process of a daemon use the skew file, and return its entry for `reach`."""
     pids_by_method: dict[str, Any] = {"preload": [], "vdso": {}, "not": {}}
     pids = daemon_records.pids(name)
     for pid in pids:
         try:
             mapped = vdso.mapped_files(pid)
+            # Both ways map the skew file, but only the patch maps `vdso.LIBRARY` too.
             is_preloaded = str(paths.SKEW) in mapped and str(vdso.LIBRARY) not in mapped
+            # `vdso.skew` also returns None, if the preload has mapped the file in the meantime.
             reading = None if is_preloaded else vdso.skew(pid)
             if reading is None:
                 pids_by_method["preload"].append(pid)
@@ -144,7 +152,7 @@ def _store(rows: Collection[Sequence[int]]) -> None:
         writing = (sequence + 1) | 1
         _SEQUENCE.pack_into(memory, 0, writing)
         memory.flush()  # keeps the order of the stores on processors that reorder them
-        struct.pack_into("<q", memory, 8, len(rows))
+        struct.pack_into("<q", memory, _SEQUENCE.size, len(rows))
         for number, row in enumerate(rows):
             _LAYER.pack_into(memory, _HEAD.size + number * _LAYER.size, *row)
         memory.flush()

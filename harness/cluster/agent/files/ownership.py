@@ -43,8 +43,11 @@ class OwnFiles:
     def __init__(self) -> None:
         state = _state()
         self._is_lasting = bool(state)
+        # `paths.LASTING` is the harness's own directory on the node.
         self._folders = [os.path.realpath(paths.LASTING), *state.get("declared", ())]
         self.created = Creations()
+        """The files that daemons were seen to create. Its `daemon_of` has every such path, whereas
+        `has` also checks that the same file is still there."""
 
     def may_touch(self, path: str | Path) -> bool:
         """Return whether a fault may act on a file; a symbolic link stands for its target."""
@@ -139,10 +142,14 @@ def declare(data_dir: str) -> None:
     existing_folders = [
         str(path) for path in (Path(folder), *Path(folder).parents) if path.exists()
     ]
+
+    # Of what is older than the run, folders are harmless and are kept. Anything else is a leftover.
     for path in _below(folder):
         if own_files.may_touch(path):
             continue
-        if is_before_run(birth.birth_ns(str(path)) or path.lstat().st_mtime_ns, run_began_ns):
+        # Not every file system records when a file was created.
+        created_ns = birth.birth_ns(str(path)) or path.lstat().st_mtime_ns
+        if is_before_run(created_ns, run_began_ns):
             if path.is_symlink() or not path.is_dir():
                 raise RefusedError(
                     f"{path} is left from before this run, which must start without data: name "
@@ -178,6 +185,7 @@ def remove_data() -> list[str]:
     to_remove = {Path(path) for path in created.daemon_of if created.has(path)}
     for folder, existing_folders in _state().get("declared", {}).items():
         if os.path.realpath(folder) == folder:  # else a link has taken its place
+            # The run may have created parents too, such as /srv/db for /srv/db/data.
             in_and_above = {*_below(folder), Path(folder), *Path(folder).parents}
             to_remove |= in_and_above - set(map(Path, existing_folders))
 

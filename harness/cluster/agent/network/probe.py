@@ -1,4 +1,12 @@
-"""How this node and others reach each other: probes, single datagrams, and addresses."""
+"""How this node and others reach each other: probes, single datagrams, and addresses.
+
+A *probe* is a datagram to a port on which nothing is expected to listen. It has two uses. It gives
+a new network fault a packet to hit, even on an idle link. And the reply "port unreachable" shows
+that an address can be reached, without any server at the other end.
+
+Peers may have several addresses, and a partition has to cut all that work. `addresses` lists those
+of this node, and `reach_further` tests those of others.
+"""
 
 from __future__ import annotations
 
