@@ -35,10 +35,13 @@ class Sets(KeyedWorkload[SetParameters]):
     name = "set"
     vocabulary = SET
     parameters = SetParameters
+    # Where operations carry elements, so that a run can send texts in place of these numbers.
     opaque_values = OF_SETS
+    # The checker gets the parameter `consistency`, which is also what `self.level` returns.
     checker = "splitbrain.checkers.data_types.set:Set"
     checker_parameters = ("consistency",)
     level_parameter = "consistency"
+    # The values that hunts may try.
     drawable_parameters = {
         "ops_per_key": (20, 1000),
         "concurrent_keys": (1, 5),
@@ -46,15 +49,22 @@ class Sets(KeyedWorkload[SetParameters]):
     }
 
     def operations(self, load: Load, parameters: SetParameters, rng: Keyed) -> Generator:
+        """Return a random mix of adds and reads, on a few sets at a time."""
         weights = {"add": parameters.adds, "read": parameters.reads}
+        # Workers move on after `ops_per_key` operations, however many outcomes are unknown.
         return key_by_key(load, rng, "set", parameters.keys, weights, unknown_limit=None)
 
     def retry_steps(
         self, load: Load, operation: Invocation, number: int
     ) -> Sequence[Invocation] | None:
+        """Return the operation to try again after healing. An add gets the new element `number`."""
         return retry_with_new_value(operation, number)
 
     def make_final_checker(self, load: Load) -> Checker | None:
+        """Return a checker that the nodes end with equal sets, if reads may be stale until then.
+
+        Sets that are wrong at all nodes are left to the main checker.
+        """
         if self.level(load) != "eventual":
             return None
         return make_final_state_checker("set", only_divergence=True)

@@ -1,4 +1,8 @@
-"""Availability: the service meets its declared objectives, during faults too."""
+"""Availability: the service meets its declared objectives, during faults too.
+
+Users can declare two kinds of limit. `check_objectives` checks *objectives* such as `max_outage_s`.
+This module adds the fact `availability`: with 0.99, at least 99 % of all operations must succeed.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +38,9 @@ class Availability(HistoryChecker):
             limit_count += 1
             if share < required:
                 findings.extend([_describe_low_availability(history, required)])
+
+        # Without any limit nothing could have failed. `judges=False` then marks the verdict as mere
+        # statistics, which never make a run valid.
         return replace(findings.verdict(), stats={"succeeded": share}, judges=limit_count > 0)
 
 

@@ -64,6 +64,9 @@ class Raft(DataclassChecker):
         if not traces:
             return unknown("no node left a trace")
         untraced = find_untraced(traces)
+
+        # Leader completeness says that a new leader has every entry committed in earlier terms. We
+        # call the commits that it is compared with *binding*.
         findings, commits = _judge(traces, untraced, highest_commits(traces))
 
         # The first pass compared new leaders only with the highest commits, whose hashes cover all
@@ -109,10 +112,11 @@ def _judge_once(
     _check_elections(traces, untraced, findings)
 
     log_matching = _LogMatching(findings, proofs)
+    # An entry is *forgotten* if it was on a node's disk, and is missing after a restart.
     forgotten: list[Forgotten] = []
     for trace in traces:
         replica = Replica(trace.node, findings, commits, on_append=log_matching.check)
-        for step in trace.steps():
+        for step in trace.steps():  # a record, or a `Gap` where records are missing
             replica.take(step)
         forgotten += replica.forgotten
     commits.check_applied(findings)
@@ -133,12 +137,15 @@ class _LogMatching:
 
     def check(self, record: Record, skip: int) -> None:
         """Check the entries of an append record, except the first `skip`, which were checked."""
+        # The record has consecutive entries from the index "first" on. The hash of each covers the
+        # whole log up to that entry, so equal hashes mean equal logs.
         entries = zip(record["terms"], record["hashes"], strict=True)
         for index, (term, digest) in islice(enumerate(entries, record["first"]), skip, None):
             # The first hash seen for an entry is stored, and later ones are compared with it.
             differs = self._hashes_by_term[term].store_or_compare(index, digest)
             is_first_hash = differs is None
             if is_first_hash and self._proofs.wanted:
+                # `keep` stores the record only if an earlier pass has requested this entry.
                 self._proofs.keep(("append", term, index), record)
             elif differs:
                 # Later entries of this record differ for the same reason, so report only this one.
@@ -220,7 +227,8 @@ class _Voter:
         A vote is written to the voter's trace before it is sent. So if the trace has no gap and
         continues into a later term, a vote that is not there was not given.
         """
-        covers_term = self.trace.is_whole and self.trace.latest > term
+        highest_recorded_term = self.trace.latest
+        covers_term = self.trace.is_whole and highest_recorded_term > term
         if not covers_term or self.gave(term, candidate):
             return False
         return not any(term in terms for terms in self.hidden_terms)

@@ -41,6 +41,7 @@ class Zones:
     """
 
     spans: Spans
+    """The `key`, `begin` and `end` of each entry."""
     key: Integers
     entry: Integers
     """The entry that wrote the value, or `INITIAL`."""
@@ -58,6 +59,7 @@ class Zones:
         """Build the zones by the controller's clock; None if the history has no times."""
         history = accesses.history
         row = accesses.row
+        # Each entry needs an end, unless its outcome is unknown. Without times, all starts are 0.
         is_timed = history.end_ns.present[row] | accesses.unknown
         if not len(row) or not is_timed.all() or not history.start_ns[row].any():
             return None
@@ -172,6 +174,7 @@ def _find_last_read_starts(spans: Spans, key_count: int) -> tuple[Integers, Inte
     The first array has the written values by entry, and the second the initial values by key.
     """
     source = spans.accesses.source
+    # This leaves out compare-and-sets, and reads that ended before their value's write began.
     is_measurable = mask_measurable_reads(spans)
 
     reads = np.flatnonzero(is_measurable & (source >= 0))
@@ -194,15 +197,20 @@ def check_delta(
     pair = zones.find_conflict(zones.from_ms(delta_ms))
     if pair is None:
         return
+
+    descriptions = []
     entries: set[int] = set()
-    explanation = f"not in order even if every read began {delta_ms:g} ms earlier: " + "; ".join(
-        _describe_zone(case, zones, zone, entries) for zone in pair
-    )
+    for zone in pair:
+        description, proof_entries = _describe_zone(case, zones, zone)
+        descriptions.append(description)
+        entries.update(proof_entries)
+    conflict = "; ".join(descriptions)
+    explanation = f"not in order even if every read began {delta_ms:g} ms earlier: {conflict}"
     findings.extend([case.anomaly("staleness-exceeded", explanation, entries)])
 
 
-def _describe_zone(case: RegisterHistory, zones: Zones, zone: int, proof_entries: set[int]) -> str:
-    """Describe when a value was present, and add the entries that show it to `proof_entries`."""
+def _describe_zone(case: RegisterHistory, zones: Zones, zone: int) -> tuple[str, list[int]]:
+    """Return a text that says when a value was present, and the entries that show it."""
     spans = zones.spans
     writer = int(zones.entry[zone])
     is_reader = (
@@ -213,15 +221,16 @@ def _describe_zone(case: RegisterHistory, zones: Zones, zone: int, proof_entries
     readers = np.flatnonzero(is_reader)
 
     value = "the initial value"
+    proof_entries = []
     presence = []
     if writer >= 0:
         value = f"what {case.name(writer)} set"
-        proof_entries.add(writer)
+        proof_entries.append(writer)
 
     read_ended_first = len(readers) > 0 and spans.end[readers].min() == zones.visible[zone]
     if read_ended_first:
         first = int(readers[np.argmin(spans.end[readers])])
-        proof_entries.add(first)
+        proof_entries.append(first)
         ended = _format_time(case, case.accesses.operation(first).end_ns)
         presence.append(f"was read by {case.name(first)}, which ended{ended}")
     elif writer >= 0:
@@ -229,10 +238,10 @@ def _describe_zone(case: RegisterHistory, zones: Zones, zone: int, proof_entries
 
     if len(readers):
         last = int(readers[np.argmax(spans.begin[readers])])
-        proof_entries.add(last)
+        proof_entries.append(last)
         began = _format_time(case, case.accesses.operation(last).start_ns)
         presence.append(f"was still read by {case.name(last)}, which began{began}")
-    return f"{value} {' and '.join(presence) or 'came later'}"
+    return f"{value} {' and '.join(presence) or 'came later'}", proof_entries
 
 
 def _format_time(case: RegisterHistory, time_ns: int | None) -> str:

@@ -70,10 +70,13 @@ class Visibility:
     @classmethod
     def of(cls, sets: Contents) -> Visibility:
         windows = sets.windows
+        # `min_over_readers` turns an array by read into one by member, and `max_over_members` does
+        # the reverse. Their last argument is the result where there is nothing to compare.
         first_read_end = sets.read_results.min_over_readers(
             windows.ended[sets.read_row], np.iinfo(np.int64).max
         )
         # A member that no add can have inserted gets 0, so that it does not affect the maximum.
+        # For the others, `add_begun` is the start of the first add that may have taken effect.
         add_begun = np.where(sets.may_be_added, sets.add_begun, 0)
         earliest = np.maximum(
             windows.begun[sets.read_row], sets.read_results.max_over_members(add_begun, 0)
@@ -103,10 +106,14 @@ class Visibility:
         is enough to compare the number of such reads with the number that did return the element.
         """
         read_results = self.sets.read_results
+
+        # By member, count the reads between `present_since` and the end of its key's window.
         earliest = np.sort(self.earliest)
         reads_until_present = np.searchsorted(earliest, self.present_since)
         expected = np.searchsorted(earliest, self.sets.window_end) - reads_until_present
 
+        # Count how many of them returned it. `readers` has the reads that returned member 0, then
+        # those that returned member 1, and so on; `reader_offsets` says where each list begins.
         present_since = np.repeat(self.present_since, read_results.reader_count)
         is_later_reader = self.earliest[read_results.readers] > present_since
         del present_since  # it is as large as all reads together
@@ -133,6 +140,8 @@ class Visibility:
         reader_rank = reader_rank[np.lexsort((reader_rank, member_index))]
 
         # The member's n-th reader from the end is in the tail if it is also the set's n-th last.
+        # In the example, the ranks [1, 4, 5] are [3, 2, 1] from the end of the member's readers,
+        # and [5, 2, 1] from the end of the set's reads.
         from_end = np.repeat(ends, reader_count) - np.arange(len(reader_rank))
         is_tail = np.repeat(rank_after_set, reader_count) - reader_rank == from_end
         tail_length = np.bincount(member_index[is_tail], minlength=len(member))
@@ -227,6 +236,10 @@ class _Moments:
 
     Each operation has a `member`, a `moment` and a `value`, which is another time. All times count
     from the start of a window, whose length is `window_length`.
+
+    For example, a member is removed from 2 to 4 and from 7 to 9. With the ends as moments and the
+    starts as values, `greatest_before` 8 is 2: the latest start of a removal that had ended by 8.
+    `least_after` 8 is 7: the earliest start of one that had not.
     """
 
     def __init__(
@@ -274,7 +287,14 @@ class Removals:
 
     @classmethod
     def of(cls, sets: Contents) -> Removals:
-        """Find the three kinds of violations, checking each element separately."""
+        """Find the three kinds of violations, checking each element separately.
+
+        For example, if these operations follow one another:
+
+            add 1, remove 1, read {1}   read_after_removal
+            add 1, read {}              missing
+            add 1, read {}, read {1}    reappeared, and also missing
+        """
         times = _ElementTimes(sets)
         last_added = times.find_last_adds()
 
@@ -322,6 +342,7 @@ class _ElementTimes:
         first_read_end = sets.read_results.min_over_readers(
             self._ended[sets.read_row], np.iinfo(np.int64).max
         )
+        # `member_by_add` has the member of each row in `add_rows`.
         is_only_add = np.bincount(sets.member_by_add, minlength=1)[sets.member_by_add] == 1
         effective_by = np.where(
             is_only_add, np.minimum(add_end, first_read_end[sets.member_by_add]), add_end
@@ -342,6 +363,7 @@ class _ElementTimes:
         removes = self._index_removes(sets.member_by_remove[succeeded], sets.remove_rows[succeeded])
         last_removed = removes.greatest_before(self._member, self._begun[self._read_row])
 
+        # The removal began after the last add had taken effect, and ended before the read began.
         sightings = np.flatnonzero((last_added >= 0) & (last_added <= last_removed))
         members, first_of_member = np.unique(self._member[sightings], return_index=True)
         return self._read[sightings[first_of_member]], members
