@@ -1,4 +1,12 @@
-"""Generators made of functions: of one that returns each operation, or that changes another's."""
+"""Generators made of functions: of one that returns each operation, or that changes another's.
+
+A generator is an immutable value. Its `step` returns a pair: what the worker should do, and the
+generator to ask next time. The former is an `Invocation` to perform, `Pending` to wait, or None at
+the end, which comes with the empty generator `DONE`.
+
+The base classes handle *events*, which are completed operations. `Steady` ignores them. `Wrapper`
+passes them on to the inner generator, which is its first field, `generator`.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +18,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.generators.base import DONE, Steady, Step, Wrapper
 
 Function = Callable[[Context, Keyed], Invocation | Pending | None]
+"""Chooses the next operation. `Keyed` is a source of seeded random numbers."""
 
 
 class FromFunction(Steady, frozen=True):
@@ -45,10 +54,14 @@ def from_function(function: Function, rng: Keyed) -> Generator:
 
 
 REFUSED_LIMIT = 10_000
+"""How many operations in a row a `Filter` may drop before it gives up."""
 
 
 class Map(Wrapper, frozen=True):
-    """The operations of another generator, changed by a pure function; it gets changed events."""
+    """The operations of another generator, changed by a pure function.
+
+    The inner generator's events show the changed operations, not those that it returned.
+    """
 
     function: Callable[[Invocation], Invocation]
 

@@ -1,4 +1,9 @@
-"""Stops a run as soon as its journal proves that registers are not linearizable."""
+"""Stops a run as soon as its journal proves that registers are not linearizable.
+
+This is `--stop-on-violation`. Every run has a `Control`, whose `stopped` it polls to learn whether
+it should end early. `EarlyStop` is a control that also follows the journal, and feeds the
+operations to a `RegisterStream`, which checks linearizability as they come.
+"""
 
 from __future__ import annotations
 
@@ -46,10 +51,12 @@ class JournalStream:
     """Feeds new records of a journal to a streaming checker."""
 
     source: JournalSource
+    """Takes a byte offset, and returns the records from there on and the next offset."""
     stream: RegisterStream
     _offset: int = 0
     _record_count: int = 0
     _open_invokes: dict[int, Invoke] = field(default_factory=dict)
+    """The running operations by their index in the journal, to which `Complete.invoke` refers."""
 
     def look(self) -> str | None:
         """Check the new records. Return the explanation of a violation, or None."""
@@ -96,6 +103,7 @@ class EarlyStop(Control):
         return self._stop.is_set()
 
     def look(self) -> None:
+        """Check the journal of a run in real time. `execute.py` calls this while the run lasts."""
         if not self._is_virtual_time:
             self._check_journal()
 
@@ -116,7 +124,8 @@ def make_early_stop(
     say: called with a message for the user when that happens.
     """
     facts = merge_facts(experiment.system.facts, experiment.workload.facts)
-    stream = RegisterStream(Facts(facts).initial)
+    initial_register_value = Facts(facts).initial
+    stream = RegisterStream(initial_register_value)
     return EarlyStop(
         journal=JournalStream(run.follow_journal(), stream),
         say=say,

@@ -56,8 +56,11 @@ class Pacing:
 
     run: RunState
     faults: FaultSelection
+    """Has the run's nemeses, and stores the schedule of their faults."""
     watches: Watches
+    """Gather what the history does not show, such as where threads were paused."""
     replicas: ReplicaEvidence
+    """Reads the data of the replicas, for scenarios that compare them."""
     script_player: ScriptPlayer | None = None
 
     def get_time_limit_s(self, load: Load) -> float:
@@ -128,6 +131,7 @@ class Pacing:
             run.monitor.message(text)
             measured[OVERTIME_FACT] = pacer.overtime_s
 
+        # A hunt reads this fact to learn which situations came about, and how long they took.
         if run.plan.plays_scenarios:
             played.writes = pacer.service.all_writes
             measured[PLAYED_SCENARIOS_FACT] = played.to_value()
@@ -164,7 +168,7 @@ class Pacing:
         run = self.run
         overtime = run.experiment.overtime
         facts = run.system.facts
-        primaries = implemented(run.system.primaries)
+        primaries = implemented(run.system.primaries)  # None if the system cannot name its leaders
         topology = run.cluster.topology
 
         def ask_leaders() -> tuple[str, ...]:
@@ -174,6 +178,8 @@ class Pacing:
                 return primaries(topology) if primaries else ()
             return ()
 
+        # `wrap_leader_query` keeps a slow answer from holding up the player. `lacks_rejoin_proof`
+        # says whether some node may still be unable to vote or take over after a fault.
         return ScenarioPlayer(
             scenarios=run.plan.scenarios,
             pacer=pacer,

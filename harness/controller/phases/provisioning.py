@@ -1,4 +1,10 @@
-"""The phases `up` and `install`: brings up the hosts, installs the system, and starts it."""
+"""The phases `up` and `install`: brings up the hosts, installs the system, and starts it.
+
+Hosts may be kept from an earlier run, even with their daemons running. Installing and starting are
+then skipped. Either way, `run.specs` ends up with the `Specs`: the daemons of each node.
+
+The user may stop the run at any time, so `raise_if_stopped` is called between the slow steps.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +38,7 @@ class Provisioning:
     clients: RunClients
     faults: FaultSelection
     watches: Watches
+    """Gather what the history does not show, such as the files that daemons write."""
 
     def perform(self) -> None:
         self.run.enter_phase("up")
@@ -50,10 +57,12 @@ class Provisioning:
         run.control.raise_if_stopped()
         count = run.plan.node_count
         description = f"{count} {run.cluster.name} host{'' if count == 1 else 's'}"
+        # A *home* is a directory with the system's programs, which changes the packages needed.
         packages = needed_packages(run.system, has_home=run.plan.home is not None)
         self._run_step(lambda: run.cluster.require_packages(packages), grace_s=STEP_GRACE_S)
 
         run.monitor.message(Activity(f"bringing up {description}"))
+        # This is set only if the workload brings its own clients, instead of using the system's.
         workload_with_clients = run.experiment.workload_with_clients
         if workload_with_clients is not None:
             workload_with_clients.before_up(run.cluster)
@@ -80,6 +89,7 @@ class Provisioning:
         def note_daemons(started: Specs) -> None:
             run.specs = started  # if the start fails, only these can have logs to collect
 
+        # `StartUp` starts the daemons, and returns how long each node took to become ready.
         limit_s = run.make_settler().settle_limit_s()
         start_up = StartUp(
             run.cluster, self.hosts, run.control, limit_s, run.progress.show_wait, note_daemons
@@ -96,8 +106,8 @@ class Provisioning:
 
     def _prepare_nodes(self, specs: Specs) -> None:
         """Let the watches and the usable nemeses do what has to come before the daemons start."""
-        self.watches.own_logs.begin(specs)
-        self.watches.observer.prepare()
+        self.watches.own_logs.begin(specs)  # follows the log files that daemons write themselves
+        self.watches.observer.prepare()  # finds their data files, and guesses the leader
 
         testbed = self.faults.make_testbed()
         self.faults.select_nemeses(specs, testbed)

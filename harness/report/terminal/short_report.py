@@ -64,7 +64,14 @@ class ShortReport:
     def lines(
         self, commands: Mapping[str, str], rows: int | None = None, *, has_verdict: bool = True
     ) -> list[Text]:
-        """Return the report. has_verdict: False if the caller has printed the verdict already."""
+        """Return the report, whose parts share the available rows.
+
+        A `Part` is a function that draws one section in at most a given number of rows. `add_gap`
+        returns the same part with an empty line above it.
+
+        commands: what the user can run next, which is shown at the bottom.
+        has_verdict: False if the caller has printed the verdict already.
+        """
         screen = self._screen
         if rows is None:
             rows = self._choose_height()
@@ -93,6 +100,8 @@ class ShortReport:
             claims += [(reason, 14), (checks, 4), (facts, 2), (warnings, 8), (notes, 5)]
             claims += [(activity, 9)]
         else:
+            # The story tells the anomaly in words, and the picture draws its proof. The clues are
+            # damaged files and unusual log lines.
             explained = self._explain(self._anomaly)
             story = add_gap(explained.story)
             picture = add_gap(explained.picture)
@@ -165,12 +174,14 @@ class ShortReport:
         return [Text(), *self._screen.paragraph(text, len(text), style="bold red")]
 
     def _draw_reason(self, rows: int) -> Sequence[Text]:
+        """Draw one reason for a valid run or an anomaly, and otherwise a list of all reasons."""
         reasons = self._overview.list_reasons()
         if self._anomaly is not None or self._result.valid:
             return self._screen.paragraph(reasons[0], rows)
         return self._screen.draw_list(reasons, rows, "reason", Text())
 
     def _draw_activity(self, rows: int) -> Sequence[Text]:
+        """Draw the last steps of a test, or else the timeline of the run."""
         if self._account.script_steps:
             return draw_last_steps(self._account, self._screen, rows)
         return activity_lines(self._account, self._screen, rows)
@@ -186,6 +197,7 @@ class ShortReport:
         return () if text is None else self._screen.paragraph(text, rows)
 
     def _draw_facts(self, rows: int) -> Sequence[Text]:
+        """Draw short facts about the run, such as "5 embedded nodes"."""
         texts = self._overview.list_facts(self._screen.text_width)
         lines = self._screen.flow(map(Text, texts), rows, between=f" {self._glyphs.dot} ")
         for line in lines:
@@ -194,6 +206,8 @@ class ShortReport:
 
     def _draw_warnings(self, rows: int) -> Sequence[Text]:
         label = Text("warning: ", "bold yellow")
+        # *Mistakes* are errors of the client that made the run unknown. Warnings that only follow
+        # from them are left out.
         warnings = ranked_warnings(self._overview.without_mistakes)
         return self._screen.draw_list(warnings, rows, "warning", label)
 
@@ -219,7 +233,7 @@ class ShortReport:
             f"{name}: {reason}"
             for name, verdict in result.verdicts.items()
             # In an unknown run, `_draw_reason` shows why checkers were undecided.
-            if not (verdict.status is result.status is Status.UNKNOWN)
+            if verdict.status is not Status.UNKNOWN or result.status is not Status.UNKNOWN
             for reason in verdict.reasons
             if reason not in result.warnings
         ]
