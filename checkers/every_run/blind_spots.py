@@ -35,16 +35,21 @@ def add_blind_spots(
     lives = fault_lives(evidence.faults)
     if errors := rare_errors(history, evidence):
         verdict = replace(verdict, stats={**verdict.stats, "rare_errors": errors})
+
+    # `apply` records a rule in the verdict once for each text. Without a text it changes nothing.
     for rule, text in find_damage_in_history(history, lives):
         verdict = rule.apply(verdict, text)
 
     verdict = Rule.UNREACHED_NODE.apply(verdict, *warn_of_unreached_nodes(history, evidence, load))
     verdict = Rule.UNWATCHED_PARTITION.apply(verdict, *_describe_unwatched_partitions(lives))
+
+    # This covers the writes that were never read.
     return add_read_back(verdict, history, evidence, load=load, during=during)
 
 
 def _describe_unwatched_partitions(lives: Sequence[FaultLife]) -> Iterator[str]:
     """Yield a warning if some partitions were not watched for packets that got around them."""
+    # `life.unwatched` is the reason why a partition was not watched, if it was not.
     unwatched = [life for life in lives if life.took_hold and life.unwatched]
     if unwatched:
         first = unwatched[0]

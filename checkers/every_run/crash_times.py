@@ -1,4 +1,9 @@
-"""Says when a daemon crashed, and which faults were active then."""
+"""Says when a daemon crashed, and which faults were active then.
+
+The best source is the time that the node recorded when the daemon exited. Without one, the last
+timestamp in the log up to the crash is used. Both come from the node's wall clock, so they are
+converted to the controller's monotonic clock, on which faults are recorded.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +27,7 @@ def describe_crash_time(evidence: Evidence, log: Log, line: int, ending: Exit | 
 
     line: where the crash is in the log. ending: the exit that it led to.
     """
+    # Reports count time from `origin_ns`, the start of the load.
     if evidence.origin_ns is None:
         return ""
 
@@ -49,9 +55,11 @@ def bracket_line_time(evidence: Evidence, log: Log, line: int) -> tuple[int | No
     # The line number counts only "\n" as a line break. Replace other breaks, such as "\r", with
     # spaces, so that the text has the same lines when it is split again below.
     text = "".join(" ".join(raw.splitlines()) + "\n" for raw in lines)
-    nearby_lines = [
-        *node_time.log_lines(replace(log, text=text, whole=log.pieces()), NodeTime(evidence))
-    ]
+
+    # Parse the timestamps of only these lines. The parser also gets the `whole` log, since it
+    # guesses the time zone from the first lines. `NodeTime` converts to the controller's clock.
+    excerpt = replace(log, text=text, whole=log.pieces())
+    nearby_lines = list(node_time.log_lines(excerpt, NodeTime(evidence)))
 
     # A line without a timestamp has the time of the last timestamp before it. The line number of an
     # exit may lie beyond the end of the log, in which case the last line is used.
@@ -69,6 +77,10 @@ def find_exit_time_ns(evidence: Evidence, node: str, ending: Exit | None) -> int
     """Return when a daemon exited, by the controller's clock; None if that was not recorded."""
     if ending is None or ending.wall_ns is None or evidence.epoch_ns is None:
         return None
+
+    # `epoch_ns` is the wall-clock time at which the controller's monotonic clock showed 0. The
+    # exit's time does not include the skew of clock faults, so only the node's usual offset is
+    # subtracted.
     offset_ns = _find_clock_offset_ns(evidence, node, [*fault_lives(evidence.faults)])
     return ending.wall_ns - evidence.epoch_ns - offset_ns
 

@@ -98,6 +98,74 @@ class Durability(DataclassChecker):
         )
 
 
+@dataclass(frozen=True, slots=True)
+class Contexts:
+    """The causal contexts of the writes to one key."""
+
+    by_actor: Mapping[str, tuple[Sequence[int], Sequence[Seen]]]
+    """For each actor, the counters of its writes in ascending order, and the context of each."""
+
+    @classmethod
+    def of(cls, writes: Iterable[Acked]) -> Contexts:
+        by_actor: dict[str, tuple[list[int], list[Seen]]] = {}
+        for write in sorted(writes, key=lambda write: write.dot):
+            actor, number = write.dot
+            numbers, contexts = by_actor.setdefault(actor, ([], []))
+            numbers.append(number)
+            contexts.append(write.context)
+        return cls(by_actor)
+
+    def between(self, actor: str, above: int, last: int) -> Sequence[Seen]:
+        """Return the contexts of an actor's writes numbered above `above`, up to `last`."""
+        numbers, contexts = self.by_actor.get(actor, ((), ()))
+        return contexts[bisect_right(numbers, above) : bisect_right(numbers, last)]
+
+
+@dataclass(slots=True)
+class Past:
+    """The writes that a cell holds, and their causal past.
+
+    For example, a cell holds only the write C. Its writer had seen B, whose writer had seen A. The
+    past then covers all three, so neither A nor B is lost. A single context (`Seen`) has the same
+    two fields as this class.
+    """
+
+    clock: dict[str, int] = field(default_factory=dict)
+    """For each actor, the counter up to which all its writes are included."""
+    dots: set[Dot] = field(default_factory=set)
+    """Further writes that are included one by one."""
+
+    @classmethod
+    def of(cls, cell: Cell, contexts: Contexts) -> Past:
+        """Start at the versions of a cell, and follow contexts until no further write is added."""
+        past = cls()
+        pending = [Seen({}, frozenset(version.dot for version in cell.versions))]
+        pending += [version.context for version in cell.versions]
+        while pending:
+            pending += past._add(pending.pop(), contexts)
+        return past
+
+    def covers(self, dot: Dot) -> bool:
+        actor, number = dot
+        return dot in self.dots or self.clock.get(actor, 0) >= number
+
+    def _add(self, seen: Seen, contexts: Contexts) -> list[Seen]:
+        """Add what was seen, and return the contexts of the newly added writes."""
+        added: list[Seen] = []
+        for actor, number in seen.clock.items():
+            before = self.clock.get(actor, 0)
+            if number > before:
+                self.clock[actor] = number
+                added += contexts.between(actor, before, number)
+        for dot in seen.dots - self.dots:
+            self.dots.add(dot)
+            actor, number = dot
+
+            # This range contains only the write with this dot.
+            added += contexts.between(actor, number - 1, number)
+        return added
+
+
 def _count_untraced(
     client_writes: Mapping[tuple[str, str], Operation],
     acked: Iterable[Acked],
@@ -145,69 +213,6 @@ def _is_sequential(key: Value, facts: Mapping[str, Value]) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Contexts:
-    """The causal contexts of the writes to one key."""
-
-    by_actor: Mapping[str, tuple[Sequence[int], Sequence[Seen]]]
-    """For each actor, the counters of its writes in ascending order, and the context of each."""
-
-    @classmethod
-    def of(cls, writes: Iterable[Acked]) -> Contexts:
-        by_actor: dict[str, tuple[list[int], list[Seen]]] = {}
-        for write in sorted(writes, key=lambda write: write.dot):
-            actor, number = write.dot
-            numbers, contexts = by_actor.setdefault(actor, ([], []))
-            numbers.append(number)
-            contexts.append(write.context)
-        return cls(by_actor)
-
-    def between(self, actor: str, above: int, last: int) -> Sequence[Seen]:
-        """Return the contexts of an actor's writes numbered above `above`, up to `last`."""
-        numbers, contexts = self.by_actor.get(actor, ((), ()))
-        return contexts[bisect_right(numbers, above) : bisect_right(numbers, last)]
-
-
-@dataclass(slots=True)
-class Past:
-    """The writes that a cell holds, and their causal past."""
-
-    clock: dict[str, int] = field(default_factory=dict)
-    """For each actor, the counter up to which all its writes are included."""
-    dots: set[Dot] = field(default_factory=set)
-    """Further writes that are included one by one."""
-
-    @classmethod
-    def of(cls, cell: Cell, contexts: Contexts) -> Past:
-        """Start at the versions of a cell, and follow contexts until no further write is added."""
-        past = cls()
-        pending = [Seen({}, frozenset(version.dot for version in cell.versions))]
-        pending += [version.context for version in cell.versions]
-        while pending:
-            pending += past._add(pending.pop(), contexts)
-        return past
-
-    def covers(self, dot: Dot) -> bool:
-        actor, number = dot
-        return dot in self.dots or self.clock.get(actor, 0) >= number
-
-    def _add(self, seen: Seen, contexts: Contexts) -> list[Seen]:
-        """Add what was seen, and return the contexts of the newly added writes."""
-        added: list[Seen] = []
-        for actor, number in seen.clock.items():
-            before = self.clock.get(actor, 0)
-            if number > before:
-                self.clock[actor] = number
-                added += contexts.between(actor, before, number)
-        for dot in seen.dots - self.dots:
-            self.dots.add(dot)
-            actor, number = dot
-
-            # This range contains only the write with this dot.
-            added += contexts.between(actor, number - 1, number)
-        return added
-
-
-@dataclass(frozen=True, slots=True)
 class _ReplicaStates:
     """The replicas of a key, sorted into four lists by what their dumps show of one write."""
 
@@ -227,6 +232,14 @@ class _ReplicaStates:
         if self.dropped:
             return f"{join_nodes(self.dropped)} had it, and dropped it as it was deleted"
         return f"whether {join_nodes(self.unknown)} did is unknown"
+
+
+class _Loss(NamedTuple):
+    anomaly_name: str
+    detail: str
+    """The end of the anomaly's explanation."""
+    node: str
+    """A replica that lacks the write."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,15 +277,11 @@ class _WriteAudit:
                 continue
             replicas.holders.append(node)
 
-            # The write is lost after all if the version that replaced it comes from an operation
-            # that had ended before this write began.
-            is_replaced = survivor.dot != write.dot
-            if is_replaced and _must_later_write_win(cell, self.facts, write, survivor):
-                survivor_operation = self._find_operation(write.name, survivor.value)
-                if operation and survivor_operation and _had_ended(survivor_operation, operation):
-                    detail = _describe_wrong_winner(node, write, survivor)
-                    self._report("lost-write", write, detail, cell, operation, survivor_operation)
-                    return
+            earlier_winner = self._find_earlier_winner(write, operation, cell, survivor)
+            if earlier_winner is not None:
+                detail = _describe_wrong_winner(node, write, survivor)
+                self._report("lost-write", write, detail, cell, operation, earlier_winner)
+                return
 
         # Replicas can only be repaired if some node still holds the key.
         is_key_held = bool(cells)
@@ -282,6 +291,25 @@ class _WriteAudit:
         )
         if loss is not None:
             self._report(loss.anomaly_name, write, loss.detail, cells.get(loss.node), operation)
+
+    def _find_earlier_winner(
+        self, write: Acked, operation: Operation | None, cell: Cell, survivor: Version
+    ) -> Operation | None:
+        """Return the operation that wrote `survivor`, if it wrongly replaced a later write.
+
+        For example, x=1 succeeds at a node whose clock is ahead. Afterwards x=2 gets a lower
+        timestamp at another node. The replicas keep 1, so the write of 2 is lost.
+
+        operation: the client's operation for `write`, if it is known.
+        """
+        is_replaced = survivor.dot != write.dot
+        if not is_replaced or not _must_later_write_win(cell, self.facts, write, survivor):
+            return None
+
+        survivor_operation = self._find_operation(write.name, survivor.value)
+        if operation and survivor_operation and _had_ended(survivor_operation, operation):
+            return survivor_operation
+        return None
 
     def _report(
         self,
@@ -354,14 +382,6 @@ def _describe_wrong_winner(node: str, write: Acked, survivor: Version) -> str:
         f"before it began: the stamp {survivor.stamp} is greater than "
         f"{write.stamp}, and the later write is gone"
     )
-
-
-class _Loss(NamedTuple):
-    anomaly_name: str
-    detail: str
-    """The end of the anomaly's explanation."""
-    node: str
-    """A replica that lacks the write."""
 
 
 def _classify_loss(

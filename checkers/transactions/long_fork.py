@@ -5,7 +5,10 @@ two reads of a group, one must see everything that the other sees. Snapshot isol
 this, parallel snapshot isolation does not (Sovran, Power, Aguilera and Li, "Transactional storage
 for geo-replicated systems", SOSP 2011).
 
-The written keys of a group are thus a set that only grows, and `set.presence.find_forks` does the
+For example, x and y are both written. One reader finds only x, and another only y. No single order
+of the two writes explains both.
+
+The written keys of a group are a set that only grows, and `set.presence.find_forks` does the
 check.
 
 `Accesses` also serves checkers of lists, and treats a register as a list of at most one element.
@@ -63,11 +66,17 @@ class LongFork(HistoryChecker):
         if not len(reads.txn):
             return build_vacuous_verdict(evidence, "no group of keys was read")
 
-        # Each item of `reads` is the read of one key. Number the transactions that they belong to.
+        # Each item of `reads` is the read of one key, and keys are numbered. A *reader* is a
+        # transaction that reads. If row 4 reads the keys 0 and 1, and row 9 the keys 2 and 3:
+        #
+        #     reads.txn        4 4 9 9        reader_rows       4 9
+        #     reads.key        0 1 2 3        group_by_reader   0 2
+        #     reader_by_read   0 0 1 1
         reader_rows, reader_by_read = np.unique(reads.txn, return_inverse=True)
         # A group is identified by its smallest key.
         group_by_reader = np.full(len(reader_rows), np.iinfo(np.int64).max)
         np.minimum.at(group_by_reader, reader_by_read, reads.key)
+
         why = self._explain_unsupported(accesses, reader_by_read, group_by_reader)
         if why is not None:
             return unknown(why)
@@ -76,7 +85,8 @@ class LongFork(HistoryChecker):
         keys_set_to_null = accesses.appends.key[accesses.appends.element == accesses.null_element]
         saw_write = (reads.length > 0) & ~np.isin(reads.key, keys_set_to_null)
 
-        # `read_results` has, for each reader, the set of keys that it found written.
+        # `read_results` has, for each reader, the set of keys that it found written. Those of
+        # reader n lie from `offsets[n]` to `offsets[n + 1]`. All keys are below `key_limit`.
         offsets = np.searchsorted(reader_by_read[saw_write], np.arange(len(reader_rows) + 1))
         read_results = ReadResults.of(offsets, reads.key[saw_write], accesses.key_limit)
 
@@ -111,17 +121,16 @@ class LongFork(HistoryChecker):
 
         # List the distinct pairs of key and group: pack each pair into one integer for `unique`,
         # and unpack it with `divmod`. A key that then occurs twice is in two groups.
-        key, group_of_key = np.divmod(
-            np.unique(reads.key * accesses.key_limit + group_by_reader[reader_by_read]),
-            accesses.key_limit,
-        )
-        if (np.diff(key) == 0).any():
+        key_and_group = reads.key * accesses.key_limit + group_by_reader[reader_by_read]
+        sorted_keys, group_of_key = np.divmod(np.unique(key_and_group), accesses.key_limit)
+        if (np.diff(sorted_keys) == 0).any():
             return "groups of keys overlap: each key must be read with the same others"
 
         # Each transaction must read every key of its group exactly once.
         reader_and_key = reader_by_read * accesses.key_limit + reads.key
         has_repeats = len(np.unique(reader_and_key)) < len(reader_and_key)
-        if has_repeats or (keys_per_reader != np.bincount(group_of_key)[group_by_reader]).any():
+        keys_per_group = np.bincount(group_of_key)
+        if has_repeats or (keys_per_reader != keys_per_group[group_by_reader]).any():
             return "groups of keys differ: each key must be read with the same others, and once"
         return None
 

@@ -5,9 +5,16 @@ value and did not change it. A compare-and-set that replaced the value is its *t
 in write(1), read 1, cas(1, 2), these are the setter, an observer and the taker of the cluster of 1.
 The compare-and-set is also the setter of the cluster of 2.
 
-Operations are given as *rows* of the history, and clusters as numbers. `Clusters.row` has the
-setter of each cluster, except for those of initial values, which are numbered last.
-`Clusters.taken` has the cluster whose value that setter took, or else the cluster itself.
+Operations are given as *rows* of the history, and clusters as numbers. If the three operations
+above are the rows 0, 1 and 2, the arrays of `Clusters` hold this:
+
+    cluster   value     `row` (its setter)   `taken` (the cluster that its setter replaced)
+    0         1         0                    0 (itself, since a write takes nothing)
+    1         2         2                    0
+    2         initial   no entry             2
+
+The clusters of initial values come last, beyond the end of `row`. If a compare-and-set expected a
+value that nobody set, `taken` has `NO_CLUSTER`.
 """
 
 from __future__ import annotations
@@ -24,15 +31,21 @@ from splitbrain.core.history import OPEN, History
 
 
 class ClusterLookup:
-    """The clusters of the key with this number."""
+    """The clusters of the key with this number.
+
+    judged: the result of the check, with the clusters of all keys.
+    """
 
     def __init__(self, history: History, judged: ClusterResults, key: int) -> None:
         self._history = history
-        self._judged = judged
+        self._is_unknown_by_row = judged.parts.is_unknown
         self._clusters = judged.clusters
         self._key = key
 
-        in_key = np.flatnonzero(judged.parts.key[judged.clusters.observer] == key)
+        # `observer` has the rows of all observers, and `observed` the cluster that each one saw.
+        # Keep those of this key.
+        key_by_row = judged.parts.key
+        in_key = np.flatnonzero(key_by_row[judged.clusters.observer] == key)
         self._observer_rows = judged.clusters.observer[in_key]
         self._cluster_by_observer = judged.clusters.observed[in_key]
 
@@ -59,6 +72,7 @@ class ClusterLookup:
         return rows
 
     def find_cluster_rows(self, cluster: int) -> Integers:
+        """Return the rows of a cluster's setter and observers."""
         return np.array(
             [*self.list_setter_if_any(cluster), *self.find_observers(cluster)], np.int64
         )
@@ -75,9 +89,7 @@ class ClusterLookup:
 
     def get_ends(self, rows: Integers) -> Integers:
         """Return where operations end in the history. Those with an unknown outcome end last."""
-        return np.where(
-            self._judged.parts.is_unknown[rows], OPEN, self._history.complete_index[rows]
-        )
+        return np.where(self._is_unknown_by_row[rows], OPEN, self._history.complete_index[rows])
 
     def find_proof_of_effect(self, row: int) -> list[int]:
         """Return the rows which prove that an operation with an unknown outcome took effect.
@@ -87,14 +99,14 @@ class ClusterLookup:
 
         The list is empty for an operation with a known outcome, which needs no proof.
         """
-        has_unknown_outcome = self._judged.parts.is_unknown
         proof = [row]
-        while has_unknown_outcome[proof[-1]]:
+        while self._is_unknown_by_row[proof[-1]]:
             cluster = int(np.flatnonzero(self._clusters.row == proof[-1])[0])
-            seen = [*self.find_observers(cluster)[:1], *self.find_takers(cluster)[:1]]
-            if not seen or seen[0] in proof:
+            # One witness is enough. An observer is preferred to a taker.
+            witnesses = [*self.find_observers(cluster)[:1], *self.find_takers(cluster)[:1]]
+            if not witnesses or witnesses[0] in proof:
                 break
-            proof.append(seen[0])
+            proof.append(witnesses[0])
         return proof[1:]
 
     def add_proofs(self, rows: Iterable[int]) -> list[int]:

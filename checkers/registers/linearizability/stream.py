@@ -2,7 +2,15 @@
 
 A *cluster* is the write of a value together with its reads. One cluster must precede another if its
 earliest end is before the other's latest start. Two clusters that must each precede the other are a
-violation (see `register_route`).
+violation. Times are indexes in the journal. For example:
+
+    write(1) from 0 to 1,  write(2) from 2 to 3,  a read of 1 from 4 to 5
+
+    cluster   earliest end   latest start
+    1         1              4
+    2         3              2
+
+The cluster of 1 precedes that of 2 (1 < 2), and also follows it (3 < 4). So the read is stale.
 
 A cluster is kept as long as an operation can still return its value. Its constraints only grow: the
 first completion fixes its earliest end, and its latest start only increases. So a violation is
@@ -34,43 +42,6 @@ from splitbrain.core.verdict import Anomaly
 _BEFORE_ALL = -1
 
 _REPLACED = "another value had replaced that one before it began"
-
-
-class RegisterStream:
-    """Follows the registers of a run.
-
-    initial: the value of every key before the first operation.
-    violation: the first one that was proved. Later operations cannot refute it.
-    """
-
-    def __init__(self, initial: Value = None) -> None:
-        self._initial = canonical(initial)
-        self._keys: dict[str, _Key] = {}
-        self._phrases = Phrases()
-        self.violation: Anomaly | None = None
-
-    def feed(self, operations: Iterable[Operation]) -> Anomaly | None:
-        """Add operations in the order of the journal, and return the first violation so far.
-
-        Each operation is passed twice: when it is invoked, with neither outcome nor completion
-        (INFO and None), and when it completes. One that never completes is passed once.
-        """
-        for operation in operations:
-            if self.violation is not None:
-                break
-            name = canonical(operation.key)
-            key = self._keys.get(name)
-            if key is None:
-                # The initial value counts as written before all operations.
-                key = self._keys[name] = _Key({self._initial: _Cluster(_BEFORE_ALL, _BEFORE_ALL)})
-
-            problem = key.record(operation)
-            if problem is not None:
-                explanation = f"{self._phrases.describe(operation)}, but {problem}"
-                self.violation = Anomaly(
-                    name="nonlinearizable", explanation=explanation, operations=(operation,)
-                )
-        return self.violation
 
 
 @dataclass(slots=True)
@@ -144,21 +115,22 @@ class _Key:
         """Record a completion, and return the violation that it proves, if any."""
         new_value = _get_new_value(operation)
         end = operation.complete_index
-        cluster = None if new_value is None else self.clusters.get(new_value)
-        if cluster is not None:
-            cluster.is_being_written = False
+        written = None if new_value is None else self.clusters.get(new_value)
+        if written is not None:
+            written.is_being_written = False
 
+        # An unknown outcome proves nothing. The cluster stays, since the write may yet be seen.
         if operation.outcome is Outcome.INFO or end is None:
             return None
         if operation.outcome is Outcome.FAIL or not operation.applied:
             # The operation had no effect, so nobody may have seen its value.
             if new_value is not None:
                 self.clusters.pop(new_value, None)
-            return "its value was seen" if cluster is not None and cluster.is_seen else None
+            return "its value was seen" if written is not None and written.is_seen else None
 
         problem = self._check_value_seen(operation, end)
-        if problem is None and cluster is not None:
-            problem = self._extend_cluster(cluster, operation.invoke_index, end)
+        if problem is None and written is not None:
+            problem = self._extend_cluster(written, operation.invoke_index, end)
         return problem
 
     def _check_value_seen(self, operation: Operation, end: int) -> str | None:
@@ -193,7 +165,12 @@ class _Key:
         return None
 
     def _retire(self, now: int) -> None:
-        """Drop values that no operation can return any more without a violation."""
+        """Drop values that no operation can return any more without a violation.
+
+        For example, write(2) began after write(1) had ended, and has succeeded. A read that
+        overlaps write(2) may still return 1. Once all such reads have ended, the cluster of 1 is
+        dropped, and a later read of 1 is reported because its value has no cluster.
+        """
         # A value is *established* if its write is over, and it was present before every running
         # read began.
         oldest_running = min(self.running_observers, default=now)
@@ -212,6 +189,43 @@ class _Key:
             if precedes_latest and not is_latest:
                 del self.clusters[value]
                 self.retired_start = max(self.retired_start, cluster.last_start)
+
+
+class RegisterStream:
+    """Follows the registers of a run.
+
+    initial: the value of every key before the first operation.
+    violation: the first one that was proved. Later operations cannot refute it.
+    """
+
+    def __init__(self, initial: Value = None) -> None:
+        self._initial = canonical(initial)
+        self._keys: dict[str, _Key] = {}
+        self._phrases = Phrases()
+        self.violation: Anomaly | None = None
+
+    def feed(self, operations: Iterable[Operation]) -> Anomaly | None:
+        """Add operations in the order of the journal, and return the first violation so far.
+
+        Each operation is passed twice: when it is invoked, with neither outcome nor completion
+        (INFO and None), and when it completes. One that never completes is passed once.
+        """
+        for operation in operations:
+            if self.violation is not None:
+                break
+            name = canonical(operation.key)
+            key = self._keys.get(name)
+            if key is None:
+                # The initial value counts as written before all operations.
+                key = self._keys[name] = _Key({self._initial: _Cluster(_BEFORE_ALL, _BEFORE_ALL)})
+
+            problem = key.record(operation)
+            if problem is not None:
+                explanation = f"{self._phrases.describe(operation)}, but {problem}"
+                self.violation = Anomaly(
+                    name="nonlinearizable", explanation=explanation, operations=(operation,)
+                )
+        return self.violation
 
 
 def _get_new_value(operation: Operation) -> str | None:
